@@ -9,7 +9,7 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use holdfast_client::{
@@ -29,6 +29,13 @@ struct Expected {
     keys: BTreeMap<String, (String, String, u64)>,
     /// Every version of one key: revision, value and note, oldest first.
     history: Vec<(u64, String, String)>,
+}
+
+/// A file with the seconds since 1970.
+const WRITTEN_AT: &str = "written_at";
+
+fn now_seconds() -> i64 {
+    SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() as i64
 }
 
 fn golden() -> PathBuf {
@@ -159,6 +166,7 @@ async fn write_a_golden_folder() {
     };
     copy("data");
     fs::remove_dir_all(target.join("data/past")).unwrap();
+    fs::write(target.join(WRITTEN_AT), format!("{}\n", now_seconds())).unwrap();
     fs::write(
         target.join("expected.json"),
         serde_json::to_vec_pretty(&expected).unwrap(),
@@ -167,6 +175,10 @@ async fn write_a_golden_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only debug builds can shift their clock"
+)]
 async fn data_of_earlier_versions_loads_with_values_and_history() {
     let mut count = 0;
     for version in fs::read_dir(golden()).unwrap() {
@@ -195,6 +207,10 @@ async fn loads(version: &Path) {
 
     let log = folder.join("node.log");
     let mut command = Command::new(binaries::kvd());
+    // Retention removes versions after 30 days, so the node's clock is set back to the day of the data.
+    let written = fs::read_to_string(version.join(WRITTEN_AT)).unwrap();
+    let age = now_seconds() - written.trim().parse::<i64>().unwrap();
+    command.env("HOLDFAST_CLOCK_AHEAD_S", (-age).to_string());
     let _node = Process::spawn(command.arg("run").arg("--dir").arg(&dir), &log).unwrap();
     let context = Context::load(dir.join("context/admin.toml")).unwrap();
     let client = Client::connect(&context).await.unwrap();
