@@ -26,11 +26,18 @@ mod segment;
 mod state;
 #[cfg(test)]
 mod suite;
+mod sync_times;
 #[cfg(test)]
 mod tests;
 mod writer;
 
-use std::{fmt, ops::Range, path::Path, sync::Arc};
+use std::{
+    fmt,
+    ops::Range,
+    path::Path,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 
@@ -197,6 +204,11 @@ impl Log {
     /// Saves a vote. Votes are small, so they are accepted even if the disk is almost full.
     pub fn save_vote(&self, vote: Bytes, callback: FlushCallback) {
         self.write(vec![Record::Vote(vote)], callback);
+    }
+
+    /// The median time of the recent writes with their sync. `None` if there were too few.
+    pub fn sync_time(&self) -> Option<Duration> {
+        self.shared.sync_times.lock().median(Instant::now())
     }
 
     /// Admits an entry of `bytes` that is about to be proposed, or says why it does not fit on the disk. An append

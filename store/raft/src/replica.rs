@@ -234,6 +234,16 @@ impl Replica {
         self.0.log.bytes()
     }
 
+    /// The median time of the recent writes to the log. `None` if there were too few.
+    pub fn sync_time(&self) -> Option<std::time::Duration> {
+        self.0.log.sync_time()
+    }
+
+    /// Why the disk has no space for writes, if it has none.
+    pub fn disk_problem(&self) -> Option<String> {
+        self.0.log.admit(0).err().map(|why| why.to_string())
+    }
+
     /// The log index of the newest change of the members.
     pub fn membership_index(&self) -> u64 {
         let metrics = self.0.raft.server_metrics();

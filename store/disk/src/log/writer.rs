@@ -9,6 +9,7 @@ use std::{
     path::PathBuf,
     sync::{Arc, OnceLock},
     thread::{self, JoinHandle},
+    time::Instant,
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -19,6 +20,7 @@ use super::{
     disk_space::{DiskSpace, is_full},
     preallocation::PreallocatedFile,
     segment::{self, Segment},
+    sync_times::SyncTimes,
 };
 use crate::marker::Lock;
 
@@ -26,6 +28,7 @@ use crate::marker::Lock;
 pub(super) struct Shared {
     pub(super) dir: PathBuf,
     pub(super) disk_space: DiskSpace,
+    pub(super) sync_times: Mutex<SyncTimes>,
     queue: Mutex<Queue>,
     /// Signalled when the writer thread has something to do.
     wake: Condvar,
@@ -57,6 +60,7 @@ impl Shared {
         Self {
             dir,
             disk_space,
+            sync_times: Mutex::default(),
             queue: Mutex::new(queue),
             wake: Condvar::new(),
             failure: OnceLock::new(),
@@ -231,8 +235,11 @@ impl Writer {
             let file = with_reserve(space, || segment.create())?;
             self.file = PreallocatedFile::new(Arc::new(file), 0);
         }
+        let begun = Instant::now();
         with_reserve(space, || self.file.write(&batch.records))?;
-        self.file.sync()
+        self.file.sync()?;
+        self.shared.sync_times.lock().record(begun, Instant::now());
+        Ok(())
     }
 
     /// Tells everybody who waits for a flush how it ended.
