@@ -13,7 +13,7 @@ use std::{
 
 use prost::Message as _;
 
-const FILES: [&str; 19] = [
+const FILES: [&str; 20] = [
     "holdfast/v1/types.proto",
     "holdfast/v1/kv.proto",
     "holdfast/v1/watch.proto",
@@ -26,6 +26,7 @@ const FILES: [&str; 19] = [
     "holdfast/v1/audit.proto",
     "holdfast/v1/access.proto",
     "holdfast/v1/fleet.proto",
+    "holdfast/v1/monitoring.proto",
     "holdfast/log/v1/record.proto",
     "holdfast/log/v1/raft.proto",
     "holdfast/log/v1/state.proto",

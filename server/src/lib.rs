@@ -15,6 +15,8 @@
 //! | `etcd` | the etcd v3 API |
 //! | `api` | Holdfast's own gRPC API |
 //! | `tasks` | background work: membership, certificates, keyring, leases, backups |
+//! | `health` | the status, and findings: what needs attention |
+//! | `alerts` | notifies receivers of findings |
 //! | `certificates` | certificates of services |
 //! | `schemas` | checks changes against what services expect |
 //! | `context` | what services and tasks share: replica, peers, clocks, fence |
@@ -48,12 +50,14 @@ pub mod identity;
 pub mod node;
 pub mod status;
 
+mod alerts;
 mod api;
 mod audit;
 mod certificates;
 mod cli;
 mod context;
 mod etcd;
+mod health;
 mod keyring;
 mod schemas;
 mod tasks;

@@ -5,7 +5,7 @@
 //! * `certificate`: certificates of services.
 //! * `config`: layered configuration, its schemas, emergency overrides, rollouts, and which services use which revision.
 //! * `access`: identities, roles and grants.
-//! * `cluster`: members, CA, keyring, backups, audit log and status.
+//! * `cluster`: members, CA, keyring, backups, audit log, status and alerts.
 
 mod access;
 mod certificate;
@@ -23,7 +23,7 @@ use clap::Subcommand;
 
 use self::{
     access::{can, grant, identity, role},
-    cluster::{audit, backup, ca, keyring, member, status},
+    cluster::{alert, audit, backup, ca, check, keyring, member, status},
     config::{explain, fleet, overrides, rollout, schema},
     kv::{
         change, delete, diff, edit, export, get, history, import, list, put, rollback, txn, watch,
@@ -67,6 +67,8 @@ pub(crate) enum Command {
     #[command(name = "override")]
     Overrides(overrides::Overrides),
     Status(status::Status),
+    Check(check::Check),
+    Alert(alert::Alert),
     Context(context::ContextCommand),
     Completion(completion::Completion),
     /// Show the version of kvctl
@@ -107,6 +109,8 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> 
         Command::Rollout(command) => command.run(&session).await?,
         Command::Fleet(command) => return command.run(&session).await,
         Command::Overrides(command) => return command.run(&session).await,
+        Command::Check(command) => return command.run(&session).await,
+        Command::Alert(command) => return command.run(&session).await,
         Command::Status(command) => return command.run(&session).await,
         Command::Context(command) => command.run(&session).await?,
         Command::Completion(command) => command.run(&session)?,

@@ -50,7 +50,7 @@ pub(crate) fn read_file(path: &Path) -> Result<Secret, CommandError> {
         .ok_or_else(|| too_large(path.display()))
 }
 
-/// Reads a password: the first line of a file, since editors add a newline.
+/// Reads a password: the first line of a file, since editors add a newline, and some a byte order mark.
 pub(crate) fn read_password(path: &Path) -> Result<Zeroizing<String>, CommandError> {
     let file = read_file(path)?;
     let text = std::str::from_utf8(file.expose()).map_err(|_| {
@@ -59,6 +59,7 @@ pub(crate) fn read_password(path: &Path) -> Result<Zeroizing<String>, CommandErr
             path.display()
         ))
     })?;
+    let text = text.trim_start_matches('\u{feff}');
     let line = text.lines().next().unwrap_or_default();
     Ok(Zeroizing::new(line.to_owned()))
 }

@@ -49,7 +49,7 @@
 //! | `transport` | connections, failover, retries, sessions |
 //! | `kv` | reads, writes, transactions, watches, history, secrets |
 //! | `coordination` | leases, locks, elections |
-//! | `admin` | access, members, keyring, backups, audit log, fleet |
+//! | `admin` | access, members, keyring, backups, audit log, fleet, health, alerts |
 //! | `config` | mirrors, typed configurations, cache, emergency overrides |
 //! | [`certificates`] | certificates of services |
 //!
@@ -111,6 +111,10 @@ pub use admin::access::{
     AccessClient, AccessDecision, AccessGrant, AccessIdentity, AccessRole, DecidingRule,
     IssuedCertificate,
 };
+pub use admin::alerts::{
+    AlertError, AlertReceiver, AlertRule, AlertsClient, ReceiverKind, ReceiverName, ReceiverStatus,
+    TestDelivery,
+};
 pub use admin::audit::{AuditClient, AuditDamage, AuditFrom, AuditRecord, AuditReport, AuditTail};
 pub use admin::backup::{
     BackupClient, BackupFile, Backups, FetchedBackup, MadeBackup, VerifiedBackup,
@@ -124,6 +128,7 @@ pub use admin::fleet::{
     Fleet, FleetClient, FleetEntry, ForgetOptions, Report, ReportItem, ReportState,
     ReportedOverride, Reporter, ReporterStatus, Standing, Subject, default_instance,
 };
+pub use admin::health::{ClusterHealth, Finding, Severity, Traffic};
 pub use admin::keyring::{
     EpochStatus, HolderStatus, KeyringClient, KeyringStatus, NewRecovery, RecoveryChallenge,
     RecoveryKey,

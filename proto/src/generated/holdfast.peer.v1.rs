@@ -1678,6 +1678,31 @@ pub mod node_client {
                 .insert(GrpcMethod::new("holdfast.peer.v1.Node", "FetchBackup"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Sends a test notification from this node.
+        pub async fn test_alert(
+            &mut self,
+            request: impl tonic::IntoRequest<super::super::super::v1::TestAlertRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::TestDelivery>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.peer.v1.Node/TestAlert",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.peer.v1.Node", "TestAlert"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1824,6 +1849,14 @@ pub mod node_server {
             request: tonic::Request<super::super::super::v1::FetchBackupRequest>,
         ) -> std::result::Result<
             tonic::Response<Self::FetchBackupStream>,
+            tonic::Status,
+        >;
+        /// Sends a test notification from this node.
+        async fn test_alert(
+            &self,
+            request: tonic::Request<super::super::super::v1::TestAlertRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::super::super::v1::TestDelivery>,
             tonic::Status,
         >;
     }
@@ -2587,6 +2620,54 @@ pub mod node_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.peer.v1.Node/TestAlert" => {
+                    #[allow(non_camel_case_types)]
+                    struct TestAlertSvc<T: Node>(pub Arc<T>);
+                    impl<
+                        T: Node,
+                    > tonic::server::UnaryService<
+                        super::super::super::v1::TestAlertRequest,
+                    > for TestAlertSvc<T> {
+                        type Response = super::super::super::v1::TestDelivery;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                super::super::super::v1::TestAlertRequest,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Node>::test_alert(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TestAlertSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

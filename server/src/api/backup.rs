@@ -196,6 +196,7 @@ pub(crate) async fn check(
         if request.drill {
             let scratch = folder.scratch(checking.replica.now_ms())?;
             found = drill(BackupReader::open(&path)?, &trust, &lock, scratch.path())?;
+            checking.backups.record_drill(checking.replica.now_ms());
         }
         let read = BackupReader::open(&path);
         Ok((describe(&checking, &Listed { path, read }), found))

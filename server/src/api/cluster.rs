@@ -4,12 +4,10 @@
 //! configuration in line with it ([`crate::tasks::membership`]), so a change survives the node that
 //! received the request.
 
-pub(crate) mod expiry;
 mod join;
 mod removal;
 mod replacement;
 mod rotation;
-mod status;
 
 use std::{sync::Arc, time::Instant};
 
@@ -23,14 +21,17 @@ use holdfast_proto::{
 };
 use tonic::{Request, Response, Status};
 
-pub(crate) use self::status::local as local_status;
 use crate::{
-    api::{access::Required, caller::Caller},
+    api::{
+        access::{Permit, Required},
+        caller::Caller,
+    },
     context::{
         NodeContext, Proposal, deadline,
         leader::{Leader, at_leader},
         peers::request_until,
     },
+    health::status::{self, members},
     status::Reason,
     tasks::membership,
 };
@@ -67,6 +68,21 @@ pub(crate) async fn statuses(context: &NodeContext) -> Vec<v1::MemberStatus> {
     status::gather(context).await.members
 }
 
+/// Removes from a status what the caller may not see.
+pub(super) fn visible(mut status: v1::StatusResponse, permit: &Permit) -> v1::StatusResponse {
+    // They name identities.
+    if permit
+        .meets(Required::Cluster(Capability::AdminPolicy))
+        .is_err()
+    {
+        status.notices.clear();
+    }
+    match permit.is_empty() {
+        true => status::for_strangers(status),
+        false => status,
+    }
+}
+
 #[tonic::async_trait]
 impl Cluster for ClusterService {
     async fn status(
@@ -74,22 +90,12 @@ impl Cluster for ClusterService {
         request: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
         let permit = Caller::of(&request).permit_now(&self.context);
-        let mut answer = if request.into_inner().local {
+        let answer = if request.into_inner().local {
             status::local(&self.context)
         } else {
             status::gather(&self.context).await
         };
-        // They name identities.
-        if permit
-            .meets(Required::Cluster(Capability::AdminPolicy))
-            .is_err()
-        {
-            answer.notices.clear();
-        }
-        Ok(Response::new(match permit.is_empty() {
-            true => status::for_strangers(answer),
-            false => answer,
-        }))
+        Ok(Response::new(visible(answer, &permit)))
     }
 
     async fn member_list(
@@ -285,15 +291,6 @@ fn is_witness(context: &NodeContext, id: NodeId) -> bool {
         let member = state.member(id);
         member.is_some_and(|member| member.role == Role::Witness)
     })
-}
-
-/// Lists the current members.
-fn members(state: &State) -> Vec<v1::Member> {
-    state
-        .members()
-        .filter(|member| !member.removed)
-        .map(|member| member.to_wire())
-        .collect()
 }
 
 /// Lists the removed members.

@@ -20,6 +20,7 @@ pub(crate) mod keyring;
 pub(crate) mod kv;
 pub(crate) mod lease;
 pub(crate) mod lock;
+pub(crate) mod monitoring;
 pub mod observe;
 pub(crate) mod peer;
 pub(crate) mod reflection;

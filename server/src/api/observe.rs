@@ -181,6 +181,7 @@ where
             return Box::pin(self.inner.call(request));
         }
         let span = tracing::info_span!("request", method = method.name, author = %caller.author());
+        self.observe.context.traffic.count(method.name);
         let ticket = self.observe.in_flight.enter();
         let begun = Instant::now();
         let observe = self.observe.clone();
@@ -271,7 +272,7 @@ impl Method {
                 name,
                 required,
                 counted: true,
-                served_when_fenced: name.ends_with("/Status"),
+                served_when_fenced: name.ends_with("/Status") || name.ends_with("/Health"),
             },
             None if path.starts_with("/holdfast.peer.v1.Raft/") => Self {
                 name: "holdfast.peer.v1.Raft",

@@ -16,10 +16,11 @@ use crate::{
         audit::{self as audit, Records},
         backup::{self as backup, Parts},
         caller::Caller,
-        certificates, cluster, lease,
+        certificates, cluster, lease, monitoring,
     },
     context::{NodeContext, deadline, leader::not_leader},
     dir::configuration::is_wildcard,
+    health,
     identity::authority::host_of,
     status::invalid,
     tasks::membership,
@@ -133,11 +134,24 @@ impl Node for PeerService {
         Ok(Response::new(peer::ExchangeAddressesResponse { known }))
     }
 
+    async fn test_alert(
+        &self,
+        request: Request<v1::TestAlertRequest>,
+    ) -> Result<Response<v1::TestDelivery>, Status> {
+        let name = request.get_ref().receiver.parse().map_err(invalid)?;
+        self.context
+            .barrier(deadline::of(request.metadata()))
+            .await?;
+        Ok(Response::new(
+            monitoring::test_here(&self.context, &name).await,
+        ))
+    }
+
     async fn status(
         &self,
         _: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
-        Ok(Response::new(cluster::local_status(&self.context)))
+        Ok(Response::new(health::status::local(&self.context)))
     }
 
     type AuditTailStream = Records;

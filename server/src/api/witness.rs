@@ -10,7 +10,7 @@ use crate::{context::NodeContext, status::Reason};
 /// Returns whether a witness refuses the method at `path`.
 pub(crate) fn is_closed(path: &str) -> bool {
     let is_public = !path.starts_with("/grpc.") && !path.starts_with("/holdfast.peer.");
-    is_public && path != STATUS
+    is_public && path != STATUS && path != HEALTH
 }
 
 /// Returns the error of a witness, with the addresses of other nodes.
@@ -29,6 +29,7 @@ pub(crate) fn refusal(context: &NodeContext) -> Status {
     Reason::Witness.status(message)
 }
 
+const HEALTH: &str = "/holdfast.v1.Monitoring/Health";
 const STATUS: &str = "/holdfast.v1.Cluster/Status";
 
 #[cfg(test)]
@@ -39,6 +40,7 @@ mod tests {
     fn a_witness_supports_only_status_health_and_peers() {
         for open in [
             STATUS,
+            HEALTH,
             "/grpc.health.v1.Health/Check",
             "/holdfast.peer.v1.Node/Clock",
             "/holdfast.peer.v1.Raft/Append",

@@ -271,6 +271,8 @@ mod tests {
         "holdfast.v1.Watch/",
         "holdfast.v1.Lease/",
         "holdfast.v1.Lock/",
+        "holdfast.v1.Monitoring/",
+        "holdfast.peer.v1.Node/TestAlert",
         "holdfast.v1.Cluster/Status",
         "holdfast.v1.Cluster/MemberList",
         "holdfast.v1.Cluster/AuthorityStatus",

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 
 use super::{BackupError, folder::Folder, format};
-use crate::dir::NodeDir;
+use crate::dir::{NodeDir, files};
 
 /// The backups of a running node.
 pub(crate) struct Backups {
@@ -29,6 +29,7 @@ pub(crate) struct Backups {
     busy: tokio::sync::Mutex<()>,
     problem: Mutex<String>,
     newest_at_ms: AtomicU64,
+    drilled_at_ms: AtomicU64,
 }
 
 impl Backups {
@@ -39,7 +40,9 @@ impl Backups {
             configuration.name.clone(),
             configuration.cluster_id.as_str().into(),
         );
+        let drilled = files::read(&dir.path().join(DRILLED)).unwrap_or_default();
         Self {
+            drilled_at_ms: AtomicU64::new(drilled.trim().parse().unwrap_or(0)),
             folder,
             dir,
             busy: tokio::sync::Mutex::new(()),
@@ -68,6 +71,20 @@ impl Backups {
     /// When the newest existing backup was made, as cluster time in milliseconds, or 0.
     pub(crate) fn newest_at_ms(&self) -> u64 {
         self.newest_at_ms.load(Ordering::Relaxed)
+    }
+
+    /// When a backup of this node was last restored for a test, as cluster time in milliseconds, or 0.
+    pub(crate) fn drilled_at_ms(&self) -> u64 {
+        self.drilled_at_ms.load(Ordering::Relaxed)
+    }
+
+    /// Records a successful test restore. Blocks on the disk.
+    pub(crate) fn record_drill(&self, at_ms: u64) {
+        self.drilled_at_ms.store(at_ms, Ordering::Relaxed);
+        let (path, text) = (self.dir.path().join(DRILLED), format!("{at_ms}\n"));
+        if let Err(error) = files::write_atomically(&path, text.as_bytes(), files::Mode::Public) {
+            tracing::warn!(%error, "could not record the time of a test restore");
+        }
     }
 
     /// Waits for exclusive use of the backups.
@@ -173,3 +190,6 @@ fn readers(state: &State) -> Vec<(Recipient, PublicKey)> {
         .filter_map(|(recipient, key)| Some((recipient, PublicKey::from_bytes(key).ok()?)))
         .collect()
 }
+
+/// The file in the node's folder with the time of the last test restore.
+const DRILLED: &str = "backup-drilled";

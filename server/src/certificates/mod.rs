@@ -11,7 +11,6 @@
 //! | [`approval`] | what may be renewed |
 //! | [`stored`] | reads what is stored |
 //! | [`change`] | writes plaintext and secrets in one revision |
-//! | [`issuer`] | commands that obtain certificates from other CAs |
 //! | [`renewal`] | when a certificate is due |
 //!
 //! Not here: signing ([`crate::identity::service_ca`]), requests of clients ([`crate::api::service_certificates`]), the loop
@@ -20,7 +19,6 @@
 pub(crate) mod activation;
 pub(crate) mod approval;
 pub(crate) mod change;
-pub(crate) mod issuer;
 pub(crate) mod plan;
 pub(crate) mod renewal;
 pub(crate) mod stored;

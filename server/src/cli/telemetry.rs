@@ -57,7 +57,8 @@ pub fn start_metrics() -> Result<PrometheusHandle, TelemetryError> {
 
 impl LogLevel {
     fn filter(&self) -> EnvFilter {
-        EnvFilter::new(&self.0)
+        // The HTTP client of alerts would log URLs and credentials.
+        EnvFilter::new(format!("{},ureq=off", self.0))
     }
 }
 

@@ -7,11 +7,13 @@ pub(crate) mod ca_keys;
 pub(crate) mod clocks;
 pub(crate) mod deadline;
 pub(crate) mod fence;
+pub(crate) mod findings;
 pub(crate) mod leader;
 pub(crate) mod peers;
 pub(crate) mod renewals;
 pub(crate) mod session;
 pub(crate) mod stalls;
+pub(crate) mod traffic;
 
 use std::{
     sync::{
@@ -31,8 +33,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, transport::Channel};
 
 use self::{
-    ca_keys::CaKeys, clocks::Clocks, fence::Fence, peers::Peers, renewals::Renewals,
-    session::Session, stalls::Stalls,
+    ca_keys::CaKeys, clocks::Clocks, fence::Fence, findings::Findings, peers::Peers,
+    renewals::Renewals, session::Session, stalls::Stalls, traffic::Traffic,
 };
 use crate::{
     audit::Audit,
@@ -78,6 +80,9 @@ pub(crate) struct NodeContext {
     pub(crate) members_version: AtomicU64,
     /// Peers that do not catch up, on the leader.
     pub(crate) stalls: Stalls,
+    /// What needed attention a moment ago.
+    pub(crate) findings: Findings,
+    pub(crate) traffic: Traffic,
     /// The schemas that services published, ready to check changes.
     pub(crate) schemas: Schemas,
     /// Cancelled when the node starts to stop, which ends long waits.

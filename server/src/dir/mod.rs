@@ -21,6 +21,7 @@
 //! (4) A fenced node does not start again.
 
 mod certificates;
+pub(crate) mod commands;
 pub mod configuration;
 mod create;
 mod error;

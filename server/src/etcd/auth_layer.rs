@@ -273,6 +273,12 @@ where
         let Some(method) = method else {
             return Box::pin(response);
         };
+        self.layer
+            .inner
+            .api
+            .context
+            .traffic
+            .count(METHODS[method].0);
         let ticket = self.layer.inner.in_flight.enter();
         let begun = Instant::now();
         let layer = self.layer.clone();

@@ -18,8 +18,9 @@ use tonic::{Request, Response, Status};
 
 use super::{EtcdApi, convert, error, snapshot};
 use crate::{
-    api::{access::Permit, caller::Caller, cluster::local_status, kv::on_blocking_thread},
+    api::{access::Permit, caller::Caller, kv::on_blocking_thread},
     context::deadline,
+    health,
 };
 
 /// `etcdserverpb.Maintenance` of one node.
@@ -62,7 +63,7 @@ impl Maintenance for MaintenanceService {
             raft_term: replica.term,
             raft_applied_index: context.replica.store().applied(),
             is_learner: replica.learners.contains(&context.id),
-            errors: local_status(context).problems,
+            errors: health::status::local(context).problems,
             storage_version: String::new(),
             downgrade_info: None,
         }))

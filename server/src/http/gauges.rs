@@ -37,6 +37,10 @@ impl Vitals for NodeVitals {
         Ok(())
     }
 
+    fn findings(&self) -> String {
+        super::findings::render(&self.health.findings())
+    }
+
     fn measure(&self) {
         let status = self.replica.status();
         let number = |value: Option<u64>| value.unwrap_or(0) as f64;

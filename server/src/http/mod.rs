@@ -9,6 +9,7 @@
 //! Plain HTTP without authentication: bind it to loopback or to a private network. No answer contains a key or a
 //! value. APIs for clients belong to `api` and `etcd`.
 
+mod findings;
 mod gauges;
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
@@ -28,6 +29,10 @@ pub trait Vitals: Send + Sync + 'static {
     fn ready(&self) -> Result<(), String>;
     /// Updates the gauges before they are read.
     fn measure(&self);
+    /// Returns the health findings as metrics, in Prometheus' text format.
+    fn findings(&self) -> String {
+        String::new()
+    }
 }
 
 /// A running HTTP port. Dropping it stops it.
@@ -104,7 +109,7 @@ fn router(vitals: Arc<dyn Vitals>, metrics: PrometheusHandle) -> Router {
                 shared.vitals.measure();
                 (
                     [("content-type", "text/plain; version=0.0.4")],
-                    shared.metrics.render(),
+                    shared.metrics.render() + &shared.vitals.findings(),
                 )
             }),
         )

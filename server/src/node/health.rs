@@ -29,7 +29,13 @@ impl Health {
     /// How many certificates somebody has to renew within each of these numbers of days.
     #[cfg(feature = "programs")]
     pub(crate) fn expiring_certificates(&self, days: [u32; 3]) -> [usize; 3] {
-        crate::api::cluster::expiry::counts(&self.context, days)
+        crate::health::expiry::counts(&self.context, days)
+    }
+
+    /// The findings of a moment ago.
+    #[cfg(feature = "programs")]
+    pub(crate) fn findings(&self) -> Arc<[crate::context::findings::Finding]> {
+        self.context.findings.latest()
     }
 
     /// Whether requests should be sent here; otherwise the reason.

@@ -33,12 +33,11 @@ use crate::{
     api::{caller::Caller, in_flight::InFlight, serving::Running},
     audit::Audit,
     backup::Backups,
-    certificates::issuer::Issuers,
     context::{
-        NodeContext, ca_keys::CaKeys, clocks::Clocks, fence::Fence, peers::Peers,
-        renewals::Renewals, session::Session, stalls::Stalls,
+        NodeContext, ca_keys::CaKeys, clocks::Clocks, fence::Fence, findings::Findings,
+        peers::Peers, renewals::Renewals, session::Session, stalls::Stalls, traffic::Traffic,
     },
-    dir::{DirError, NodeDir, configuration::NodeConfiguration},
+    dir::{DirError, NodeDir, commands::Commands, configuration::NodeConfiguration},
     etcd,
     identity::tls::PeerDialer,
     keyring::Keys,
@@ -184,6 +183,8 @@ impl Node {
             quorum: watch::Sender::new(false),
             members_version: AtomicU64::new(0),
             stalls: Stalls::default(),
+            findings: Findings::default(),
+            traffic: Traffic::default(),
             schemas: Schemas::default(),
             closing: CancellationToken::new(),
         });
@@ -216,10 +217,11 @@ impl Node {
         tasks.spawn(tasks::clocks::run(context.clone()));
         tasks.spawn(tasks::keyring::run(context.clone()));
         tasks.spawn(tasks::backup::run(context.clone(), backups));
+        tasks.spawn(tasks::monitoring::run(context.clone()));
         tasks.spawn(tasks::rollouts::run(context.clone()));
         tasks.spawn(tasks::service_certificates::run(
             context.clone(),
-            Issuers::of(dir.path()),
+            Commands::issuers(dir.path()),
         ));
         tasks.spawn(tasks::divergence::run(context.clone(), dir.clone()));
         let bootstrap = tokio::spawn(bootstrap::run(

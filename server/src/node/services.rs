@@ -10,8 +10,8 @@ use holdfast_proto::{
         access_server::AccessServer, audit_server::AuditServer, backup_server::BackupServer,
         certificates_server::CertificatesServer, cluster_server::ClusterServer,
         fleet_server::FleetServer, keyring_server::KeyringServer, kv_server::KvServer,
-        lease_server::LeaseServer, lock_server::LockServer, secrets_server::SecretsServer,
-        watch_server::WatchServer,
+        lease_server::LeaseServer, lock_server::LockServer, monitoring_server::MonitoringServer,
+        secrets_server::SecretsServer, watch_server::WatchServer,
     },
 };
 use tonic::{server::NamedService, transport::Server};
@@ -23,8 +23,9 @@ use crate::{
         access::service::AccessService, audit::AuditService, backup::BackupService,
         cluster::ClusterService, fleet::FleetService, health, in_flight::InFlight,
         keyring::KeyringService, kv::KvService, lease::LeaseService, lock::LockService,
-        observe::Observe, peer::PeerService, reflection::Reflection, secrets::SecretsService,
-        service_certificates::CertificatesService, serving::Running, watch::WatchService,
+        monitoring::MonitoringService, observe::Observe, peer::PeerService, reflection::Reflection,
+        secrets::SecretsService, service_certificates::CertificatesService, serving::Running,
+        watch::WatchService,
     },
     context::NodeContext,
 };
@@ -72,6 +73,9 @@ impl Serving {
             .add_service(BackupServer::new(BackupService::new(context.clone())))
             .add_service(AccessServer::new(AccessService::new(context.clone())))
             .add_service(FleetServer::new(FleetService::new(context.clone())))
+            .add_service(MonitoringServer::new(MonitoringService::new(
+                context.clone(),
+            )))
             .add_service(NodeServer::new(PeerService::new(context.clone())))
             .add_service(context.replica.service())
             .add_service(health_service)

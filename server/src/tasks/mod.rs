@@ -13,6 +13,7 @@ pub(crate) mod divergence;
 pub(crate) mod keyring;
 pub(crate) mod leader;
 pub(crate) mod membership;
+pub(crate) mod monitoring;
 pub(crate) mod quorum;
 pub(crate) mod rollouts;
 pub(crate) mod service_certificates;

@@ -21,14 +21,14 @@ use crate::{
     certificates::{
         activation, approval,
         change::{Change, Origin},
-        issuer::Issuers,
         plan, renewal, stored,
     },
     context::NodeContext,
+    dir::commands::Commands,
 };
 
 /// Runs until the node stops.
-pub(crate) async fn run(context: Arc<NodeContext>, issuers: Issuers) {
+pub(crate) async fn run(context: Arc<NodeContext>, issuers: Commands) {
     let mut renewals = Renewals::default();
     let mut ticks = tokio::time::interval(POLL_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -67,7 +67,7 @@ struct Renewals {
 }
 
 impl Renewals {
-    async fn advance(&mut self, context: &Arc<NodeContext>, issuers: &Issuers) {
+    async fn advance(&mut self, context: &Arc<NodeContext>, issuers: &Commands) {
         let now = context.now();
         let steps: Vec<(CertificateName, Step)> = {
             let state = context.replica.store().view();
@@ -146,7 +146,7 @@ fn due_at(state: &State, name: &CertificateName) -> Option<SystemTime> {
 
 async fn take(
     context: &Arc<NodeContext>,
-    issuers: &Issuers,
+    issuers: &Commands,
     name: &CertificateName,
     step: &Step,
 ) -> Result<(), String> {
@@ -155,7 +155,10 @@ async fn take(
         Step::Sign => {
             let pending = context.read(|state| approval::pending_request(state, name));
             match pending.map_err(said)? {
-                Some((issuer, request)) => Some(issuers.sign(&issuer, name, &request).await?),
+                Some((issuer, request)) => {
+                    let variable = ("HOLDFAST_CERTIFICATE", name.as_str());
+                    Some(issuers.run(&issuer, variable, &request).await?)
+                }
                 None => return Ok(()),
             }
         }

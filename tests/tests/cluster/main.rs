@@ -4,6 +4,7 @@
 
 mod access;
 mod addresses;
+mod alerts;
 mod approvals;
 mod backup;
 mod blocking;
@@ -14,6 +15,7 @@ mod config;
 mod discovery;
 mod elections;
 mod faults;
+mod findings;
 mod fleet;
 mod full_disk;
 #[cfg(debug_assertions)]

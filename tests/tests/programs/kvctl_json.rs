@@ -300,6 +300,9 @@ async fn members_and_the_status_are_printed_as_documented() {
         assert!(member.get(field).is_some(), "{field} of {member}");
     }
     assert_eq!(status["problems"], json!([]));
+    user.checked("alert set", &["alert", "set", "a", "command", "missing"])
+        .await;
+    user.checked("alert list", &["alert", "list"]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -95,7 +95,7 @@ async fn the_status_names_certificates_that_expire_soon() {
     }
     let shown = kvctl(&context, &["status"]).await.success();
     assert!(
-        shown.contains("notice: the certificate of client/soon"),
+        shown.contains("warning: the certificate of client/soon"),
         "{shown}"
     );
 }

@@ -35,7 +35,7 @@ use crate::{
 /// ```
 #[derive(Clone, Debug)]
 pub struct ClusterClient {
-    client: Client,
+    pub(super) client: Client,
 }
 
 /// The role of a member.
@@ -484,7 +484,7 @@ impl Member {
 }
 
 impl Status {
-    fn from_wire(wire: v1::StatusResponse) -> Self {
+    pub(super) fn from_wire(wire: v1::StatusResponse) -> Self {
         let header = wire.header.unwrap_or_default();
         Self {
             cluster: header.cluster,

@@ -106,6 +106,10 @@ impl Attempt {
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
+    pub(crate) fn monitoring(&self) -> v1::monitoring_client::MonitoringClient<Channel> {
+        v1::monitoring_client::MonitoringClient::new(self.channel())
+    }
+
     pub(crate) fn fleet(&self) -> v1::fleet_client::FleetClient<Channel> {
         v1::fleet_client::FleetClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)

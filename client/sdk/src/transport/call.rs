@@ -412,6 +412,9 @@ impl_has_header!(
     FleetListResponse,
     FleetForgetResponse,
     FleetAdministratorsResponse,
+    HealthResponse,
+    ListReceiversResponse,
+    TestAlertResponse,
 );
 
 /// Added to an attempt's limit before it is cancelled locally.

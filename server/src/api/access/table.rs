@@ -119,6 +119,10 @@ pub(crate) const METHODS: &[(&str, Required)] = &[
     ("holdfast.v1.Fleet/Forget", keys(&[Read, Delete])),
     // Every reader of a configuration has to know whose overrides are valid.
     ("holdfast.v1.Fleet/Administrators", keys(&[Read])),
+    ("holdfast.v1.Monitoring/Health", Required::Certificate),
+    ("holdfast.v1.Monitoring/ListReceivers", keys(&[Read])),
+    ("holdfast.v1.Monitoring/TestAlert", keys(&[Write])),
+    ("holdfast.peer.v1.Node/TestAlert", Required::Node),
     ("holdfast.peer.v1.Node/RenewLeases", Required::Node),
     ("holdfast.peer.v1.Node/LeaseRemaining", Required::Node),
     ("holdfast.peer.v1.Node/StateHash", Required::Node),

@@ -12,6 +12,7 @@ const FOR_ALL: &[&str] = &[
     "holdfast.v1.Cluster/MemberList",
     "holdfast.v1.Cluster/Join",
     "holdfast.v1.Access/Can",
+    "holdfast.v1.Monitoring/Health",
     "etcdserverpb.Cluster/MemberList",
     "etcdserverpb.Maintenance/Alarm",
     "etcdserverpb.Maintenance/Status",

@@ -64,6 +64,7 @@ const CERTIFICATES: Requirement = operators("certificates");
 const AUDIT: Requirement = operators("the audit log");
 const BACKUPS: Requirement = operators("backups");
 const POLICY: Requirement = operators("roles and identities");
+const MONITORING: Requirement = operators("findings and alerts");
 const APPROVALS: Requirement = operators("the approval of changes");
 const RETENTION: Requirement = operators("compaction and retention");
 
@@ -174,6 +175,21 @@ pub(super) const METHODS: &[Method] = &[
     row("holdfast.v1.Backup/List", Route::Read, BACKUPS),
     row("holdfast.v1.Backup/Verify", Route::WriteAndWait, BACKUPS),
     row("holdfast.v1.Backup/Fetch", Route::Stream, BACKUPS),
+    row(
+        "holdfast.v1.Monitoring/Health",
+        Route::ReadLocal,
+        MONITORING,
+    ),
+    row(
+        "holdfast.v1.Monitoring/ListReceivers",
+        Route::Read,
+        MONITORING,
+    ),
+    row(
+        "holdfast.v1.Monitoring/TestAlert",
+        Route::WriteAndWait,
+        MONITORING,
+    ),
     row("holdfast.v1.Access/RoleSet", Route::Write, POLICY),
     row("holdfast.v1.Access/RoleRemove", Route::Write, POLICY),
     row("holdfast.v1.Access/RoleList", Route::Read, POLICY),

@@ -6,10 +6,13 @@ use std::{
 };
 
 use clap::ValueEnum;
-use holdfast_client::{self as sdk, Client, Limit, MemberStatus, ReadError, Role};
+use holdfast_client::{self as sdk, Client, Finding, Limit, MemberStatus, ReadError};
 use serde_json::{Value as Json, json};
 
-use super::member::{member_json, role_name};
+use super::{
+    findings,
+    member::{member_json, role_name},
+};
 use crate::{
     child_process::StopSignals,
     convert::{
@@ -18,7 +21,7 @@ use crate::{
         time,
     },
     error::{CommandError, Exit},
-    output::{BAD, FAINT, GOOD, Output, STRONG, WARNING},
+    output::{FAINT, Output, STRONG},
     session::Session,
 };
 
@@ -50,6 +53,7 @@ struct Observed {
     status: sdk::Status,
     problems: Vec<String>,
     notices: Vec<String>,
+    findings: Vec<Finding>,
 }
 
 impl Status {
@@ -63,7 +67,7 @@ impl Status {
             None => Observed::new(&client).await?,
         };
         observed.print(session, &client)?;
-        Ok(match has_quorum(&observed.status) {
+        Ok(match observed.status.has_quorum() {
             true => ExitCode::SUCCESS,
             false => Exit::Unreachable.into(),
         })
@@ -129,7 +133,10 @@ impl Observed {
             return Err(no_response(&failed));
         };
         // The connected node may respond for itself but time out while asking its peers.
-        let status = client.cluster().status().await.unwrap_or(own);
+        let (status, findings) = match client.cluster().health().await {
+            Ok(health) => (health.status, health.findings),
+            Err(_) => (own, Vec::new()),
+        };
         let problems = problems(&status, &failed);
         let info = client.cluster().info().await.unwrap_or_default();
         let name = match info.name.is_empty() {
@@ -141,45 +148,26 @@ impl Observed {
             status,
             problems,
             notices: info.notices,
+            findings,
         })
     }
 
     fn is_healthy(&self) -> bool {
-        has_quorum(&self.status) && self.problems.is_empty()
+        self.status.has_quorum() && self.problems.is_empty()
     }
 
     fn print(&self, session: &Session, client: &Client) -> Result<(), CommandError> {
         let (status, problems) = (&self.status, &self.problems);
         if !session.is_json() {
-            show(&session.output, &self.name, status, problems)?;
-            let mut notices = self.notices.iter();
-            return notices.try_for_each(|notice| {
-                session
-                    .output
-                    .line(format_args!("{WARNING}notice{WARNING:#}: {notice}"))
-            });
+            show(&session.output, &self.name, status)?;
+            return findings::show(&session.output, problems, &self.findings);
         }
         let mut json = status_json(client.cluster_name(), status, problems);
         json["name"] = json!(self.name);
         json["notices"] = json!(self.notices);
+        json["findings"] = self.findings.iter().map(findings::json).collect();
         session.output.json(&json)
     }
-}
-
-/// Whether the leader and a majority of the voters are reachable.
-fn has_quorum(status: &sdk::Status) -> bool {
-    let voters = || {
-        status
-            .members
-            .iter()
-            .filter(|status| status.member.role == Role::Voter)
-    };
-    let reachable = voters().filter(|voter| voter.reachable).count();
-    let has_leader = status
-        .members
-        .iter()
-        .any(|member| member.leader && member.reachable);
-    has_leader && 2 * reachable > voters().count()
 }
 
 fn no_response(failed: &[(String, ReadError)]) -> CommandError {
@@ -245,12 +233,7 @@ fn problems(status: &sdk::Status, failed: &[(String, ReadError)]) -> Vec<String>
 }
 
 /// Fits into 80 columns, unless names or addresses are long.
-fn show(
-    output: &Output,
-    name: &str,
-    status: &sdk::Status,
-    problems: &[String],
-) -> Result<(), CommandError> {
+fn show(output: &Output, name: &str, status: &sdk::Status) -> Result<(), CommandError> {
     let leader = status
         .members
         .iter()
@@ -303,13 +286,7 @@ fn show(
         status.log_last,
         status.snapshot,
         newest_backup(status),
-    ))?;
-    if problems.is_empty() {
-        return output.line(format_args!("{GOOD}no problems{GOOD:#}"));
-    }
-    problems
-        .iter()
-        .try_for_each(|problem| output.line(format_args!("{BAD}problem{BAD:#}: {problem}")))
+    ))
 }
 
 fn newest_backup(status: &sdk::Status) -> String {

@@ -80,10 +80,13 @@ fn each_problem_is_reported_once() {
 #[test]
 fn quorum_needs_the_leader_and_a_majority_of_voters() {
     let (up, down) = (|id| member(id, true, ""), |id| member(id, false, ""));
-    assert!(has_quorum(&status(Some(1), vec![up(1), up(2), down(3)])));
-    assert!(!has_quorum(&status(Some(1), vec![up(1), down(2), down(3)])));
-    assert!(!has_quorum(&status(Some(1), vec![down(1), up(2), up(3)])));
-    assert!(!has_quorum(&status(None, vec![up(2), up(3)])));
+    assert!(status(Some(1), vec![up(1), up(2), down(3)]).has_quorum());
+    assert!(!status(Some(1), vec![up(1), down(2), down(3)]).has_quorum());
+    assert!(!status(Some(1), vec![down(1), up(2), up(3)]).has_quorum());
+    assert!(!status(None, vec![up(2), up(3)]).has_quorum());
+    let mut witness = up(3);
+    witness.member.role = Role::Witness;
+    assert!(status(Some(1), vec![up(1), down(2), witness]).has_quorum());
 }
 
 #[test]

@@ -1,6 +1,9 @@
 //! The status of a node and of the cluster. Needs no quorum.
 
-use std::time::{Duration, Instant};
+use std::{
+    cmp::Reverse,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
@@ -9,8 +12,8 @@ use holdfast_disk::HistoryStatus;
 use holdfast_proto::{NodeId, Timestamp, limits, v1};
 use holdfast_raft::{PeerNode, ReplicaRole, ReplicaStatus};
 
-use super::expiry;
-use crate::context::{NodeContext, peers::request_within};
+use super::{cluster, expiry, nodes};
+use crate::context::{NodeContext, findings::Finding, peers::request_within};
 
 /// Returns the status of this node.
 pub(crate) fn local(context: &NodeContext) -> v1::StatusResponse {
@@ -19,25 +22,19 @@ pub(crate) fn local(context: &NodeContext) -> v1::StatusResponse {
     let state = store.view();
     let usage = state.usage();
     let past = store.history_status();
-    let mut problems = Vec::new();
-    // A fenced node has stopped its replica, so the reason for the fence says everything.
-    let fenced = context.fence.reason().map(|why| why.to_string());
-    problems.extend(fenced.or_else(|| context.replica.failure().borrow().clone()));
-    if replica.leader.is_none() {
-        problems.push(
-            "no leader is known: writes and linearizable reads wait until a majority of the voters can \
-             reach each other"
-                .to_owned(),
-        );
-    }
+    let mut problems = Vec::from_iter(failure(context));
+    problems.extend(
+        replica
+            .leader
+            .is_none()
+            .then(|| nodes::NO_LEADER.to_owned()),
+    );
     problems.extend(context.audit.problem());
-    problems.extend(rotation_problem(&state));
-    problems.extend(override_problem(context, &state));
-    if !matches!(past, HistoryStatus::Ready) {
-        problems.push(format!(
-            "the version history is {past}; reads of older versions wait for it"
-        ));
-    }
+    problems.extend(descriptions(cluster::problems(
+        &state,
+        now(context, &state),
+    )));
+    problems.extend(history_problem(&past));
     v1::StatusResponse {
         header: context.header(state.revision()),
         leader: replica.leader.map_or(0, |leader| leader.0),
@@ -63,10 +60,10 @@ pub(crate) fn local(context: &NodeContext) -> v1::StatusResponse {
 }
 
 /// Returns the status of this node and, requested in parallel, of its peers.
-pub(super) async fn gather(context: &NodeContext) -> v1::StatusResponse {
+pub(crate) async fn gather(context: &NodeContext) -> v1::StatusResponse {
     let mut answer = local(context);
     let replica = context.replica.status();
-    let members = context.read(super::members);
+    let members = context.read(members);
     let own = answer.members.pop();
     let asked: FuturesUnordered<_> = members
         .into_iter()
@@ -101,14 +98,37 @@ pub(super) async fn gather(context: &NodeContext) -> v1::StatusResponse {
         };
     }
     rows.sort_by_key(|row| row.member.as_ref().map_or(0, |member| member.id));
-    answer.problems.extend(problems_of(&rows, &replica));
-    answer.problems.extend(stall_problems(&rows, &answer.heard));
     answer.members = rows;
+    let problems = context.read(|state| problems(&answer, state, now(context, state)));
+    answer.problems = descriptions(problems).collect();
     answer
 }
 
+/// The findings that the status lists as problems, most severe first. Scripts wait for their end before they restart the
+/// next node.
+pub(super) fn problems(status: &v1::StatusResponse, state: &State, now: Timestamp) -> Vec<Finding> {
+    let mut problems = nodes::problems(status);
+    problems.extend(cluster::problems(state, now));
+    problems.sort_by_key(|problem| Reverse(problem.severity));
+    problems
+}
+
+/// Returns cluster time. The state's clock lags while there are no writes.
+pub(super) fn now(context: &NodeContext, state: &State) -> Timestamp {
+    Timestamp::from_millis(context.replica.now_ms()).max(state.clock())
+}
+
+/// Lists the current members.
+pub(crate) fn members(state: &State) -> Vec<v1::Member> {
+    state
+        .members()
+        .filter(|member| !member.removed)
+        .map(|member| member.to_wire())
+        .collect()
+}
+
 /// Reduces a status to what a client needs to find the leader.
-pub(super) fn for_strangers(status: v1::StatusResponse) -> v1::StatusResponse {
+pub(crate) fn for_strangers(status: v1::StatusResponse) -> v1::StatusResponse {
     let members = status.members.into_iter().map(|row| v1::MemberStatus {
         member: row.member,
         leader: row.leader,
@@ -126,30 +146,20 @@ pub(super) fn for_strangers(status: v1::StatusResponse) -> v1::StatusResponse {
     }
 }
 
-/// Reports that two CAs are trusted during a rotation.
-fn rotation_problem(state: &State) -> Option<String> {
-    let next = state.next_authority()?;
-    let cause = next.cause.as_ref()?;
-    let removed = cause.member.and_then(|member| state.member(member));
-    let why = removed.map_or_else(String::new, |member| format!(" because of {}", member.name));
-    Some(format!(
-        "the cluster CA is being replaced{why}; the old one is trusted until {} completes this with `kvctl ca \
-         replace`",
-        cause.author
-    ))
+fn descriptions(findings: Vec<Finding>) -> impl Iterator<Item = String> {
+    findings.into_iter().map(|finding| finding.description)
 }
 
-/// Reports active emergency overrides.
-fn override_problem(context: &NodeContext, state: &State) -> Option<String> {
-    let now = Timestamp::from_millis(context.replica.now_ms()).max(state.clock());
-    let count = match state.fleet().overridden(now) {
-        0 => return None,
-        1 => "one instance uses".to_owned(),
-        count => format!("{count} instances use"),
-    };
-    Some(format!(
-        "{count} an emergency override instead of the stored values; see `kvctl fleet`"
-    ))
+/// Why this node serves nothing.
+fn failure(context: &NodeContext) -> Option<String> {
+    // A fenced node has stopped its replica, so the reason for the fence says everything.
+    let fenced = context.fence.reason().map(|why| why.to_string());
+    fenced.or_else(|| context.replica.failure().borrow().clone())
+}
+
+fn history_problem(history: &HistoryStatus) -> Option<String> {
+    (!matches!(history, HistoryStatus::Ready))
+        .then(|| format!("the version history is {history}; reads of older versions wait for it"))
 }
 
 /// Returns when the leader last received a message from each peer, and how long it has not caught up.
@@ -163,30 +173,9 @@ fn heard(context: &NodeContext, replica: &ReplicaStatus) -> Vec<v1::Heard> {
     peers.collect()
 }
 
-/// Reports members that respond, but do not receive the log.
-fn stall_problems(rows: &[v1::MemberStatus], heard: &[v1::Heard]) -> Vec<String> {
-    let stalled = |member: &v1::Member| {
-        let of_it = heard.iter().find(|heard| heard.member == member.id)?;
-        let time = Duration::from_millis(of_it.stalled_ms);
-        (time >= MAX_STALL).then_some(time.as_secs())
-    };
-    let reachable = rows.iter().filter(|row| row.reachable);
-    reachable
-        .filter_map(|row| {
-            let member = row.member.as_ref()?;
-            let (name, seconds, address) = (&member.name, stalled(member)?, &member.address);
-            Some(format!(
-                "{name} is {} entries behind the leader and has not caught up for {seconds} s; can the \
-                 leader reach it at {address}?",
-                row.lag
-            ))
-        })
-        .collect()
-}
-
 /// Returns a member with its current role in Raft: a future voter does not count for a majority before
 /// its promotion.
-pub(super) fn as_it_votes(member: v1::Member, replica: &ReplicaStatus) -> v1::Member {
+pub(crate) fn as_it_votes(member: v1::Member, replica: &ReplicaStatus) -> v1::Member {
     let role = match (replica.voters.contains(&NodeId(member.id)), member.role()) {
         (true, v1::Role::Witness) => v1::Role::Witness,
         (true, _) => v1::Role::Voter,
@@ -206,8 +195,8 @@ fn own_row(
     let store = context.replica.store();
     let member = state.members().find(|member| member.id == context.id)?;
     let applied = store.applied();
-    let problem = match (context.fence.reason(), replica.role) {
-        (Some(why), _) => why.to_string(),
+    let problem = match (failure(context), replica.role) {
+        (Some(why), _) => why,
         (None, ReplicaRole::Stopped) => "its replica has stopped; see its log".to_owned(),
         _ => context.clocks.problem().unwrap_or_default(),
     };
@@ -232,7 +221,33 @@ fn own_row(
         backup_problem: context.backups.problem(),
         clients_to_renew: context.ca.clients_to_renew(),
         commands_version: COMMANDS_VERSION,
+        report: Some(own_report(context)),
     })
+}
+
+fn own_report(context: &NodeContext) -> v1::NodeReport {
+    let (replica, dir) = (&context.replica, context.backups.dir());
+    let (disk_bytes, disk_free_bytes) = rustix::fs::statvfs(dir.data()).map_or((0, 0), |disk| {
+        let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+        (bytes(disk.f_blocks), bytes(disk.f_bavail))
+    });
+    v1::NodeReport {
+        clock_problem: context.clocks.problem().unwrap_or_default(),
+        audit_problem: context.audit.problem().unwrap_or_default(),
+        history_problem: history_problem(&replica.store().history_status()).unwrap_or_default(),
+        disk_problem: replica.disk_problem().unwrap_or_default(),
+        disk_bytes,
+        disk_free_bytes,
+        sync_ms: replica.sync_time().unwrap_or_default().as_millis() as u64,
+        backup_every_ms: dir
+            .configuration()
+            .backup
+            .every_seconds
+            .saturating_mul(1_000),
+        backup_drilled_at_ms: context.backups.drilled_at_ms(),
+        reads: context.traffic.reads(),
+        writes: context.traffic.writes(),
+    }
 }
 
 fn peer_row(
@@ -282,60 +297,6 @@ async fn ask(context: &NodeContext, member: &v1::Member) -> Option<v1::StatusRes
     Some(answer.ok()?.ok()?.into_inner())
 }
 
-fn problems_of(rows: &[v1::MemberStatus], replica: &ReplicaStatus) -> Vec<String> {
-    let name = |row: &v1::MemberStatus| {
-        row.member
-            .as_ref()
-            .map_or_else(String::new, |member| member.name.clone())
-    };
-    let mut problems: Vec<String> = rows
-        .iter()
-        .filter(|row| !row.problem.is_empty() && !row.reachable)
-        .chain(
-            rows.iter()
-                .filter(|row| !row.problem.is_empty() && row.reachable),
-        )
-        .map(|row| format!("{}: {}", name(row), row.problem))
-        .collect();
-    let closed = rows.iter().filter(|row| !row.keyring_problem.is_empty());
-    problems.extend(closed.map(|row| {
-        format!(
-            "{}: it cannot open the keyring: {}",
-            name(row),
-            row.keyring_problem
-        )
-    }));
-    let late = rows.iter().filter(|row| !row.backup_problem.is_empty());
-    problems.extend(late.map(|row| format!("{}: {}", name(row), row.backup_problem)));
-    let is_voter = |row: &&v1::MemberStatus| {
-        row.member
-            .as_ref()
-            .is_some_and(|member| replica.voters.contains(&NodeId(member.id)))
-    };
-    let up = rows
-        .iter()
-        .filter(is_voter)
-        .filter(|row| row.reachable)
-        .count();
-    let voters = replica.voters.len();
-    if up * 2 <= voters {
-        problems.insert(
-            0,
-            format!("{up} of {voters} voters answer; most of them must run for writes to go on"),
-        );
-    } else if voters > 1 && (up - 1) * 2 <= voters && up < voters {
-        problems.push(format!(
-            "{up} of {voters} voters answer; if one more fails, writes stop"
-        ));
-    }
-    problems.extend(
-        rows.iter()
-            .filter(|row| row.reachable && row.lag > MAX_LAG)
-            .map(|row| format!("{} is {} entries behind the leader", name(row), row.lag)),
-    );
-    problems
-}
-
 fn limits_of(state: &State) -> Vec<v1::Limit> {
     let usage = state.usage();
     let limit = |name: &str, used: u64, most: u64, unit: &str| v1::Limit {
@@ -383,7 +344,3 @@ fn limits_of(state: &State) -> Vec<v1::Limit> {
 
 /// A peer that needs longer counts as unreachable.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
-/// Report a member that has made no progress for this time, although it is behind.
-const MAX_STALL: Duration = Duration::from_secs(10);
-/// Report a lag above this number of entries.
-const MAX_LAG: u64 = 10_000;

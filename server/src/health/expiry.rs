@@ -2,15 +2,21 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_client::certificates::{
-    CertificateChain, CertificateName, CertificatePart, CertificatePurpose, CertificateSource,
+use holdfast_client::{
+    Severity,
+    certificates::{
+        CertificateChain, CertificateName, CertificatePart, CertificatePurpose, CertificateSource,
+    },
 };
 use holdfast_core::State;
 use rustls_pki_types::CertificateDer;
 
 use crate::{
     certificates::{renewal, stored},
-    context::NodeContext,
+    context::{
+        NodeContext,
+        findings::{Finding, Visibility},
+    },
 };
 
 /// A certificate that expires soon.
@@ -23,34 +29,65 @@ struct Expiring {
     command: String,
     /// How long before its expiry this is reported.
     notice: Duration,
+    visibility: Visibility,
 }
 
-/// What to renew, the most urgent first. Nodes renew their own certificates.
+/// Certificates to renew, and renewals that failed.
+pub(super) fn findings(context: &NodeContext, state: &State) -> Vec<Finding> {
+    let now = context.now();
+    let expiring = expiring(state, &context.trust.own(), now);
+    let expiring = expiring.iter().map(|one| one.finding(since_1970(now)));
+    expiring.chain(not_renewed(state)).collect()
+}
+
+impl Expiring {
+    fn finding(&self, now_ms: u64) -> Finding {
+        let left = self.at.checked_sub(now_ms);
+        let severity = match left.unwrap_or(0) {
+            left if left < millis(DAY) => Severity::Critical,
+            left if left < millis(NOTICE) => Severity::Warning,
+            _ => Severity::Notice,
+        };
+        let when = left.map_or("has expired".to_owned(), |left| {
+            format!("expires in {}", days(left))
+        });
+        let description = format!("the certificate of {} {when}", self.what);
+        Finding::new(
+            "certificate-expiring",
+            severity,
+            &self.what,
+            description,
+            &self.command,
+        )
+        .visible_to(self.visibility.clone())
+    }
+}
+
+fn not_renewed(state: &State) -> impl Iterator<Item = Finding> {
+    stored::names(state).into_iter().filter_map(|name| {
+        let why = stored::text(state, &name.key(CertificatePart::Problem))?;
+        let finding = Finding::new(
+            "certificate-not-renewed",
+            Severity::Warning,
+            name.as_str(),
+            format!("the certificate {name} could not be renewed: {why}"),
+            format!("kvctl certificate renew {name}"),
+        );
+        Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
+    })
+}
+
+/// What to renew as text, the most urgent first. Nodes renew their own certificates.
 pub(super) fn notices(context: &NodeContext, state: &State) -> Vec<String> {
     let now = context.now();
-    let now_ms = since_1970(now);
     let expiring = expiring(state, &context.trust.own(), now);
     let more = expiring.len().saturating_sub(MAX_NOTICES);
-    let mut notices: Vec<String> = expiring
-        .iter()
-        .take(MAX_NOTICES)
-        .map(|one| {
-            let when = match one.at.checked_sub(now_ms) {
-                None => "has expired".to_owned(),
-                Some(left) => format!("expires in {}", days(left)),
-            };
-            format!(
-                "the certificate of {} {when}; renew it with `{}`",
-                one.what, one.command
-            )
-        })
+    let urgent = expiring.iter().take(MAX_NOTICES);
+    let mut notices: Vec<String> = urgent
+        .map(|one| one.finding(since_1970(now)))
+        .map(|one| format!("{}; renew it with `{}`", one.description, one.solution))
+        .chain(not_renewed(state).map(|one| one.description))
         .collect();
-    notices.extend(stored::names(state).iter().filter_map(|name| {
-        let why = stored::text(state, &name.key(CertificatePart::Problem))?;
-        Some(format!(
-            "the certificate {name} could not be renewed: {why}"
-        ))
-    }));
     if more > 0 {
         notices.push(format!(
             "{more} more certificates expire soon; see `kvctl identity list`, `kvctl certificate list` and `kvctl \
@@ -90,6 +127,7 @@ fn cluster_ca(certificate: &CertificateDer<'static>) -> Option<Expiring> {
         what: "the cluster CA".to_owned(),
         command: "kvctl ca replace".to_owned(),
         notice: CA_NOTICE,
+        visibility: Visibility::All,
     })
 }
 
@@ -104,6 +142,7 @@ fn identities(state: &State) -> Vec<Expiring> {
             what: identity.to_string(),
             command: format!("kvctl identity issue {name}"),
             notice: NOTICE,
+            visibility: Visibility::Administrators,
         })
     });
     valid.collect()
@@ -141,6 +180,7 @@ fn service(state: &State, name: &CertificateName, now: SystemTime) -> Option<Exp
             _ => format!("kvctl certificate renew {name}"),
         },
         notice: NOTICE,
+        visibility: Visibility::Prefix(name.prefix().into()),
     })
 }
 
@@ -149,7 +189,7 @@ fn since_1970(time: SystemTime) -> u64 {
     since.map_or(0, |since| since.as_millis() as u64)
 }
 
-fn days(ms: u64) -> String {
+pub(super) fn days(ms: u64) -> String {
     match ms / millis(DAY) {
         0 => "less than a day".to_owned(),
         1 => "1 day".to_owned(),

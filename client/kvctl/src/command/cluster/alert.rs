@@ -1,0 +1,159 @@
+//! `alert`: who is notified of findings, and when.
+
+mod rule;
+mod set;
+
+use std::process::ExitCode;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use holdfast_client::{AlertError, ReceiverName};
+use serde_json::json;
+
+use crate::{convert::time, error::CommandError, session::Session};
+
+/// Notify people of findings by webhook, chat, e-mail or a command
+#[derive(Debug, clap::Args)]
+pub(crate) struct Alert {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    Set(set::Set),
+    Rule(rule::Rule),
+    /// List the receivers with their rules and last deliveries
+    List,
+    /// Send a test notification from each node; exits with 1 unless all are delivered
+    Test {
+        /// Name of the receiver [default: all]
+        name: Option<ReceiverName>,
+    },
+    /// Remove a receiver and its rule
+    Remove {
+        /// Name of the receiver
+        name: ReceiverName,
+    },
+}
+
+impl Alert {
+    pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
+        match self.action {
+            Action::Set(set) => set.run(session).await?,
+            Action::Rule(rule) => rule.run(session).await?,
+            Action::List => list(session).await?,
+            Action::Test { name } => return test(session, name).await,
+            Action::Remove { name } => {
+                session.connect().await?.alerts().remove(&name).await?;
+                done(session, &name, "was removed")?;
+            }
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+async fn list(session: &Session) -> Result<(), CommandError> {
+    let receivers = session.connect().await?.alerts().list().await?;
+    if session.is_json() {
+        let each = receivers.iter().map(|receiver| {
+            json!({
+                "name": receiver.name,
+                "destination": receiver.destination,
+                "secret": receiver.is_secret,
+                "rule": receiver.rule,
+                "delivered_at": receiver.delivered_at.map(time::rfc3339),
+                "problem": receiver.problem,
+            })
+        });
+        return session
+            .output
+            .json(&json!({ "receivers": each.collect::<Vec<_>>() }));
+    }
+    if receivers.is_empty() {
+        session.output.info(NO_RECEIVERS);
+        return Ok(());
+    }
+    let rows = receivers.into_iter().map(|receiver| {
+        [
+            receiver.name,
+            receiver.destination,
+            rule::describe(&receiver.rule),
+            receiver.delivered_at.map(time::short).unwrap_or_default(),
+            receiver.problem.unwrap_or_default(),
+        ]
+    });
+    session.output.rows(
+        ["NAME", "DESTINATION", "RULE", "DELIVERED (UTC)", "PROBLEM"],
+        rows.collect(),
+    )
+}
+
+async fn test(session: &Session, name: Option<ReceiverName>) -> Result<ExitCode, CommandError> {
+    let alerts = session.connect().await?.alerts();
+    let names: Vec<ReceiverName> = match name {
+        Some(name) => vec![name],
+        None => alerts
+            .list()
+            .await?
+            .iter()
+            .flat_map(|receiver| receiver.name.parse())
+            .collect(),
+    };
+    if names.is_empty() {
+        return Err(CommandError::failed(NO_RECEIVERS));
+    }
+    let mut results = Vec::new();
+    for name in names {
+        let deliveries = alerts.test(&name).await?.into_iter();
+        results
+            .extend(deliveries.map(|delivery| (name.to_string(), delivery.node, delivery.problem)));
+    }
+    let has_failed = results.iter().any(|(.., problem)| problem.is_some());
+    let results = results.into_iter();
+    if session.is_json() {
+        let each = results
+            .map(|(name, node, problem)| json!({ "name": name, "node": node, "problem": problem }));
+        session
+            .output
+            .json(&json!({ "deliveries": each.collect::<Vec<_>>() }))?;
+    } else {
+        let rows = results
+            .map(|(name, node, problem)| [name, node, problem.unwrap_or("delivered".to_owned())]);
+        session
+            .output
+            .rows(["RECEIVER", "FROM", "RESULT"], rows.collect())?;
+    }
+    Ok(ExitCode::from(u8::from(has_failed)))
+}
+
+fn done(session: &Session, name: &ReceiverName, result: &str) -> Result<(), CommandError> {
+    match session.is_json() {
+        true => session.output.json(&json!({ "name": name.to_string() })),
+        false => session.output.line(format_args!("{name} {result}")),
+    }
+}
+
+/// Accepts the names of `values`.
+fn one_of<T: Copy + Send + Sync>(
+    values: &'static [T],
+    name: fn(T) -> &'static str,
+) -> impl TypedValueParser<Value = T> {
+    PossibleValuesParser::new(values.iter().copied().map(name)).map(move |chosen| {
+        let mut values = values.iter().copied();
+        values
+            .find(|value| name(*value) == chosen)
+            .expect("clap accepts only these names")
+    })
+}
+
+impl From<AlertError> for CommandError {
+    fn from(error: AlertError) -> Self {
+        match error {
+            AlertError::Write(error) => error.into(),
+            AlertError::Invalid(why) => Self::usage(format!("{why}; nothing was changed")),
+            other => Self::failed(other.to_string()),
+        }
+    }
+}
+
+const NO_RECEIVERS: &str = "there are no receivers; add one with `kvctl alert set`";

@@ -1,0 +1,78 @@
+//! Findings as text and JSON.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use holdfast_client::{Finding, Severity};
+use serde_json::{Value as Json, json};
+
+use crate::{
+    convert::{
+        text::{count, escape},
+        time,
+    },
+    error::CommandError,
+    output::{BAD, FAINT, GOOD, Output, WARNING},
+};
+
+/// Prints what does not work now, and then the other findings.
+pub(super) fn show(
+    output: &Output,
+    problems: &[String],
+    findings: &[Finding],
+) -> Result<(), CommandError> {
+    let advise = |finding: &Finding| {
+        let (since, solution) = (time::short(finding.since), escape(&finding.solution));
+        output.line(format_args!(
+            "  {FAINT}{} since {since}:{FAINT:#} {solution}",
+            finding.id
+        ))
+    };
+    for problem in problems {
+        output.line(format_args!("{BAD}problem{BAD:#}: {problem}"))?;
+        findings
+            .iter()
+            .filter(|finding| finding.description == *problem)
+            .try_for_each(advise)?;
+    }
+    if problems.is_empty() {
+        match findings.len() {
+            0 => output.line(format_args!("{GOOD}no problems{GOOD:#}"))?,
+            more => output.line(format_args!(
+                "no problems with the nodes now, but {}:",
+                count(more as u64, "finding")
+            ))?,
+        }
+    }
+    for finding in findings
+        .iter()
+        .filter(|finding| !problems.contains(&finding.description))
+    {
+        let style = if finding.severity == Severity::Critical {
+            BAD
+        } else {
+            WARNING
+        };
+        output.line(format_args!(
+            "{style}{}{style:#}: {}",
+            finding.severity,
+            escape(&finding.description)
+        ))?;
+        advise(finding)?;
+    }
+    Ok(())
+}
+
+pub(super) fn json(finding: &Finding) -> Json {
+    json!({
+        "id": finding.id,
+        "severity": finding.severity,
+        "subject": finding.subject,
+        "since": time::rfc3339(finding.since),
+        "description": finding.description,
+        "solution": finding.solution,
+    })
+}
+
+/// Accepts the ids of findings.
+pub(super) fn id_parser() -> impl TypedValueParser<Value = String> {
+    PossibleValuesParser::new(Finding::IDS)
+}

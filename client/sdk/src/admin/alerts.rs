@@ -1,0 +1,190 @@
+//! Alerts: who is notified of findings, and when.
+
+mod name;
+mod receiver;
+mod rule;
+
+use std::time::Duration;
+
+use holdfast_proto::{Timestamp, Value, v1};
+
+pub use self::{
+    name::ReceiverName,
+    receiver::{AlertReceiver, ReceiverKind},
+    rule::AlertRule,
+};
+use crate::{Client, Condition, Operation, PutOptions, ReadError, Transaction, WriteError};
+
+/// Sets up alerts. Created by [`Client::alerts`].
+///
+/// ```no_run
+/// use holdfast_client::{AlertReceiver, AlertRule, Client, ReceiverKind, Severity};
+///
+/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let name = "on-call".parse()?;
+/// let receiver = AlertReceiver::new(ReceiverKind::Webhook, "https://pager.example.com/holdfast");
+/// client.alerts().set_receiver(&name, &receiver).await?;
+/// let mut rule = AlertRule::default();
+/// rule.severity = Severity::Critical;
+/// client.alerts().set_rule(&name, &rule).await?;
+/// for delivery in client.alerts().test(&name).await? {
+///     println!("{}: {:?}", delivery.node, delivery.problem);
+/// }
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug)]
+pub struct AlertsClient {
+    client: Client,
+}
+
+/// A receiver without its credentials.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReceiverStatus {
+    /// Its name.
+    pub name: String,
+    /// Its kind, and its host or command.
+    pub destination: String,
+    /// Whether it is stored as a secret.
+    pub is_secret: bool,
+    /// The rule in use.
+    pub rule: AlertRule,
+    /// When the leader last delivered a notification, in cluster time.
+    pub delivered_at: Option<Timestamp>,
+    /// Why the last delivery failed, or what is wrong with its settings.
+    pub problem: Option<String>,
+}
+
+/// The result of a test notification.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TestDelivery {
+    /// The node that sent it.
+    pub node: String,
+    /// Why it was not delivered.
+    pub problem: Option<String>,
+}
+
+/// Why alerts were not changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AlertError {
+    /// A name, receiver or rule is invalid. The message contains no credentials.
+    #[error("{0}")]
+    Invalid(String),
+    /// There is no receiver with this name.
+    #[error("there is no receiver {0}; see `kvctl alert list`")]
+    Missing(ReceiverName),
+    /// The write failed.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+}
+
+impl Client {
+    /// Sets up alerts.
+    pub fn alerts(&self) -> AlertsClient {
+        AlertsClient {
+            client: self.clone(),
+        }
+    }
+}
+
+impl AlertsClient {
+    /// Adds or replaces a receiver, and keeps its rule. One with credentials is stored as a secret.
+    pub async fn set_receiver(
+        &self,
+        name: &ReceiverName,
+        receiver: &AlertReceiver,
+    ) -> Result<(), AlertError> {
+        receiver.check()?;
+        let (key, json) = (name.receiver_key(), receiver.to_json());
+        if receiver.is_secret() {
+            self.client.secrets().put(key, json).await?;
+        } else {
+            let options = PutOptions {
+                replace_secret: true,
+                ..PutOptions::default()
+            };
+            self.client
+                .put_with(key, Value::Json(json), options)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the rule of a receiver.
+    pub async fn set_rule(&self, name: &ReceiverName, rule: &AlertRule) -> Result<(), AlertError> {
+        rule.check()?;
+        let put = Operation::put(&name.rule_key(), Value::Json(rule.to_json()));
+        self.change(name, [put]).await
+    }
+
+    /// Removes a receiver with its rule.
+    pub async fn remove(&self, name: &ReceiverName) -> Result<(), AlertError> {
+        let keys = [name.receiver_key(), name.rule_key(), name.ledger_key()];
+        self.change(name, keys.each_ref().map(Operation::delete))
+            .await
+    }
+
+    /// Lists the receivers by name.
+    pub async fn list(&self) -> Result<Vec<ReceiverStatus>, ReadError> {
+        let response = self
+            .client
+            .call(self.client.read_call(), |attempt| async move {
+                let request = attempt.request(v1::ListReceiversRequest {});
+                attempt.monitoring().list_receivers(request).await
+            });
+        let receivers = response.await?.message.receivers.into_iter();
+        let receivers = receivers.map(|wire| ReceiverStatus {
+            name: wire.name,
+            destination: wire.destination,
+            is_secret: wire.secret,
+            rule: serde_json::from_str(&wire.rule).unwrap_or_default(),
+            delivered_at: (wire.delivered_at_ms != 0)
+                .then(|| Timestamp::from_millis(wire.delivered_at_ms)),
+            problem: Some(wire.problem).filter(|problem| !problem.is_empty()),
+        });
+        Ok(receivers.collect())
+    }
+
+    /// Sends a test notification from each node that serves clients, since any of them may lead. Takes up to 30 s.
+    pub async fn test(&self, name: &ReceiverName) -> Result<Vec<TestDelivery>, ReadError> {
+        let mut call = self.client.write_call();
+        call.timeout = call.timeout.max(TEST_TIMEOUT);
+        call.attempt_timeout = call.timeout;
+        call.hedge = false;
+        let response = self.client.call(call, |attempt| async move {
+            let request = attempt.request(v1::TestAlertRequest {
+                receiver: name.to_string(),
+            });
+            attempt.monitoring().test_alert(request).await
+        });
+        let deliveries = response.await?.message.deliveries.into_iter();
+        let deliveries = deliveries.map(|wire| TestDelivery {
+            node: wire.node,
+            problem: Some(wire.problem).filter(|problem| !problem.is_empty()),
+        });
+        Ok(deliveries.collect())
+    }
+
+    /// Applies operations if the receiver exists.
+    async fn change<const N: usize>(
+        &self,
+        name: &ReceiverName,
+        operations: [Operation; N],
+    ) -> Result<(), AlertError> {
+        let change = Transaction::new().when(Condition::exists(&name.receiver_key()));
+        let change = operations.into_iter().fold(change, Transaction::then);
+        match self.client.transact(change, "").await?.succeeded {
+            true => Ok(()),
+            false => Err(AlertError::Missing(name.clone())),
+        }
+    }
+}
+
+fn invalid(why: impl Into<String>) -> AlertError {
+    AlertError::Invalid(why.into())
+}
+
+/// Longer than a node waits for a receiver.
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -1,0 +1,65 @@
+//! The name of a receiver, and the keys that belong to it.
+
+use std::{fmt, str::FromStr};
+
+use holdfast_proto::{Key, KeyRange};
+
+use super::{AlertError, invalid};
+
+/// The name of a receiver of alerts: 1 to 63 of `a-z`, `0-9` and `-`, not beginning with `-`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct ReceiverName(String);
+
+impl ReceiverName {
+    /// All settings of alerts are keys below this prefix.
+    pub const PREFIX: &str = "holdfast/alerts/";
+
+    /// The keys of all receivers.
+    #[doc(hidden)]
+    pub fn receivers() -> KeyRange {
+        KeyRange::prefix(format!("{}receivers/", Self::PREFIX))
+    }
+
+    /// The key of the receiver.
+    pub fn receiver_key(&self) -> Key {
+        self.key("receivers")
+    }
+
+    /// The key of its rule.
+    pub fn rule_key(&self) -> Key {
+        self.key("rules")
+    }
+
+    /// The key in which the leader records what it has sent.
+    #[doc(hidden)]
+    pub fn ledger_key(&self) -> Key {
+        self.key("sent")
+    }
+
+    fn key(&self, folder: &str) -> Key {
+        Key::new(format!("{}{folder}/{self}", Self::PREFIX)).expect("a name is shorter than a key")
+    }
+}
+
+impl FromStr for ReceiverName {
+    type Err = AlertError;
+
+    fn from_str(name: &str) -> Result<Self, AlertError> {
+        let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+        match (1..=63).contains(&name.len())
+            && name.bytes().all(is_allowed)
+            && !name.starts_with('-')
+        {
+            true => Ok(Self(name.to_owned())),
+            false => Err(invalid(
+                "the name of a receiver has 1 to 63 of a-z, 0-9 and '-', such as on-call",
+            )),
+        }
+    }
+}
+
+impl fmt::Display for ReceiverName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}

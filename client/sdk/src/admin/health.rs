@@ -1,0 +1,219 @@
+//! Health findings: everything in a cluster that needs attention.
+
+use std::fmt;
+
+use holdfast_proto::{NodeId, Timestamp, v1};
+use serde::{Deserialize, Serialize};
+
+use crate::{ClusterClient, ReadError, Role, Status, error::Failure};
+
+/// The status of a cluster and its findings, as seen by one node.
+///
+/// ```no_run
+/// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+/// for finding in client.cluster().health().await?.findings {
+///     println!("{}: {}; run `{}`", finding.severity, finding.description, finding.solution);
+/// }
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClusterHealth {
+    /// Members and limits.
+    pub status: Status,
+    /// The cluster's name for people. Empty from older nodes.
+    pub name: String,
+    /// Most severe first. Without those about identities and prefixes that the caller may not list.
+    pub findings: Vec<Finding>,
+    /// One entry for each reachable node.
+    pub traffic: Vec<Traffic>,
+}
+
+/// Something that needs attention. Id and subject together identify it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Finding {
+    /// Its kind: one of [`Finding::IDS`], or another one from a newer node. Older nodes know only `problem`.
+    pub id: String,
+    /// How urgent it is.
+    pub severity: Severity,
+    /// A node, certificate, prefix or receiver, or `cluster`.
+    pub subject: String,
+    /// When the responding node first saw it, in cluster time.
+    pub since: Timestamp,
+    /// What is wrong.
+    pub description: String,
+    /// The command that solves it, or that shows its cause.
+    pub solution: String,
+}
+
+/// How urgent a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// Worth knowing.
+    Notice,
+    /// Act soon.
+    Warning,
+    /// Act now: something does not work.
+    Critical,
+}
+
+/// Requests for keys and secrets that a node has received from clients since its start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Traffic {
+    /// The node.
+    pub node: NodeId,
+    /// Number of reads.
+    pub reads: u64,
+    /// Number of writes and transactions.
+    pub writes: u64,
+}
+
+impl ClusterClient {
+    /// Returns the status with everything that needs attention. Needs no majority.
+    ///
+    /// An older node, or an agent that allows only the status, provides just [`Status::problems`] as findings.
+    pub async fn health(&self) -> Result<ClusterHealth, ReadError> {
+        let response = self
+            .client
+            .call(self.client.read_call(), |attempt| async move {
+                let request = attempt.request(v1::HealthRequest {});
+                attempt.monitoring().health(request).await
+            });
+        match response.await {
+            Ok(response) => Ok(ClusterHealth::from_wire(response.message)),
+            Err(Failure::Refused(_)) => self.status().await.map(ClusterHealth::from),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+}
+
+impl ClusterHealth {
+    fn from_wire(wire: v1::HealthResponse) -> Self {
+        let status = wire.status.unwrap_or_default();
+        let traffic = status.members.iter().filter_map(|row| {
+            let report = row.report.as_ref()?;
+            Some(Traffic {
+                node: NodeId(row.member.as_ref()?.id),
+                reads: report.reads,
+                writes: report.writes,
+            })
+        });
+        Self {
+            name: status.cluster_name.clone(),
+            findings: wire.findings.into_iter().map(Finding::from_wire).collect(),
+            traffic: traffic.collect(),
+            status: Status::from_wire(status),
+        }
+    }
+}
+
+/// Takes the problems of a status as findings.
+impl From<Status> for ClusterHealth {
+    fn from(status: Status) -> Self {
+        let findings = status.problems.iter().map(|problem| Finding {
+            id: "problem".to_owned(),
+            severity: match status.has_quorum() {
+                true => Severity::Warning,
+                false => Severity::Critical,
+            },
+            subject: "cluster".to_owned(),
+            since: status.cluster_time,
+            description: problem.clone(),
+            solution: "kvctl status".to_owned(),
+        });
+        Self {
+            name: String::new(),
+            findings: findings.collect(),
+            traffic: Vec::new(),
+            status,
+        }
+    }
+}
+
+impl Status {
+    /// Whether the leader and a majority of the voters and witnesses are reachable.
+    pub fn has_quorum(&self) -> bool {
+        let voters = || {
+            self.members
+                .iter()
+                .filter(|row| row.member.role != Role::Learner)
+        };
+        let reachable = voters().filter(|row| row.reachable).count();
+        voters().any(|row| row.leader && row.reachable) && 2 * reachable > voters().count()
+    }
+}
+
+impl Finding {
+    /// The kinds of findings of this version.
+    pub const IDS: &[&str] = &[
+        "no-quorum",
+        "no-leader",
+        "quorum-at-risk",
+        "two-voters",
+        "node-down",
+        "node-failed",
+        "node-lagging",
+        "clock-wrong",
+        "keyring-closed",
+        "audit-failed",
+        "history-unavailable",
+        "disk-full",
+        "disk-nearly-full",
+        "disk-slow",
+        "mixed-versions",
+        "backup-failed",
+        "backup-missing",
+        "backup-old",
+        "backup-untested",
+        "recovery-unverified",
+        "ca-rotation",
+        "certificate-expiring",
+        "certificate-not-renewed",
+        "certificate-not-served",
+        "client-silent",
+        "client-stale",
+        "client-rejected",
+        "client-unhealthy",
+        "hook-failed",
+        "override-active",
+        "alert-failed",
+    ];
+
+    fn from_wire(wire: v1::Finding) -> Self {
+        Self {
+            severity: match wire.severity() {
+                v1::Severity::Notice => Severity::Notice,
+                v1::Severity::Warning | v1::Severity::Unspecified => Severity::Warning,
+                v1::Severity::Critical => Severity::Critical,
+            },
+            id: wire.id,
+            subject: wire.subject,
+            since: Timestamp::from_millis(wire.since_ms),
+            description: wire.description,
+            solution: wire.solution,
+        }
+    }
+}
+
+impl Severity {
+    /// Most severe first.
+    pub const ALL: [Self; 3] = [Self::Critical, Self::Warning, Self::Notice];
+
+    /// Its name in lower case.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Notice => "notice",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+impl fmt::Display for Severity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}

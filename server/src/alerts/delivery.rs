@@ -1,0 +1,50 @@
+//! Brings a notification to its receiver.
+
+#[cfg(feature = "alerts")]
+mod email;
+#[cfg(feature = "alerts")]
+mod formats;
+#[cfg(feature = "alerts")]
+mod webhook;
+
+use std::time::Duration;
+
+use holdfast_client::{ReceiverKind, ReceiverName};
+
+use super::{notification::Notification, stored};
+use crate::{context::NodeContext, dir::commands::Commands};
+
+/// Makes one attempt.
+pub(super) async fn send(
+    context: &NodeContext,
+    name: &ReceiverName,
+    notification: &Notification,
+) -> Result<(), String> {
+    let receiver = stored::receiver(&context.keys, &context.replica.store().view(), name)?;
+    let sending = async move {
+        match receiver.kind {
+            ReceiverKind::Command => {
+                let commands = Commands::alerts(context.backups.dir().path());
+                let (title, input) = (notification.title(), format!("{}\n", notification.json()));
+                commands
+                    .run(&receiver.target, ("HOLDFAST_ALERT", &title), &input)
+                    .await
+                    .map(drop)
+            }
+            #[cfg(feature = "alerts")]
+            ReceiverKind::Email => email::send(&receiver, notification).await,
+            #[cfg(feature = "alerts")]
+            kind => webhook::post(receiver, formats::json(kind, notification)).await,
+            #[cfg(not(feature = "alerts"))]
+            _ => Err("this node runs only commands; build it with the feature `alerts`".to_owned()),
+        }
+    };
+    let result = tokio::time::timeout(TIMEOUT, sending).await;
+    result.unwrap_or_else(|_| {
+        Err(format!(
+            "no answer within {TIMEOUT:?}; check the receiver and the firewall"
+        ))
+    })
+}
+
+pub(super) const TIMEOUT: Duration = Duration::from_secs(15);

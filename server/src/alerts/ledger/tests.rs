@@ -1,0 +1,105 @@
+use super::*;
+
+#[derive(Default)]
+struct Receiver {
+    rule: AlertRule,
+    ledger: Ledger,
+    absences: Absences,
+    is_broken: bool,
+}
+
+impl Receiver {
+    /// What is sent at this second, for findings about one node that began at second 0.
+    fn at(&mut self, second: u64, findings: &[(&'static str, Severity)]) -> Vec<Change> {
+        let findings = findings
+            .iter()
+            .map(|(id, severity)| Finding::new(id, *severity, "n2", "", ""));
+        let (findings, now_ms) = (findings.collect::<Vec<_>>(), second * 1_000);
+        let alerts = self
+            .ledger
+            .due(&self.rule, &findings, |_| true, &mut self.absences, now_ms);
+        if !alerts.is_empty() {
+            let result = if self.is_broken {
+                Err(String::new())
+            } else {
+                Ok(())
+            };
+            self.ledger.record(&alerts, result, now_ms);
+        }
+        alerts.iter().map(|alert| alert.change).collect()
+    }
+}
+
+const SLOW: (&str, Severity) = ("disk-slow", Severity::Warning);
+const DOWN: (&str, Severity) = ("node-down", Severity::Warning);
+const HOUR: u64 = 3_600;
+
+#[test]
+fn a_finding_is_sent_once_repeated_and_resolved() {
+    let mut receiver = Receiver::default();
+    assert_eq!(receiver.at(59, &[SLOW]), []);
+    assert_eq!(receiver.at(60, &[SLOW]), [Change::Began]);
+    assert_eq!(receiver.at(4 * HOUR, &[SLOW]), []);
+    assert_eq!(receiver.at(4 * HOUR + 60, &[SLOW]), [Change::Continues]);
+    assert_eq!(
+        receiver.at(5 * HOUR, &[(SLOW.0, Severity::Critical)]),
+        [Change::SeverityWas(SLOW.1)]
+    );
+    assert_eq!(receiver.at(6 * HOUR, &[]), []);
+    assert_eq!(receiver.at(6 * HOUR + 60, &[]), [Change::Resolved]);
+    assert_eq!(receiver.at(20 * HOUR, &[]), []);
+}
+
+#[test]
+fn a_flapping_finding_is_not_resolved() {
+    let mut receiver = Receiver::default();
+    receiver.at(60, &[SLOW]);
+    for minute in 2..10 {
+        assert_eq!(receiver.at(minute * 60, &[]), []);
+        assert_eq!(receiver.at(minute * 60 + 30, &[SLOW]), []);
+    }
+}
+
+#[test]
+fn findings_of_a_node_are_not_resolved_while_it_is_down() {
+    let mut receiver = Receiver::default();
+    receiver.at(60, &[SLOW]);
+    assert_eq!(receiver.at(100, &[DOWN]), [Change::Began]);
+    assert_eq!(receiver.at(HOUR, &[DOWN]), []);
+}
+
+#[test]
+fn the_rule_selects_by_severity_and_id() {
+    let mut receiver = Receiver::default();
+    receiver.rule.except.push(SLOW.0.to_owned());
+    assert_eq!(
+        receiver.at(60, &[SLOW, ("two-voters", Severity::Notice)]),
+        []
+    );
+    receiver.rule.only.push("no-quorum".to_owned());
+    assert_eq!(receiver.at(60, &[DOWN]), []);
+}
+
+#[test]
+fn a_failed_delivery_is_repeated_with_growing_pauses() {
+    let mut receiver = Receiver {
+        is_broken: true,
+        ..Receiver::default()
+    };
+    let attempts = (0..2_000).filter(|second| !receiver.at(*second, &[SLOW]).is_empty());
+    assert_eq!(
+        attempts.collect::<Vec<_>>(),
+        [60, 70, 90, 130, 210, 370, 690, 1_290, 1_890]
+    );
+    receiver.is_broken = false;
+    assert_eq!(receiver.at(HOUR, &[SLOW]), [Change::Began]);
+    assert_eq!(receiver.ledger.failure, None);
+}
+
+#[test]
+fn the_claim_of_another_node_delays_a_notification_but_does_not_lose_it() {
+    let mut receiver = Receiver::default();
+    receiver.ledger.claimed_until_ms = 90_000;
+    assert_eq!(receiver.at(89, &[SLOW]), []);
+    assert_eq!(receiver.at(90, &[SLOW]), [Change::Began]);
+}

@@ -1,0 +1,93 @@
+//! Alerts: notifies receivers when findings begin, last and end.
+//!
+//! Invariants:
+//!
+//! 1. What a receiver has been told is in its ledger, a replicated key. A new leader continues from it.
+//! 2. The leader claims a ledger before it sends, and records the result afterwards. Two nodes therefore never send the
+//!    same notification at once. If the leader dies in between, the notification is repeated and not lost.
+//! 3. Findings that stop writes cannot be recorded in a key. One reachable node sends them, with a ledger in its memory.
+//! 4. No error contains a URL, a password or the answer of a web server.
+
+mod delivery;
+mod dispatcher;
+mod ledger;
+mod notification;
+mod stored;
+
+use holdfast_client::{AlertReceiver, ReceiverName, Severity};
+use holdfast_core::State;
+use holdfast_proto::v1;
+
+pub(crate) use self::dispatcher::Dispatcher;
+use self::{ledger::Ledger, notification::Notification};
+use crate::context::{
+    NodeContext,
+    findings::{Finding, Visibility},
+};
+
+/// Receivers that get no notifications, or not the intended ones.
+pub(crate) fn findings(state: &State) -> impl Iterator<Item = Finding> {
+    stored::names(state).into_iter().filter_map(|name| {
+        let description = format!("alerts to {name}: {}", problem(state, &name)?);
+        let solution = format!("kvctl alert test {name}");
+        let finding = Finding::new(
+            "alert-failed",
+            Severity::Warning,
+            name.to_string(),
+            description,
+            solution,
+        );
+        Some(finding.visible_to(Visibility::Prefix(ReceiverName::PREFIX.into())))
+    })
+}
+
+/// Describes all receivers.
+pub(crate) fn list(context: &NodeContext) -> Vec<v1::ReceiverStatus> {
+    let state = context.replica.store().view();
+    let describe = |name: ReceiverName| {
+        let receiver = stored::receiver(&context.keys, &state, &name);
+        v1::ReceiverStatus {
+            name: name.to_string(),
+            destination: receiver
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            secret: stored::text(&state, &name.receiver_key()).is_none(),
+            rule: stored::rule(&state, &name).unwrap_or_default().to_json(),
+            delivered_at_ms: stored::ledger(&state, &name).0.delivered_at_ms,
+            problem: receiver
+                .err()
+                .or_else(|| problem(&state, &name))
+                .unwrap_or_default(),
+        }
+    };
+    stored::names(&state).into_iter().map(describe).collect()
+}
+
+/// Sends a test notification from this node. On the leader, success ends the pause after a failed delivery.
+pub(crate) async fn test(context: &NodeContext, name: &ReceiverName) -> Result<(), String> {
+    delivery::send(context, name, &Notification::test(context)).await?;
+    let (ledger, revision) = context.read(|state| stored::ledger(state, name));
+    if context.leadership().is_self_ready && ledger.failure.is_some() {
+        let repaired = Ledger {
+            failure: None,
+            ..ledger
+        };
+        stored::replace_ledger(context, name, revision, &repaired).await;
+    }
+    Ok(())
+}
+
+fn problem(state: &State, name: &ReceiverName) -> Option<String> {
+    if let Some(json) = stored::text(state, &name.receiver_key())
+        && let Err(why) = AlertReceiver::from_json(json.as_bytes())
+    {
+        return Some(stored::invalid_receiver(&why));
+    }
+    if let Err(why) = stored::rule(state, name) {
+        return Some(format!(
+            "the default rule applies until `kvctl alert rule {name}` replaces the invalid one: {why}"
+        ));
+    }
+    Some(stored::ledger(state, name).0.failure?.why)
+}

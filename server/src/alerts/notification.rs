@@ -1,0 +1,147 @@
+//! One message to one receiver.
+
+use std::time::Duration;
+
+use holdfast_client::Severity;
+use serde_json::{Value as Json, json};
+
+use crate::context::{NodeContext, findings::Finding};
+
+/// The changes of findings that are sent together.
+pub(super) struct Notification {
+    /// The name for people.
+    pub(super) cluster: String,
+    /// The sender.
+    pub(super) node: String,
+    pub(super) at_ms: u64,
+    /// When a reminder follows at the latest.
+    pub(super) repeat: Duration,
+    pub(super) alerts: Vec<Alert>,
+}
+
+/// A change of one finding.
+#[derive(Clone, Debug)]
+pub(super) struct Alert {
+    pub(super) change: Change,
+    pub(super) id: String,
+    pub(super) severity: Severity,
+    pub(super) subject: String,
+    pub(super) since_ms: u64,
+    pub(super) description: String,
+    /// Empty if there is nothing to do.
+    pub(super) solution: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    Began,
+    SeverityWas(Severity),
+    Continues,
+    Resolved,
+}
+
+impl Notification {
+    pub(super) fn new(context: &NodeContext, mut alerts: Vec<Alert>, repeat: Duration) -> Self {
+        alerts.sort_by_key(|alert| std::cmp::Reverse((alert.is_firing(), alert.severity)));
+        let cluster = context.read(|state| Some(state.cluster()?.name.to_string()));
+        Self {
+            cluster: cluster.unwrap_or_default(),
+            node: context.name.to_string(),
+            at_ms: context.replica.now_ms(),
+            repeat,
+            alerts,
+        }
+    }
+
+    pub(super) fn test(context: &NodeContext) -> Self {
+        let alert = Alert {
+            change: Change::Began,
+            id: "test".to_owned(),
+            severity: Severity::Notice,
+            subject: context.name.to_string(),
+            since_ms: context.replica.now_ms(),
+            description: format!(
+                "{}: this is a test; alerts from this node arrive",
+                context.name
+            ),
+            solution: String::new(),
+        };
+        Self::new(context, vec![alert], Duration::from_secs(60))
+    }
+
+    /// One line that names the most urgent alert.
+    pub(super) fn title(&self) -> String {
+        let mut title = format!("Holdfast {}", self.cluster);
+        if let [first, others @ ..] = &self.alerts[..] {
+            title += &format!(", {}: {} ({})", first.label(), first.id, first.subject);
+            if !others.is_empty() {
+                title += &format!(" and {} more", others.len());
+            }
+        }
+        title
+    }
+
+    /// Holdfast's own format, for webhooks and commands.
+    pub(super) fn json(&self) -> Json {
+        let findings = self.alerts.iter().map(|alert| {
+            let status = match alert.change {
+                Change::Began => "new",
+                Change::SeverityWas(_) => "changed",
+                Change::Continues => "reminder",
+                Change::Resolved => "resolved",
+            };
+            json!({
+                "status": status,
+                "id": alert.id,
+                "severity": alert.severity,
+                "subject": alert.subject,
+                "since": rfc3339(alert.since_ms),
+                "description": alert.description,
+                "solution": alert.solution,
+            })
+        });
+        json!({
+            "cluster": self.cluster,
+            "node": self.node,
+            "at": rfc3339(self.at_ms),
+            "title": self.title(),
+            "repeat_seconds": self.repeat.as_secs(),
+            "findings": findings.collect::<Vec<_>>(),
+        })
+    }
+}
+
+impl Alert {
+    pub(super) fn is_firing(&self) -> bool {
+        self.change != Change::Resolved
+    }
+
+    pub(super) fn label(&self) -> String {
+        match self.change {
+            Change::Began => self.severity.to_string(),
+            Change::SeverityWas(_) => format!("now {}", self.severity),
+            Change::Continues => format!("still {}", self.severity),
+            Change::Resolved => "resolved".to_owned(),
+        }
+    }
+}
+
+impl From<&Finding> for Alert {
+    fn from(finding: &Finding) -> Self {
+        Self {
+            change: Change::Began,
+            id: finding.id.to_owned(),
+            severity: finding.severity,
+            subject: finding.subject.clone(),
+            since_ms: finding.since_ms,
+            description: finding.description.clone(),
+            solution: finding.solution.clone(),
+        }
+    }
+}
+
+/// To the second.
+pub(super) fn rfc3339(at_ms: u64) -> String {
+    let at = jiff::Timestamp::from_second((at_ms / 1_000) as i64);
+    at.unwrap_or_default().to_string()
+}

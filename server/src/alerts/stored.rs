@@ -1,0 +1,95 @@
+//! Receivers, rules and ledgers in the replicated state.
+
+use std::time::{Duration, Instant};
+
+use holdfast_client::{
+    AlertError, AlertReceiver, AlertRule, Condition, Operation, ReceiverName, Transaction,
+};
+use holdfast_core::State;
+use holdfast_proto::{
+    Key, Revision, Value,
+    log::v1::{command::Body, reply},
+};
+
+use super::ledger::Ledger;
+use crate::{certificates::stored::secret, context::NodeContext, keyring::Keys};
+
+/// The names of all receivers.
+pub(super) fn names(state: &State) -> Vec<ReceiverName> {
+    let range = ReceiverName::receivers();
+    let names = state.range(&range).filter_map(|(key, _)| {
+        let name = key.as_bytes().strip_prefix(&range.start()[..])?;
+        str::from_utf8(name).ok()?.parse().ok()
+    });
+    names.collect()
+}
+
+pub(super) fn text<'a>(state: &'a State, key: &Key) -> Option<&'a str> {
+    state.get(key.as_bytes())?.value.as_str()
+}
+
+/// Reads a receiver, and decrypts it if it is a secret.
+pub(super) fn receiver(
+    keys: &Keys,
+    state: &State,
+    name: &ReceiverName,
+) -> Result<AlertReceiver, String> {
+    let key = name.receiver_key();
+    let opened = secret(keys, state, &key).map_err(|status| status.message().to_owned())?;
+    let json = match &opened {
+        Some(opened) => opened.expose(),
+        None => text(state, &key).unwrap_or_default().as_bytes(),
+    };
+    AlertReceiver::from_json(json).map_err(|why| invalid_receiver(&why))
+}
+
+pub(super) fn invalid_receiver(why: &AlertError) -> String {
+    format!("the receiver is invalid: {why}; replace it with `kvctl alert set`")
+}
+
+pub(super) fn rule(state: &State, name: &ReceiverName) -> Result<AlertRule, AlertError> {
+    text(state, &name.rule_key()).map_or_else(|| Ok(AlertRule::default()), AlertRule::from_json)
+}
+
+/// A ledger with the revision of its key. A damaged one counts as empty, which repeats notifications and loses none.
+pub(super) fn ledger(state: &State, name: &ReceiverName) -> (Ledger, Option<Revision>) {
+    let entry = state.get(name.ledger_key().as_bytes());
+    let ledger = entry.and_then(|entry| serde_json::from_str(entry.value.as_str()?).ok());
+    (
+        ledger.unwrap_or_default(),
+        entry.map(|entry| entry.meta.revision),
+    )
+}
+
+/// Writes a ledger if its key is still at `read_at` and the receiver still exists. Returns the new revision if it did.
+pub(super) async fn replace_ledger(
+    context: &NodeContext,
+    name: &ReceiverName,
+    read_at: Option<Revision>,
+    ledger: &Ledger,
+) -> Option<Revision> {
+    let key = name.ledger_key();
+    let json = serde_json::to_string(ledger).expect("a ledger consists of text and numbers");
+    let change = Transaction::new()
+        .when(Condition::exists(&name.receiver_key()))
+        .when(read_at.map_or_else(
+            || Condition::absent(&key),
+            |revision| Condition::modified_at(&key, revision),
+        ))
+        .then(Operation::put(&key, Value::Json(json)));
+    let (body, deadline) = (
+        Body::Transact(change.into_wire()),
+        Instant::now() + PROPOSAL_TIMEOUT,
+    );
+    let reply = context
+        .propose_own(context.author(), String::new(), body, deadline)
+        .await;
+    let reply = reply.inspect_err(|status| {
+        tracing::warn!(receiver = %name, why = status.message(), "could not record a notification");
+    });
+    let reply = reply.ok()?.into_wire();
+    let is_written = matches!(reply.body, Some(reply::Body::Transact(result)) if result.succeeded);
+    Revision::new(reply.revision).filter(|_| is_written)
+}
+
+pub(super) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,88 @@
+//! The latest findings of this node, and since when it has seen each.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use holdfast_client::Severity;
+use parking_lot::Mutex;
+
+/// Something that needs attention. Id and subject together identify it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Finding {
+    pub(crate) id: &'static str,
+    pub(crate) severity: Severity,
+    pub(crate) subject: String,
+    /// Cluster time. Set by [`Findings::replace`].
+    pub(crate) since_ms: u64,
+    pub(crate) description: String,
+    /// The command that solves it, or that shows its cause.
+    pub(crate) solution: String,
+    pub(crate) visibility: Visibility,
+}
+
+/// Which callers may see a finding.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Visibility {
+    /// Every identity with a role. The subject also appears in metrics.
+    All,
+    /// Administrators, and identities that may list this prefix.
+    Prefix(Bytes),
+    /// Identities that administer the policy.
+    Administrators,
+}
+
+/// The latest findings.
+#[derive(Default)]
+pub(crate) struct Findings(Mutex<Arc<[Finding]>>);
+
+impl Finding {
+    /// The subject of findings about no particular node.
+    pub(crate) const CLUSTER: &str = "cluster";
+
+    pub(crate) fn new(
+        id: &'static str,
+        severity: Severity,
+        subject: impl Into<String>,
+        description: impl Into<String>,
+        solution: impl Into<String>,
+    ) -> Self {
+        debug_assert!(holdfast_client::Finding::IDS.contains(&id), "{id}");
+        Self {
+            id,
+            severity,
+            subject: subject.into(),
+            since_ms: 0,
+            description: description.into(),
+            solution: solution.into(),
+            visibility: Visibility::All,
+        }
+    }
+
+    pub(crate) fn visible_to(self, visibility: Visibility) -> Self {
+        Self { visibility, ..self }
+    }
+
+    pub(crate) fn is(&self, id: &str, subject: &str) -> bool {
+        self.id == id && self.subject == subject
+    }
+}
+
+impl Findings {
+    /// Stores a new list and returns it. Findings that continue keep their start.
+    pub(crate) fn replace(&self, mut current: Vec<Finding>, now_ms: u64) -> Arc<[Finding]> {
+        let mut latest = self.0.lock();
+        for finding in &mut current {
+            let known = latest
+                .iter()
+                .find(|known| known.is(finding.id, &finding.subject));
+            finding.since_ms = known.map_or(now_ms, |known| known.since_ms.min(now_ms));
+        }
+        *latest = current.into();
+        latest.clone()
+    }
+
+    #[cfg(feature = "programs")]
+    pub(crate) fn latest(&self) -> Arc<[Finding]> {
+        self.0.lock().clone()
+    }
+}

@@ -1,0 +1,130 @@
+//! Programs that a node runs for the cluster: issuers of certificates, and receivers of alerts.
+//!
+//! They are listed in files in the node's folder, which only its administrator can write: a client of the cluster chooses
+//! a command by name and never its arguments.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
+
+use serde::Deserialize;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    process::Command,
+    time::timeout,
+};
+
+/// The commands in one file.
+pub(crate) struct Commands {
+    folder: PathBuf,
+    file: &'static str,
+    /// What messages call a command.
+    noun: &'static str,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Definition {
+    /// Program and arguments. No shell is involved.
+    exec: Vec<String>,
+    #[serde(default = "default_timeout_seconds")]
+    timeout_seconds: u64,
+}
+
+impl Commands {
+    /// Commands that obtain certificates from other CAs, such as scripts for certbot, step or AD CS. They read a signing
+    /// request (PEM), and print the certificate with its chain.
+    pub(crate) fn issuers(folder: &Path) -> Self {
+        Self {
+            folder: folder.to_owned(),
+            file: "certificate-issuers.toml",
+            noun: "issuer",
+        }
+    }
+
+    /// Commands that read a notification (JSON).
+    pub(crate) fn alerts(folder: &Path) -> Self {
+        Self {
+            folder: folder.to_owned(),
+            file: "alert-commands.toml",
+            noun: "command",
+        }
+    }
+
+    /// Runs a command with one more environment variable, and returns what it prints.
+    pub(crate) async fn run(
+        &self,
+        name: &str,
+        variable: (&str, &str),
+        input: &str,
+    ) -> Result<Vec<u8>, String> {
+        let Self { file, noun, .. } = self;
+        let Definition {
+            exec,
+            timeout_seconds,
+        } = self.find(name).await?;
+        let (program, arguments) = exec
+            .split_first()
+            .ok_or_else(|| format!("the {noun} {name} has no command in {file}"))?;
+        // The environment of the node may contain its passphrase.
+        let inherited = ["PATH", "HOME", "LANG"].into_iter();
+        let inherited = inherited.filter_map(|name| Some((name, std::env::var_os(name)?)));
+        let mut child = Command::new(program)
+            .args(arguments)
+            .env_clear()
+            .envs(inherited)
+            .env(variable.0, variable.1)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::inherit())
+            .kill_on_drop(true)
+            .spawn()
+            .map_err(|error| format!("could not start {program} of the {noun} {name}: {error}"))?;
+        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let conversation = async {
+            if let Some(mut stdin) = stdin {
+                // A command that does not read its input is judged by its answer.
+                drop(stdin.write_all(input.as_bytes()).await);
+            }
+            let mut answer = Vec::new();
+            if let Some(stdout) = stdout {
+                stdout.take(MAX_ANSWER).read_to_end(&mut answer).await?;
+            }
+            Ok::<_, std::io::Error>((answer, child.wait().await?))
+        };
+        match timeout(Duration::from_secs(timeout_seconds), conversation).await {
+            Ok(Ok((answer, status))) if status.success() => Ok(answer),
+            Ok(Ok((_, status))) => Err(format!(
+                "{program} of the {noun} {name} failed ({status}); its messages are in the log of the node"
+            )),
+            Ok(Err(error)) => Err(format!("{program} of the {noun} {name} failed: {error}")),
+            Err(_) => Err(format!(
+                "{program} of the {noun} {name} did not end within {timeout_seconds} s"
+            )),
+        }
+    }
+
+    async fn find(&self, name: &str) -> Result<Definition, String> {
+        let Self { folder, file, noun } = self;
+        let text = match tokio::fs::read_to_string(folder.join(file)).await {
+            Ok(text) => text,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+            Err(error) => return Err(format!("could not read {file}: {error}")),
+        };
+        let all: Result<BTreeMap<String, Definition>, _> = toml::from_str(&text);
+        let mut all = all.map_err(|error| format!("{file} is invalid: {}", error.message()))?;
+        all.remove(name).ok_or_else(|| {
+            format!("there is no {noun} {name} in {file}; add it on every node, since any of them may lead")
+        })
+    }
+}
+
+fn default_timeout_seconds() -> u64 {
+    300
+}
+
+/// A chain has a few kilobytes.
+const MAX_ANSWER: u64 = 1024 * 1024;

@@ -1,0 +1,69 @@
+//! Findings about the cluster's CA, emergency overrides and recovery shares.
+
+use holdfast_client::Severity::Warning;
+use holdfast_core::State;
+use holdfast_proto::Timestamp;
+
+use super::{DAY_MS, expiry::days};
+use crate::context::findings::Finding;
+
+/// Exceptional states that an operator has to end.
+pub(super) fn problems(state: &State, now: Timestamp) -> Vec<Finding> {
+    ca_rotation(state)
+        .into_iter()
+        .chain(overrides(state, now))
+        .collect()
+}
+
+/// Reports recovery shares that may have been lost unnoticed.
+pub(super) fn recovery(verified_at: Option<Timestamp>, now: Timestamp) -> Option<Finding> {
+    let description = match verified_at.map(|at| now.millis_since(at)) {
+        None => "the recovery shares have not been verified, so secrets are refused".to_owned(),
+        Some(age) if age > 365 * DAY_MS => {
+            format!("the recovery shares were last verified {} ago", days(age))
+        }
+        Some(_) => return None,
+    };
+    Some(Finding::new(
+        "recovery-unverified",
+        Warning,
+        Finding::CLUSTER,
+        description,
+        "kvctl keyring verify-recovery",
+    ))
+}
+
+/// Reports that two CAs are trusted.
+fn ca_rotation(state: &State) -> Option<Finding> {
+    let cause = state.next_authority()?.cause.as_ref()?;
+    let removed = cause.member.and_then(|member| state.member(member));
+    let why = removed.map_or_else(String::new, |member| format!(" because of {}", member.name));
+    let description = format!(
+        "the cluster CA is being replaced{why}; the old one is trusted until {} completes this with `kvctl ca replace`",
+        cause.author
+    );
+    Some(Finding::new(
+        "ca-rotation",
+        Warning,
+        Finding::CLUSTER,
+        description,
+        "kvctl ca replace",
+    ))
+}
+
+fn overrides(state: &State, now: Timestamp) -> Option<Finding> {
+    let count = match state.fleet().overridden(now) {
+        0 => return None,
+        1 => "one instance uses".to_owned(),
+        count => format!("{count} instances use"),
+    };
+    let description =
+        format!("{count} an emergency override instead of the stored values; see `kvctl fleet`");
+    Some(Finding::new(
+        "override-active",
+        Warning,
+        Finding::CLUSTER,
+        description,
+        "kvctl fleet",
+    ))
+}

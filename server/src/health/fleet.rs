@@ -1,0 +1,124 @@
+//! Findings about services and agents, from their reports: one for each kind and prefix, however many instances have it.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use holdfast_client::{Severity::Warning, certificates::CertificateName};
+use holdfast_core::State;
+use holdfast_proto::{KeyRange, Timestamp, v1};
+
+use super::MINUTE_MS;
+use crate::context::findings::{Finding, Visibility};
+
+pub(super) fn findings(state: &State, now: Timestamp, has_quorum: bool) -> Vec<Finding> {
+    let mut due = BTreeMap::new();
+    let mut groups: BTreeMap<(&Bytes, &str), Vec<String>> = BTreeMap::new();
+    for (key, stored) in state.fleet().reports(b"") {
+        let problems = if !stored.is_stale(now) {
+            let due = due
+                .entry(&key.prefix)
+                .or_insert_with(|| due_revision(state, &key.prefix, now));
+            problems(&stored.report.to_wire(), *due)
+        } else if has_quorum {
+            let minutes = now.millis_since(stored.received_at) / MINUTE_MS;
+            vec![(SILENT, format!("has not reported for {minutes} minutes"))]
+        } else {
+            // No client can report.
+            continue;
+        };
+        for (id, problem) in problems {
+            let instances = groups.entry((&key.prefix, id)).or_default();
+            instances.push(format!("{} ({}) {problem}", key.instance, key.identity));
+        }
+    }
+    let groups = groups.into_iter();
+    groups
+        .map(|((prefix, id), instances)| finding(id, prefix, &instances))
+        .collect()
+}
+
+/// The newest revision under a prefix that every client has had time to apply and report.
+fn due_revision(state: &State, prefix: &Bytes, now: Timestamp) -> u64 {
+    let range = KeyRange::prefix(prefix.clone());
+    let due = state
+        .range(&range)
+        .filter(|(_, entry)| now.millis_since(entry.meta.at) > MAX_DELAY_MS);
+    due.map(|(_, entry)| entry.meta.revision.get())
+        .max()
+        .unwrap_or(0)
+}
+
+/// The ids and descriptions of what is wrong with one instance.
+fn problems(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
+    let mut problems = Vec::new();
+    if report.state() == v1::FleetState::Rejected {
+        problems.push((
+            "client-rejected",
+            format!("rejected revision {}: {}", report.offered, report.detail),
+        ));
+    } else if report.revision < due {
+        problems.push((
+            "client-stale",
+            format!("uses revision {} instead of {due}", report.revision),
+        ));
+    } else if report.is_current && report.age_ms > MAX_DELAY_MS {
+        problems.push((
+            "client-stale",
+            format!(
+                "has received no data for {} minutes",
+                report.age_ms / MINUTE_MS
+            ),
+        ));
+    }
+    for item in report.items.iter().filter(|item| item.failed) {
+        problems.push(match item.name.as_str() {
+            "hook" => (
+                "hook-failed",
+                format!("has a failing hook: {}", item.result),
+            ),
+            name => (
+                "client-unhealthy",
+                format!("reports {name}: {}", item.result),
+            ),
+        });
+    }
+    // Whatever the cause, the service does not use the current certificate.
+    if report
+        .prefix
+        .starts_with(CertificateName::PREFIX.as_bytes())
+    {
+        let first = problems.into_iter().take(1);
+        return first
+            .map(|(_, why)| ("certificate-not-served", why))
+            .collect();
+    }
+    problems
+}
+
+fn finding(id: &'static str, prefix: &Bytes, instances: &[String]) -> Finding {
+    let text = String::from_utf8_lossy(prefix);
+    let subject = if text.is_empty() { "all keys" } else { &text };
+    let (named, more) = instances.split_at(instances.len().min(MAX_NAMED));
+    let mut description = format!("{subject}: {}", named.join("; "));
+    if !more.is_empty() {
+        description += &format!("; and {} more", more.len());
+    }
+    // A client chooses the prefix, and an operator pastes the command into a shell.
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_-.@".contains(c);
+    let is_safe = text.chars().all(is_plain) && !text.starts_with('-') && text.ends_with('/');
+    let argument = if is_safe {
+        format!(" {text}")
+    } else {
+        String::new()
+    };
+    let solution = match id {
+        SILENT => format!("kvctl fleet forget{argument} --stale # if they are gone for good"),
+        _ => format!("kvctl fleet{argument}"),
+    };
+    Finding::new(id, Warning, subject, description, solution)
+        .visible_to(Visibility::Prefix(prefix.clone()))
+}
+
+const SILENT: &str = "client-silent";
+const MAX_DELAY_MS: u64 = 3 * MINUTE_MS;
+const MAX_NAMED: usize = 3;

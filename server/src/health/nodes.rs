@@ -1,0 +1,252 @@
+//! Findings about the quorum and single nodes.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::Severity::{Critical, Notice, Warning};
+use holdfast_proto::v1;
+
+use crate::context::findings::Finding;
+
+pub(super) const NO_LEADER: &str = "no leader is known: writes and linearizable reads wait until a majority of the voters can reach each other";
+
+/// What does not work now.
+pub(super) fn problems(status: &v1::StatusResponse) -> Vec<Finding> {
+    let (critical, at_risk): (Vec<_>, Vec<_>) = quorum(status)
+        .into_iter()
+        .partition(|finding| finding.severity == Critical);
+    let mut findings = critical;
+    if status.leader == 0 {
+        findings.push(Finding::new(
+            "no-leader",
+            Critical,
+            Finding::CLUSTER,
+            NO_LEADER,
+            LOG,
+        ));
+    }
+    for (member, row) in rows(status) {
+        findings.extend(reported(&member.name, row));
+        findings.extend(lagging(member, row, &status.heard));
+    }
+    findings.extend(at_risk);
+    findings
+}
+
+/// What works, but may not for long.
+pub(super) fn risks(status: &v1::StatusResponse) -> Vec<Finding> {
+    let reports =
+        rows(status).filter_map(|(member, row)| Some((&member.name, row.report.as_ref()?)));
+    let mut findings: Vec<_> = reports
+        .flat_map(|(name, report)| disk(name, report))
+        .collect();
+    findings.extend(versions(status));
+    if voters(status).count() == 2 {
+        findings.push(Finding::new(
+            "two-voters",
+            Notice,
+            Finding::CLUSTER,
+            "there are two voters, so writes stop if either fails; add a third node or a witness",
+            "kvctl member token --role witness",
+        ));
+    }
+    findings
+}
+
+fn rows(status: &v1::StatusResponse) -> impl Iterator<Item = (&v1::Member, &v1::MemberStatus)> {
+    let rows = status.members.iter();
+    rows.filter_map(|row| Some((row.member.as_ref()?, row)))
+}
+
+fn voters(status: &v1::StatusResponse) -> impl Iterator<Item = (&v1::Member, &v1::MemberStatus)> {
+    rows(status).filter(|(member, _)| member.role() != v1::Role::Learner)
+}
+
+fn quorum(status: &v1::StatusResponse) -> Option<Finding> {
+    let down = voters(status).filter(|(_, row)| !row.reachable);
+    let down: Vec<&str> = down.map(|(member, _)| member.name.as_str()).collect();
+    let voters = voters(status).count();
+    let up = voters - down.len();
+    let (id, severity, description) = if down.is_empty() {
+        return None;
+    } else if up * 2 <= voters {
+        (
+            "no-quorum",
+            Critical,
+            format!("{up} of {voters} voters answer; most of them must run for writes to go on"),
+        )
+    } else if (up - 1) * 2 <= voters {
+        (
+            "quorum-at-risk",
+            Warning,
+            format!("{up} of {voters} voters answer; if one more fails, writes stop"),
+        )
+    } else {
+        return None;
+    };
+    Some(Finding::new(
+        id,
+        severity,
+        Finding::CLUSTER,
+        description,
+        on(&down.join(", "), RESTART),
+    ))
+}
+
+/// The problems that a node reports, or that it does not respond.
+fn reported(name: &str, row: &v1::MemberStatus) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let mut add = |id, severity, problem: &str, solution: String| {
+        if !problem.is_empty() {
+            findings.push(Finding::new(
+                id,
+                severity,
+                name,
+                format!("{name}: {problem}"),
+                solution,
+            ));
+        }
+    };
+    let report = row.report.clone().unwrap_or_default();
+    if !row.reachable {
+        add("node-down", Warning, &row.problem, on(name, RESTART));
+    } else if row.problem != report.clock_problem {
+        add("node-failed", Critical, &row.problem, on(name, LOG));
+    }
+    add(
+        "clock-wrong",
+        Warning,
+        &report.clock_problem,
+        on(name, "timedatectl set-ntp true"),
+    );
+    add("disk-full", Critical, &report.disk_problem, on(name, SPACE));
+    add(
+        "audit-failed",
+        Critical,
+        &report.audit_problem,
+        on(name, SPACE),
+    );
+    add(
+        "history-unavailable",
+        Warning,
+        &report.history_problem,
+        on(name, LOG),
+    );
+    add(
+        "backup-failed",
+        Warning,
+        &row.backup_problem,
+        format!("kvctl backup create --node {name}"),
+    );
+    if !row.keyring_problem.is_empty() {
+        let problem = format!("it cannot open the keyring: {}", row.keyring_problem);
+        add(
+            "keyring-closed",
+            Warning,
+            &problem,
+            "kvctl keyring status".to_owned(),
+        );
+    }
+    findings
+}
+
+fn lagging(member: &v1::Member, row: &v1::MemberStatus, heard: &[v1::Heard]) -> Option<Finding> {
+    let heard = heard.iter().find(|heard| heard.member == member.id);
+    let seconds = heard.map_or(0, |heard| heard.stalled_ms / 1_000);
+    let (name, lag, address) = (&member.name, row.lag, &member.address);
+    let description = if !row.reachable {
+        return None;
+    } else if seconds >= MAX_STALL_SECONDS {
+        format!(
+            "{name} is {lag} entries behind the leader and has not caught up for {seconds} s; can the leader reach it at {address}?"
+        )
+    } else if lag > MAX_LAG {
+        format!("{name} is {lag} entries behind the leader")
+    } else {
+        return None;
+    };
+    Some(Finding::new(
+        "node-lagging",
+        Warning,
+        name,
+        description,
+        on(name, LOG),
+    ))
+}
+
+fn disk(name: &str, report: &v1::NodeReport) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    let (free, size) = (report.disk_free_bytes, report.disk_bytes);
+    if free < (size / 10).min(ENOUGH_FREE_BYTES) {
+        let description = format!(
+            "{name}: only {} of {} MiB are free on its disk",
+            free >> 20,
+            size >> 20
+        );
+        findings.push(Finding::new(
+            "disk-nearly-full",
+            Warning,
+            name,
+            description,
+            on(name, SPACE),
+        ));
+    }
+    if report.sync_ms >= SLOW_SYNC_MS {
+        let description = format!(
+            "{name}: its disk needs {} ms for a write; move other load away or use a faster disk",
+            report.sync_ms
+        );
+        findings.push(Finding::new(
+            "disk-slow",
+            Warning,
+            name,
+            description,
+            on(name, "iostat -x 5 3"),
+        ));
+    }
+    findings
+}
+
+fn versions(status: &v1::StatusResponse) -> Option<Finding> {
+    let reachable = || rows(status).filter(|(_, row)| row.reachable);
+    // Builds can differ although their version numbers are equal.
+    let builds: BTreeSet<_> = reachable()
+        .map(|(_, row)| (&row.version, row.commands_version, row.report.is_some()))
+        .collect();
+    if builds.len() < 2 {
+        return None;
+    }
+    let each = reachable().map(|(member, row)| {
+        let older = if row.report.is_none() {
+            " (sends no alerts)"
+        } else {
+            ""
+        };
+        format!("{} {}{older}", member.name, row.version)
+    });
+    Some(Finding::new(
+        "mixed-versions",
+        Warning,
+        Finding::CLUSTER,
+        format!(
+            "the nodes run different versions: {}",
+            each.collect::<Vec<_>>().join(", ")
+        ),
+        on("each older node", "apt install ./holdfast_*.deb"),
+    ))
+}
+
+/// A command with a comment that says where to run it.
+fn on(nodes: &str, command: &str) -> String {
+    format!("{command} # on {nodes}")
+}
+
+const RESTART: &str = "systemctl restart holdfast";
+const LOG: &str = "journalctl -u holdfast -e";
+const SPACE: &str = "df -h";
+/// Report a member that has made no progress for this time, although it is behind.
+const MAX_STALL_SECONDS: u64 = 10;
+/// Report a lag above this number of entries.
+const MAX_LAG: u64 = 10_000;
+/// Log, two snapshots and a backup of the largest state fit into it.
+const ENOUGH_FREE_BYTES: u64 = 5 << 30;
+const SLOW_SYNC_MS: u64 = 100;

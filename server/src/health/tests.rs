@@ -1,0 +1,138 @@
+use holdfast_client::Severity;
+use holdfast_proto::Timestamp;
+
+use super::*;
+
+const NOW_MS: u64 = 20_000 * DAY_MS;
+
+/// A cluster without findings.
+fn healthy(voters: u64) -> v1::StatusResponse {
+    let row = |id| v1::MemberStatus {
+        member: Some(v1::Member {
+            id,
+            name: format!("n{id}"),
+            role: v1::Role::Voter.into(),
+            ..v1::Member::default()
+        }),
+        reachable: true,
+        backup_at_ms: NOW_MS,
+        report: Some(v1::NodeReport {
+            disk_bytes: 1_000 << 30,
+            disk_free_bytes: 6 << 30,
+            backup_every_ms: DAY_MS,
+            backup_drilled_at_ms: NOW_MS,
+            ..v1::NodeReport::default()
+        }),
+        ..v1::MemberStatus::default()
+    };
+    v1::StatusResponse {
+        leader: 1,
+        keys: 1,
+        members: (1..=voters).map(row).collect(),
+        ..v1::StatusResponse::default()
+    }
+}
+
+/// The findings after a change of the first `changed` nodes.
+fn ids(voters: u64, changed: usize, change: fn(&mut v1::MemberStatus)) -> Vec<&'static str> {
+    let mut status = healthy(voters);
+    status.members.iter_mut().take(changed).for_each(change);
+    let backups = backups::findings(&status, Timestamp::from_millis(NOW_MS));
+    let all = [nodes::problems(&status), nodes::risks(&status), backups].concat();
+    let mut ids: Vec<_> = all.iter().map(|finding| finding.id).collect();
+    ids.dedup();
+    ids
+}
+
+fn report(row: &mut v1::MemberStatus) -> &mut v1::NodeReport {
+    row.report.as_mut().unwrap()
+}
+
+#[test]
+fn quorum_is_reported_one_failure_before_its_loss() {
+    fn down(row: &mut v1::MemberStatus) {
+        (row.reachable, row.problem) = (false, "down".to_owned());
+    }
+    assert!(ids(1, 0, down).is_empty() && ids(5, 0, down).is_empty());
+    assert_eq!(ids(2, 0, down), ["two-voters"]);
+    assert_eq!(ids(5, 1, down), ["node-down"]);
+    assert_eq!(ids(5, 2, down), ["node-down", "quorum-at-risk"]);
+    assert_eq!(ids(5, 3, down), ["no-quorum", "node-down"]);
+}
+
+#[test]
+fn each_problem_of_a_node_has_its_own_id() {
+    let one = |change| ids(3, 1, change);
+    assert_eq!(one(|row| row.lag = 10_001), ["node-lagging"]);
+    assert_eq!(one(|row| row.problem.push('x')), ["node-failed"]);
+    assert_eq!(one(|row| row.keyring_problem.push('x')), ["keyring-closed"]);
+    assert_eq!(one(|row| row.backup_problem.push('x')), ["backup-failed"]);
+    assert_eq!(one(|row| row.version.push('2')), ["mixed-versions"]);
+    assert_eq!(one(|row| row.report = None), ["mixed-versions"]);
+    assert_eq!(one(|row| report(row).sync_ms = 100), ["disk-slow"]);
+    assert_eq!(
+        one(|row| report(row).disk_free_bytes = 4 << 30),
+        ["disk-nearly-full"]
+    );
+    assert_eq!(
+        one(|row| report(row).audit_problem.push('x')),
+        ["audit-failed"]
+    );
+    let clock = one(|row| {
+        row.problem.push('x');
+        report(row).clock_problem.push('x');
+    });
+    assert_eq!(clock, ["clock-wrong"]);
+}
+
+#[test]
+fn a_recent_tested_backup_on_one_node_is_enough() {
+    assert!(ids(3, 2, |row| row.backup_at_ms = 0).is_empty());
+    assert!(ids(3, 3, |row| row.backup_at_ms -= DAY_MS).is_empty());
+    assert_eq!(ids(3, 3, |row| row.backup_at_ms = 0), ["backup-missing"]);
+    assert_eq!(
+        ids(3, 3, |row| row.backup_at_ms -= 2 * DAY_MS),
+        ["backup-old"]
+    );
+    assert_eq!(
+        ids(3, 3, |row| report(row).backup_drilled_at_ms = 0),
+        ["backup-untested"]
+    );
+}
+
+#[test]
+fn recovery_shares_are_due_after_a_year() {
+    let day = |day| Timestamp::from_millis(day * DAY_MS);
+    assert!(cluster::recovery(None, day(1)).is_some());
+    assert!(cluster::recovery(Some(day(1)), day(366)).is_none());
+    assert!(cluster::recovery(Some(day(1)), day(367)).is_some());
+}
+
+#[test]
+fn many_findings_of_one_kind_do_not_displace_others() {
+    let finding = |id, number: u32| {
+        Finding::new(
+            id,
+            Severity::Warning,
+            number.to_string(),
+            "ü\n".repeat(1_000),
+            "",
+        )
+    };
+    let many = (0..1_000).map(|number| finding("client-silent", number));
+    let kept = limited(many.chain([finding("node-down", 1)]).collect());
+    assert_eq!(kept.len(), MAX_OF_ONE_KIND + 2);
+    assert_eq!(kept[MAX_OF_ONE_KIND].subject, "others");
+    assert_eq!(kept[MAX_OF_ONE_KIND + 1].id, "node-down");
+    assert!(
+        kept[0].description.len() <= MAX_DESCRIPTION_BYTES && !kept[0].description.contains('\n')
+    );
+}
+
+#[test]
+fn every_finding_is_documented() {
+    let page = include_str!("../../../docs/monitoring.md");
+    for id in holdfast_client::Finding::IDS {
+        assert!(page.contains(&format!("| `{id}` |")), "{id}");
+    }
+}

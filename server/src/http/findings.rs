@@ -1,0 +1,37 @@
+//! Findings as metrics. They bypass the recorder, which would keep the series of resolved findings forever.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::Severity;
+
+use crate::context::findings::{Finding, Visibility};
+
+/// Prometheus' text format. The port has no authentication, so prefixes and identities are left out of subjects; the
+/// other subjects need no escaping.
+pub(super) fn render(findings: &[Finding]) -> String {
+    let mut text = "# TYPE holdfast_findings gauge\n".to_owned();
+    for severity in Severity::ALL {
+        let count = findings
+            .iter()
+            .filter(|finding| finding.severity == severity)
+            .count();
+        text += &format!("holdfast_findings{{severity=\"{severity}\"}} {count}\n");
+    }
+    let mut series = BTreeMap::new();
+    for finding in findings {
+        let subject = match finding.visibility {
+            Visibility::All => finding.subject.as_str(),
+            _ => "",
+        };
+        *series
+            .entry((finding.id, finding.severity, subject))
+            .or_insert(0) += 1;
+    }
+    text += "\n# TYPE holdfast_finding gauge\n";
+    for ((id, severity, subject), count) in series {
+        text += &format!(
+            "holdfast_finding{{id=\"{id}\",severity=\"{severity}\",subject=\"{subject}\"}} {count}\n"
+        );
+    }
+    text
+}
