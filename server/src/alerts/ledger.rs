@@ -81,10 +81,7 @@ impl Ledger {
                         reminders.push(alert(Change::Continues));
                     }
                 }
-                // Nothing is known about the disk or the clock of a node that is down.
-                None if find("node-down", &sent.subject).is_some() => {}
-                None if sent.id == "quorum-at-risk"
-                    && find("no-quorum", &sent.subject).is_some() => {}
+                None if findings.iter().any(|finding| sent.is_hidden_by(finding)) => {}
                 None => {
                     let key = (sent.id.clone(), sent.subject.clone());
                     let since_ms = earlier.get(&key).copied().unwrap_or(now_ms);
@@ -144,6 +141,15 @@ impl Ledger {
 }
 
 impl Sent {
+    /// Whether another finding explains its absence. Nothing is known about the disk or the version of a node that is down.
+    fn is_hidden_by(&self, other: &Finding) -> bool {
+        match other.id {
+            "node-down" => other.subject == self.subject || self.id == "mixed-versions",
+            "no-quorum" => self.id == "quorum-at-risk",
+            _ => false,
+        }
+    }
+
     fn resolved(&self) -> Alert {
         Alert {
             change: Change::Resolved,
