@@ -26,7 +26,8 @@ pub struct Arguments {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Common {
     /// Context file: the cluster's name, addresses and your certificate [default: $HOLDFAST_CONTEXT,
-    /// or else holdfast/context.toml in the user's config folder]
+    /// or else holdfast/context.toml in the user's config folder, or else
+    /// /var/lib/holdfast/context/admin.toml]
     #[arg(
         long,
         global = true,

@@ -22,6 +22,7 @@ mod arguments;
 mod child_process;
 mod command;
 mod convert;
+mod default_context;
 mod error;
 mod output;
 mod plaintext;

@@ -69,7 +69,7 @@ impl Session {
                 "this command needs your own certificate and the servers' addresses, which an agent \
                  does not provide; select a context with --context",
             )),
-            (None, None) => Ok(Context::discover_path()?),
+            (None, None) => Ok(crate::default_context::path()?),
         }
     }
 

@@ -30,6 +30,7 @@ use crate::{
         init::{InitOptions, init},
         join::{JoinOptions, join},
         run::{self, RunOptions},
+        service_dir,
         telemetry::{LogFormat, LogLevel},
     },
     dir::{NodeDir, configuration::is_wildcard},
@@ -98,9 +99,8 @@ enum Command {
 
 #[derive(Debug, Args)]
 struct InitArguments {
-    /// Folder of the node; new or empty
-    #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
+    #[command(flatten)]
+    dir: NewDir,
     /// Name of the node, unique in its cluster
     #[arg(long, default_value = "n1")]
     name: NodeName,
@@ -116,9 +116,8 @@ struct InitArguments {
 
 #[derive(Debug, Args)]
 struct JoinArguments {
-    /// Folder of the node; new or empty
-    #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
+    #[command(flatten)]
+    dir: NewDir,
     /// Name of the node, unique in the cluster
     #[arg(long)]
     name: NodeName,
@@ -194,6 +193,19 @@ struct DevArguments {
 }
 
 #[derive(Debug, Args)]
+struct NewDir {
+    /// Folder of the node; new or empty [default: /var/lib/holdfast, if it exists]
+    #[arg(
+        long = "dir",
+        value_name = "DIR",
+        default_value = service_dir::existing(),
+        required = service_dir::existing().is_none(),
+        hide_default_value = true
+    )]
+    path: PathBuf,
+}
+
+#[derive(Debug, Args)]
 struct Addresses {
     /// Address for clients and peers, if it differs from the one to listen on
     #[arg(long, value_name = "HOST:PORT", value_parser = reachable)]
@@ -214,7 +226,7 @@ impl Arguments {
     /// Runs the command and reports its outcome.
     pub fn execute(self) -> ExitCode {
         let done: Result<(), Box<dyn Error>> = match self.command {
-            Command::Init(arguments) => arguments.execute().map_err(Into::into),
+            Command::Init(arguments) => arguments.execute(),
             Command::Join(arguments) => arguments.execute(),
             Command::Restore(arguments) => arguments.execute(),
             Command::VerifyBackup(arguments) => arguments.execute(),
@@ -239,9 +251,9 @@ impl Arguments {
 }
 
 impl InitArguments {
-    fn execute(self) -> Result<(), crate::cli::init::InitError> {
+    fn execute(self) -> Result<(), Box<dyn Error>> {
         let options = InitOptions {
-            dir: self.dir,
+            dir: self.dir.path,
             name: self.name,
             cluster_name: self.cluster,
             listen: self.listen,
@@ -251,6 +263,7 @@ impl InitArguments {
             key_protector: self.addresses.key_protector,
         };
         let dir = init(&options, SystemTime::now())?;
+        service_dir::restore_owner(dir.path())?;
         let configuration = dir.configuration();
         anstream::println!(
             "Created cluster {} with its first node {} in {}.\n",
@@ -259,12 +272,6 @@ impl InitArguments {
             dir.path().display()
         );
         print_next_steps(&dir);
-        if let Some(context) = dir.context() {
-            anstream::println!(
-                "  export HOLDFAST_CONTEXT={}\n  kvctl status",
-                absolute(&context).display()
-            );
-        }
         Ok(())
     }
 }
@@ -272,7 +279,7 @@ impl InitArguments {
 impl JoinArguments {
     fn execute(self) -> Result<(), Box<dyn Error>> {
         let options = JoinOptions {
-            dir: self.dir,
+            dir: self.dir.path,
             name: self.name,
             listen: self.listen,
             advertise: self.addresses.advertise,
@@ -286,6 +293,7 @@ impl JoinArguments {
             .enable_all()
             .build()?;
         let dir = runtime.block_on(join(&options, SystemTime::now()))?;
+        service_dir::restore_owner(dir.path())?;
         let configuration = dir.configuration();
         anstream::println!(
             "{} joined as node {} of cluster {}.\n",
@@ -326,10 +334,17 @@ impl DevArguments {
 }
 
 fn print_next_steps(dir: &NodeDir) {
-    anstream::println!(
-        "Next:\n\n  kvd run --dir {}",
-        absolute(dir.path()).display()
-    );
+    let start = match service_dir::is(dir.path()) {
+        true => "systemctl enable --now holdfast".to_owned(),
+        false => format!("kvd run --dir {}", absolute(dir.path()).display()),
+    };
+    anstream::println!("Next:\n\n  {start}");
+    if let Some(context) = dir.context() {
+        anstream::println!(
+            "  export HOLDFAST_CONTEXT={}\n  kvctl status",
+            absolute(&context).display()
+        );
+    }
 }
 
 /// An error and its causes, without repetition.
@@ -400,7 +415,9 @@ mod tests {
 
     #[test]
     fn wrong_usage_exits_with_2_and_names_valid_input() {
-        assert!(usage_error("kvd init").contains("--dir"));
+        if service_dir::existing().is_none() {
+            assert!(usage_error("kvd init").contains("--dir"));
+        }
         assert!(usage_error("kvd init --dir d --listen 7101").contains("HOST:PORT"));
         assert!(usage_error("kvd init --dir d --name N_1").contains("a-z"));
         assert!(

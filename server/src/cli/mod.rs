@@ -19,6 +19,8 @@ pub mod restore;
 #[cfg(feature = "programs")]
 pub mod run;
 #[cfg(feature = "programs")]
+mod service_dir;
+#[cfg(feature = "programs")]
 mod signals;
 #[cfg(feature = "programs")]
 mod systemd;

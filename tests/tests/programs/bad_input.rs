@@ -40,7 +40,7 @@ async fn join(dir: &Path, name: &str, token: &str) -> ProgramOutput {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn wrong_usage_exits_with_2_and_advice() {
     kvd(&["fly"]).await.fails(2, &["fly", "usage"]);
-    kvd(&["init"]).await.fails(2, &["--dir"]);
+    kvd(&["run"]).await.fails(2, &["--dir"]);
     kvd(&[
         "join", "--dir", "d", "--name", "n2", "--listen", "h:1", "--token", "nonsense",
     ])

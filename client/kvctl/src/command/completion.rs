@@ -72,7 +72,7 @@ fn keys(typed: &OsStr) -> Vec<CompletionCandidate> {
 }
 
 async fn find(typed: &str) -> Option<BTreeSet<String>> {
-    let context = Context::discover().ok()?;
+    let context = Context::load(crate::default_context::path().ok()?).ok()?;
     let client = Client::with_options(&context, ClientOptions::default())
         .await
         .ok()?;

@@ -11,12 +11,13 @@ use clap::Args;
 use holdfast_proto::NodeName;
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 
-use super::{Addresses, absolute, address, print_next_steps};
+use super::{Addresses, NewDir, address, print_next_steps};
 use crate::{
     backup::{self, BackupReader, Lock, Trust},
     cli::{
         restore::{Holder, RestoreOptions, restore},
         run::forbid_core_dumps,
+        service_dir,
     },
     dir::node_key,
 };
@@ -41,9 +42,8 @@ pub(super) struct RestoreArguments {
     /// The backup
     #[arg(long, value_name = "FILE")]
     from: PathBuf,
-    /// Folder of the node; new or empty
-    #[arg(long, value_name = "DIR")]
-    dir: PathBuf,
+    #[command(flatten)]
+    dir: NewDir,
     /// Name of the node
     #[arg(long, default_value = "n1")]
     name: NodeName,
@@ -82,7 +82,7 @@ impl RestoreArguments {
             key_protector: protector,
             unlock: node_key::unlock_as(protector, true, self.passphrase_fd)?,
             from: self.from,
-            dir: self.dir,
+            dir: self.dir.path,
             name: self.name,
             listen: self.listen,
             advertise: self.addresses.advertise,
@@ -91,6 +91,7 @@ impl RestoreArguments {
         };
         let is_checked = self.key.authority.is_some();
         let restored = restore(&options, SystemTime::now())?;
+        service_dir::restore_owner(restored.dir.path())?;
         let configuration = restored.dir.configuration();
         anstream::println!(
             "Restored cluster {} as a new cluster, {}.\n\
@@ -116,12 +117,6 @@ impl RestoreArguments {
         }
         anstream::println!();
         print_next_steps(&restored.dir);
-        if let Some(context) = restored.dir.context() {
-            anstream::println!(
-                "  export HOLDFAST_CONTEXT={}\n  kvctl status",
-                absolute(&context).display()
-            );
-        }
         Ok(())
     }
 }

@@ -5,7 +5,10 @@ use std::{error::Error, path::PathBuf, time::SystemTime};
 use clap::{Args, Subcommand};
 
 use super::absolute;
-use crate::cli::operator::{self, ADMIN};
+use crate::cli::{
+    operator::{self, ADMIN},
+    service_dir,
+};
 
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
@@ -36,6 +39,7 @@ impl OperatorArguments {
     pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
         let Action::Renew { dir, name, out } = self.action;
         let context = operator::renew(&dir, &name, out.as_deref(), SystemTime::now())?;
+        service_dir::restore_owner(&dir)?;
         anstream::println!(
             "client/{name} has a new certificate.\n\n  export HOLDFAST_CONTEXT={}\n  kvctl status",
             absolute(&context).display()

@@ -6,7 +6,7 @@ use clap::Args;
 use holdfast_proto::NodeName;
 
 use super::{address, reachable};
-use crate::dir::NodeDir;
+use crate::{cli::service_dir, dir::NodeDir};
 
 #[derive(Debug, Args)]
 pub(super) struct SetAddressArguments {
@@ -42,6 +42,7 @@ impl SetAddressArguments {
             return Err(why.into());
         }
         dir.move_to(&addresses, self.listen.as_deref())?;
+        service_dir::restore_owner(&self.dir)?;
         for (name, address) in &addresses {
             match *name == own {
                 true => anstream::println!(

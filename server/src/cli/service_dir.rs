@@ -1,0 +1,81 @@
+//! The folder of `holdfast.service`, which the package creates for the user `holdfast`.
+
+use std::{io, os::fd::OwnedFd, path::Path};
+
+use rustix::fs::{self, AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid};
+
+/// Files that root created in the folder still belong to root.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the command succeeded, but the service may be unable to open its files; \
+     run `chown -R holdfast: {PATH}`"
+)]
+pub(crate) struct OwnerError(#[source] io::Error);
+
+/// The default of `--dir`: the folder, if this machine has it.
+pub(crate) fn existing() -> Option<&'static str> {
+    Path::new(PATH).is_dir().then_some(PATH)
+}
+
+/// Whether `holdfast.service` is installed and runs the node in `dir`.
+pub(crate) fn is(dir: &Path) -> bool {
+    let has_unit = ["/etc", "/usr/local/lib", "/usr/lib", "/lib"]
+        .iter()
+        .any(|prefix| Path::new(prefix).join(UNIT).exists());
+    match (dir.canonicalize(), Path::new(PATH).canonicalize()) {
+        (Ok(dir), Ok(own)) => has_unit && dir == own,
+        _ => false,
+    }
+}
+
+/// Gives the files that root created in the service's folder to the owner of that folder. Does nothing for other
+/// folders and users.
+pub(crate) fn restore_owner(dir: &Path) -> Result<(), OwnerError> {
+    if !rustix::process::geteuid().is_root() || !is(dir) {
+        return Ok(());
+    }
+    let restore = || {
+        let folder = fs::open(PATH, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+        let stat = fs::fstat(&folder)?;
+        change_owner(
+            &folder,
+            Uid::from_raw(stat.st_uid),
+            Gid::from_raw(stat.st_gid),
+        )
+    };
+    restore().map_err(OwnerError)
+}
+
+/// The service's user controls the folder. So this works on open descriptors and skips symbolic and hard links, which
+/// could lead to other files of root.
+fn change_owner(folder: &OwnedFd, user: Uid, group: Gid) -> io::Result<()> {
+    for entry in Dir::read_from(folder)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        if name == c"." || name == c".." {
+            continue;
+        }
+        let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let file = match fs::openat(folder, name, flags, Mode::empty()) {
+            // A running node deletes files.
+            Err(rustix::io::Errno::NOENT) => continue,
+            file => file?,
+        };
+        let stat = fs::fstat(&file)?;
+        match FileType::from_raw_mode(stat.st_mode) {
+            FileType::Directory => {
+                let readable = fs::openat(&file, c".", OFlags::CLOEXEC, Mode::empty())?;
+                change_owner(&readable, user, group)?;
+            }
+            FileType::RegularFile if stat.st_nlink == 1 => {}
+            _ => continue,
+        }
+        if stat.st_uid == 0 {
+            fs::chownat(&file, c"", Some(user), Some(group), AtFlags::EMPTY_PATH)?;
+        }
+    }
+    Ok(())
+}
+
+const PATH: &str = "/var/lib/holdfast";
+const UNIT: &str = "systemd/system/holdfast.service";
