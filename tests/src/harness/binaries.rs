@@ -51,6 +51,14 @@ pub fn example(name: &str) -> PathBuf {
     folder.join("examples").join(name)
 }
 
+/// A folder with all programs that `.ci/package` needs.
+pub fn for_packages() -> &'static Path {
+    if std::env::var_os("HOLDFAST_BIN_DIR").is_none() {
+        build(&["--bin", "holdfast-manuals"]).expect("holdfast-manuals builds");
+    }
+    folder()
+}
+
 fn folder() -> &'static Path {
     static FOLDER: OnceLock<PathBuf> = OnceLock::new();
     FOLDER.get_or_init(|| match std::env::var_os("HOLDFAST_BIN_DIR") {

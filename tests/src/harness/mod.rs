@@ -19,6 +19,7 @@ pub mod program;
 pub mod reaper;
 pub mod small_disk;
 pub mod stall;
+pub mod tools;
 pub mod wait;
 
 pub use agent::Agent;

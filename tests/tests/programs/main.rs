@@ -12,6 +12,8 @@ mod kvctl;
 mod kvctl_json;
 mod kvctl_safety;
 mod kvctl_secrets;
+mod monitoring;
 mod operator_certificates;
+mod package;
 mod sealed_format;
 mod settings_files;

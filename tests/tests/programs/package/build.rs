@@ -1,0 +1,91 @@
+//! The scripts that build the packages, and their results.
+
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+use holdfast_tests::harness::tools;
+use tokio::process::Command;
+
+use super::{pack, repository, run};
+
+#[tokio::test]
+async fn lintian_accepts_the_package() {
+    if std::env::var_os("HOLDFAST_NIGHTLY").is_none() {
+        eprintln!("skipped: lintian takes minutes; set HOLDFAST_NIGHTLY=1");
+        return;
+    }
+    if !tools::are_installed(&["dh", "lintian"]) {
+        return;
+    }
+    let out = tempfile::tempdir().unwrap();
+    let deb = pack(out.path(), &["--only", "deb"]).await;
+    let mut lintian = Command::new("lintian");
+    lintian.args(["--allow-root", "--fail-on", "error,warning"]);
+    // Caused by --fast.
+    lintian.args([
+        "--suppress-tags",
+        "uses-no-compression-for-control-tarball,uses-no-compression-for-data-tarball",
+    ]);
+    run(lintian.args(deb)).await.success();
+}
+
+#[tokio::test]
+async fn the_tarball_has_man_pages_completions_examples_and_rules() {
+    let out = tempfile::tempdir().unwrap();
+    let tarball = pack(out.path(), &["--only", "tar"]).await;
+    let mut tar = Command::new("tar");
+    tar.args(["--strip-components=1", "-xf"]).args(tarball);
+    run(tar.current_dir(out.path())).await.success();
+    for (file, content) in [
+        ("man/man1/kvd-init.1", r"\-\-key\-protector"),
+        ("man/man1/kvd-run.1", "HOLDFAST_LOG"),
+        ("man/man1/kvctl-member-token.1", r"\-\-context"),
+        ("man/man1/kvagent-exec.1", r"\-\-on\-change"),
+        ("bash-completion/completions/kvd", "verify-backup"),
+        ("bash-completion/completions/kvctl", "KVCTL_COMPLETE"),
+        ("zsh/site-functions/_kvagent", "#compdef kvagent"),
+        ("fish/vendor_completions.d/kvd.fish", "verify-backup"),
+        ("holdfast/examples/kvagent.toml", "[[set]]"),
+        ("holdfast/monitoring/alerts.yml", "holdfast_finding"),
+        ("holdfast/monitoring/dashboard.json", "holdfast_finding"),
+        ("doc/holdfast/LICENSE", "Apache"),
+    ] {
+        let text = fs::read_to_string(out.path().join("share").join(file)).expect(file);
+        assert!(text.contains(content), "no {content} in {file}");
+    }
+}
+
+#[tokio::test]
+async fn wrong_options_and_missing_programs_are_reported() {
+    let package = || Command::new(repository().join(".ci/package"));
+    run(package().args(["--only", "rpm"]))
+        .await
+        .fails(2, &["usage"]);
+    run(package().arg("--programs")).await.fails(2, &["usage"]);
+    run(package().args(["--only", "tar", "--programs", "/nonexistent"]))
+        .await
+        .fails(1, &["has no kvd"]);
+}
+
+/// The real build takes too long for a test, so scripts replace the toolchain.
+#[tokio::test]
+async fn packages_use_the_dist_profile_even_without_llvm_tools() {
+    let toolchain = tempfile::tempdir().unwrap();
+    for (name, script) in [
+        ("rustc", "echo /nonexistent"),
+        ("rustup", "exit 1"),
+        ("cargo", r#"echo "cargo $*"; exit 42"#),
+    ] {
+        let file = toolchain.path().join(name);
+        fs::write(&file, format!("#!/bin/sh\n{script}\n")).unwrap();
+        fs::set_permissions(file, fs::Permissions::from_mode(0o755)).unwrap();
+    }
+    let mut package = Command::new(repository().join(".ci/package"));
+    package.env(
+        "PATH",
+        format!("{}:/usr/bin:/bin", toolchain.path().display()),
+    );
+    let expected = ["without profile-guided", "cargo build --profile dist"];
+    run(package.args(["--only", "tar"]))
+        .await
+        .fails(42, &expected);
+}
