@@ -20,7 +20,7 @@ struct Arguments {
 
 fn main() -> io::Result<()> {
     let Arguments { share } = Arguments::parse();
-    let kvd = holdfast_server::command::Arguments::command();
+    let kvd = holdfast_server::command::Arguments::command().mut_subcommands(with_optional_dir);
     let kvagent = kvagent::Arguments::command();
     write_completions(kvd.clone(), &share)?;
     write_completions(kvagent.clone(), &share)?;
@@ -34,6 +34,14 @@ fn main() -> io::Result<()> {
         write_pages(&program, &pages)?;
     }
     Ok(())
+}
+
+/// The folder of a new node has a default where the package is installed, but not where it is built.
+fn with_optional_dir(command: Command) -> Command {
+    match command.get_name() {
+        "init" | "join" | "restore" => command.mut_arg("path", |dir| dir.required(false)),
+        _ => command,
+    }
 }
 
 /// Writes one page for the command and one for each subcommand, such as `kvctl-member-list.1`.
