@@ -344,7 +344,9 @@ fn replace_file(file: &Path, text: &str) -> io::Result<()> {
     let mut name = file.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     let new = file.with_file_name(name);
-    let mut out = std::fs::File::create(&new)?;
+    // The folder may belong to another user, so a link in this place must not be followed.
+    drop(std::fs::remove_file(&new));
+    let mut out = std::fs::File::create_new(&new)?;
     if let Ok(old) = std::fs::metadata(file) {
         out.set_permissions(old.permissions())?;
     }
@@ -484,5 +486,15 @@ mod tests {
         let (_folder, path) = folder_with(&(good() + "kay = \"x\"\n"));
         let error = Context::load(&path).unwrap_err().to_string();
         assert!(error.contains("kay"), "{error}");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn replacing_a_file_follows_no_link() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name| folder.path().join(name);
+        std::os::unix::fs::symlink(at("other"), at("context.new")).unwrap();
+        replace_file(&at("context"), "text").unwrap();
+        assert!(at("context").is_file() && !at("other").exists());
     }
 }

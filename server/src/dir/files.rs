@@ -23,6 +23,8 @@ pub fn write_atomically(path: &Path, content: &[u8], mode: Mode) -> Result<(), D
     name.push(".new");
     let new = path.with_file_name(name);
     let write = || -> io::Result<()> {
+        // Root runs commands in the service's folder, so a link in this place must not be followed.
+        drop(fs::remove_file(&new));
         let mut file = options(mode).open(&new)?;
         file.write_all(content)?;
         file.sync_all()?;
@@ -66,7 +68,7 @@ pub fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DirE
 
 fn options(mode: Mode) -> OpenOptions {
     let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true);
+    options.write(true).create_new(true);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(
         &mut options,
