@@ -6,12 +6,14 @@
 //! * `config`: layered configuration, its schemas, emergency overrides, rollouts, and which services use which revision.
 //! * `access`: identities, roles and grants.
 //! * `cluster`: members, CA, keyring, backups, audit log, status and alerts.
+//! * `console`: the same subjects in a browser.
 
 mod access;
 mod certificate;
 mod cluster;
 pub(crate) mod completion;
 mod config;
+mod console;
 mod context;
 mod kv;
 mod lock;
@@ -69,6 +71,7 @@ pub(crate) enum Command {
     Status(status::Status),
     Check(check::Check),
     Alert(alert::Alert),
+    Console(console::ConsoleCommand),
     Context(context::ContextCommand),
     Completion(completion::Completion),
     /// Show the version of kvctl
@@ -112,6 +115,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> 
         Command::Check(command) => return command.run(&session).await,
         Command::Alert(command) => return command.run(&session).await,
         Command::Status(command) => return command.run(&session).await,
+        Command::Console(command) => command.run(&session).await?,
         Command::Context(command) => command.run(&session).await?,
         Command::Completion(command) => command.run(&session)?,
         Command::Version => session

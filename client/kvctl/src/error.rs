@@ -59,6 +59,10 @@ impl CommandError {
         self
     }
 
+    pub(crate) fn exit(&self) -> Exit {
+        self.exit
+    }
+
     pub(crate) fn exit_code(&self) -> ExitCode {
         self.exit.into()
     }

@@ -7,6 +7,7 @@ use std::io::{IsTerminal as _, Write as _};
 
 use anstyle::{AnsiColor, Style};
 use comfy_table::{ContentArrangement, Table, presets};
+use parking_lot::Mutex;
 
 use crate::{
     arguments::Format,
@@ -19,6 +20,8 @@ pub(crate) struct Output {
     pub(crate) format: Format,
     quiet: bool,
     terminal: bool,
+    /// If present, receives the warnings instead of standard error.
+    warnings: Option<Mutex<Vec<String>>>,
 }
 
 pub(crate) const GOOD: Style = AnsiColor::Green.on_default();
@@ -33,7 +36,20 @@ impl Output {
             format,
             quiet,
             terminal: std::io::stdout().is_terminal(),
+            warnings: None,
         }
+    }
+
+    /// An output that keeps its warnings for [`Self::into_warnings`].
+    pub(crate) fn collecting() -> Self {
+        Self {
+            warnings: Some(Mutex::default()),
+            ..Self::new(Format::Table, true)
+        }
+    }
+
+    pub(crate) fn into_warnings(self) -> Vec<String> {
+        self.warnings.unwrap_or_default().into_inner()
     }
 
     /// Whether standard output is a terminal.
@@ -111,7 +127,10 @@ impl Output {
     /// Prints a warning to standard error, in every format.
     pub(crate) fn warn(&self, warning: impl std::fmt::Display) {
         let warning = escape_line(&warning.to_string());
-        anstream::eprintln!("{WARNING}warning{WARNING:#}: {warning}");
+        match &self.warnings {
+            Some(warnings) => warnings.lock().push(warning),
+            None => anstream::eprintln!("{WARNING}warning{WARNING:#}: {warning}"),
+        }
     }
 }
 
@@ -152,6 +171,7 @@ mod tests {
                 format,
                 quiet: false,
                 terminal,
+                warnings: None,
             };
             output.fit(long.clone()).chars().count()
         };

@@ -31,7 +31,7 @@ pub(crate) struct Can {
 
 impl Can {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
-        let range = self.range()?;
+        let range = range(self.capability, self.what.as_deref())?;
         let client = session.connect().await?;
         let access = client.access();
         let decision = access
@@ -42,25 +42,6 @@ impl Can {
             true => ExitCode::SUCCESS,
             false => ExitCode::from(1),
         })
-    }
-
-    fn range(&self) -> Result<Option<KeyRange>, CommandError> {
-        match (&self.what, self.capability.is_admin()) {
-            (None, true) => Ok(None),
-            (Some(_), true) => Err(CommandError::usage(format!(
-                "{} does not apply to keys; leave out the key",
-                self.capability
-            ))),
-            (None, false) => Ok(Some(KeyRange::all())),
-            (Some(prefix), false) if prefix.ends_with('/') => {
-                Ok(Some(KeyRange::prefix(prefix.clone().into_bytes())))
-            }
-            (Some(key), false) => {
-                let key = Key::try_from(key.as_str());
-                let key = key.map_err(|error| CommandError::usage(error.to_string()))?;
-                Ok(Some(KeyRange::single(&key)))
-            }
-        }
     }
 
     fn print(&self, session: &Session, decision: &AccessDecision) -> Result<(), CommandError> {
@@ -102,6 +83,28 @@ impl Can {
             "{answer}: {} {may} {action}{reason}: {why}",
             decision.identity
         ))
+    }
+}
+
+/// The keys that a question is about: a key, a prefix that ends with `/`, or all of them.
+pub(in crate::command) fn range(
+    capability: Capability,
+    what: Option<&str>,
+) -> Result<Option<KeyRange>, CommandError> {
+    match (what, capability.is_admin()) {
+        (None, true) => Ok(None),
+        (Some(_), true) => Err(CommandError::usage(format!(
+            "{capability} does not apply to keys; leave out the key"
+        ))),
+        (None, false) => Ok(Some(KeyRange::all())),
+        (Some(prefix), false) if prefix.ends_with('/') => {
+            Ok(Some(KeyRange::prefix(prefix.to_owned())))
+        }
+        (Some(key), false) => {
+            let key = Key::try_from(key);
+            let key = key.map_err(|error| CommandError::usage(error.to_string()))?;
+            Ok(Some(KeyRange::single(&key)))
+        }
     }
 }
 

@@ -69,19 +69,19 @@ impl Status {
 }
 
 /// What an agent reports about the certificate.
-struct Installed {
-    node: String,
+pub(in crate::command) struct Installed {
+    pub(in crate::command) node: String,
     /// `newest`, `older` or `none`.
-    state: &'static str,
+    pub(in crate::command) state: &'static str,
     sha256: Option<String>,
-    certificate: String,
-    hook: String,
-    heard: String,
-    problem: String,
+    pub(in crate::command) certificate: String,
+    pub(in crate::command) hook: String,
+    pub(in crate::command) heard: String,
+    pub(in crate::command) problem: String,
 }
 
 impl Installed {
-    fn of(entry: &FleetEntry, newest: Option<&str>) -> Self {
+    pub(in crate::command) fn of(entry: &FleetEntry, newest: Option<&str>) -> Self {
         let item = |name| entry.report.items.iter().find(|item| item.name == name);
         let result = |name| item(name).map_or_else(String::new, |item| item.result.clone());
         let sha256 = item("certificate").map(|item| hex(&item.digest));

@@ -1,7 +1,7 @@
 //! `audit`: shows and verifies the audit log.
 
-mod tail;
-mod verify;
+pub(in crate::command) mod tail;
+pub(in crate::command) mod verify;
 
 use std::process::ExitCode;
 

@@ -289,7 +289,7 @@ fn show(output: &Output, name: &str, status: &sdk::Status) -> Result<(), Command
     ))
 }
 
-fn newest_backup(status: &sdk::Status) -> String {
+pub(in crate::command) fn newest_backup(status: &sdk::Status) -> String {
     let backups = status
         .members
         .iter()
@@ -300,7 +300,7 @@ fn newest_backup(status: &sdk::Status) -> String {
     }
 }
 
-fn member_row(status: &MemberStatus) -> [String; 8] {
+pub(in crate::command) fn member_row(status: &MemberStatus) -> [String; 8] {
     let known = |number: u64| match status.reachable {
         true => number.to_string(),
         false => "-".to_owned(),

@@ -126,7 +126,7 @@ fn row(entry: &LayerEntry) -> [String; 8] {
     ]
 }
 
-fn layer(layer: &Layer) -> String {
+pub(in crate::command) fn layer(layer: &Layer) -> String {
     match layer {
         Layer::Default => "default".to_owned(),
         Layer::Cluster => "cluster".to_owned(),
@@ -139,7 +139,11 @@ fn layer(layer: &Layer) -> String {
 
 /// Instances with an active emergency override for a prefix of the key, only those on `node` if given.
 /// Empty if the caller may not list the fleet.
-async fn overridden(client: &Client, key: &Key, node: Option<&str>) -> Vec<String> {
+pub(in crate::command) async fn overridden(
+    client: &Client,
+    key: &Key,
+    node: Option<&str>,
+) -> Vec<String> {
     // The shortest prefix under which a service can have this key.
     let first = key.as_str().and_then(|key| key.split_once('/'));
     let prefix = first.map_or_else(String::new, |(first, _)| format!("{first}/"));

@@ -1,7 +1,7 @@
 //! `fleet`: which services and agents use which revision, and why some do not use the newest.
 
 mod forget;
-mod show;
+pub(in crate::command) mod show;
 
 use std::process::ExitCode;
 

@@ -1,13 +1,13 @@
 //! `import`: writes the parameters of a file under a prefix.
 
-mod report;
-mod secrets;
+pub(in crate::command) mod report;
+pub(in crate::command) mod secrets;
 pub(in crate::command) mod source;
 
 use std::path::PathBuf;
 
 use holdfast_client::{
-    Value,
+    Client, Value,
     formats::{
         self, FileContent, FileFormat, ImportPlan, Imported, Overlap, Parameter, ReadOptions,
         TextEncoding, import_prefix,
@@ -16,7 +16,8 @@ use holdfast_client::{
 
 use self::{report::Report, secrets::Secrets};
 use crate::{
-    convert::text::count, error::CommandError, progress, prompt, schemas::Schemas, session::Session,
+    convert::text::count, error::CommandError, output::Output, progress, prompt, schemas::Schemas,
+    session::Session,
 };
 
 /// Import the parameters of a file under a prefix
@@ -105,22 +106,14 @@ impl Import {
         let mut plan = formats::compare(&client, &self.prefix, document, self.sync).await?;
         plan.keep(&secrets.keys.iter().cloned().collect());
         self.check_root(session, content.registry_root.as_deref(), &plan)?;
-        warn_about_content(session, &content);
-        warn_about_overlaps(session, plan.overlaps());
-        secrets::warn_about_plain(session, plan.changes());
-        let schemas = Schemas::read_if_allowed(&client, &self.prefix).await;
-        let written = plan
-            .changes()
-            .iter()
-            .filter(|change| change.after.is_some());
-        schemas.warn_about_unknown(&session.output, written.map(|change| &change.key));
+        warn(&session.output, &client, &self.prefix, &content, &plan).await;
         let secret_keys = secrets.keys.clone();
         let mut done = None;
         if !self.dry_run {
             self.confirm_sync(session, &plan)?;
             let note = self.note.clone();
             let note = note.unwrap_or_else(|| format!("import of {name}"));
-            let secrets_at = secrets.store(session, &client, &note).await?;
+            let secrets_at = secrets.store(&session.output, &client, &note).await?;
             let bar = progress::bar(session, Some(plan.changes().len() as u64), "keys");
             let imported = plan.apply_with(&client, &note, |done| bar.set_position(done as u64));
             let imported = imported.await;
@@ -218,24 +211,43 @@ impl Import {
     }
 }
 
+/// Warns about everything in an import that is probably a mistake.
+pub(in crate::command) async fn warn(
+    output: &Output,
+    client: &Client,
+    prefix: &str,
+    content: &FileContent,
+    plan: &ImportPlan,
+) {
+    warn_about_content(output, content);
+    warn_about_overlaps(output, plan.overlaps());
+    secrets::warn_about_plain(output, plan.changes());
+    let schemas = Schemas::read_if_allowed(client, prefix).await;
+    let written = plan
+        .changes()
+        .iter()
+        .filter(|change| change.after.is_some());
+    schemas.warn_about_unknown(output, written.map(|change| &change.key));
+}
+
 /// Names what other programs would read differently.
-fn warn_about_content(session: &Session, content: &FileContent) {
+fn warn_about_content(output: &Output, content: &FileContent) {
     if !content.variables.is_empty() {
-        session.output.warn(format_args!(
+        output.warn(format_args!(
             "variables are kept as they are written, ${{NAME}}: {}; write their values instead if your program does not \
              replace them",
             content.variables.join(", ")
         ));
     }
     if !content.comments.is_empty() {
-        session.output.warn(format_args!(
+        output.warn(format_args!(
             "; and # inside a line are part of the value: {}; give comments lines of their own",
             content.comments.join(", ")
         ));
     }
 }
 
-fn warn_about_overlaps(session: &Session, overlaps: &[Overlap]) {
+fn warn_about_overlaps(output: &Output, overlaps: &[Overlap]) {
     let Some(Overlap { key, below }) = overlaps.first() else {
         return;
     };
@@ -243,7 +255,7 @@ fn warn_about_overlaps(session: &Session, overlaps: &[Overlap]) {
         1 => String::new(),
         all => format!(", and {} more such keys", all - 1),
     };
-    session.output.warn(format_args!(
+    output.warn(format_args!(
         "{key} has a value, and {below} is below it{more}: JSON, YAML and TOML files cannot contain both, so delete or \
          rename one of them"
     ));

@@ -95,7 +95,7 @@ impl View<'_> {
                         for record in records? {
                             match self.output.format {
                                 Format::Json => self.output.json_line(&record_json(&record))?,
-                                _ => self.output.line(self.columns(&record).join("\t"))?,
+                                _ => self.output.line(columns(self.names, &record).join("\t"))?,
                             }
                         }
                     }
@@ -111,47 +111,51 @@ impl View<'_> {
             let mut lines = records.iter().map(record_json);
             return lines.try_for_each(|line| self.output.json_line(&line));
         }
-        let rows = records.iter().map(|record| self.columns(record));
+        let rows = records.iter().map(|record| columns(self.names, record));
         self.output.rows(HEADINGS, rows.collect())
-    }
-
-    fn columns(&self, record: &AuditRecord) -> [String; 8] {
-        let name = self.names.get(&record.member);
-        let action = record.act.strip_prefix(API_PREFIX).unwrap_or(&record.act);
-        let mut target = String::from_utf8_lossy(&record.target).into_owned();
-        if record.revision != 0 {
-            target = format!("{target} @{}", record.revision);
-        }
-        let reason = match (record.allowed, record.unrecorded) {
-            (Some(false), 0) => record.rule.clone(),
-            (Some(false), more) => format!("{} (and {more} more like it before)", record.rule),
-            _ => record.reason.clone(),
-        };
-        [
-            name.map_or_else(|| record.member.to_string(), String::clone),
-            record.sequence.to_string(),
-            time::short(record.at),
-            match record.identity.as_str() {
-                "" => "(log)".to_owned(),
-                identity => identity.to_owned(),
-            },
-            action.to_owned(),
-            target,
-            match record.allowed {
-                Some(true) => "allowed",
-                Some(false) => "denied",
-                None => "",
-            }
-            .to_owned(),
-            reason,
-        ]
-        .map(|column| one_line(&column))
     }
 
     fn error(&self, member: NodeId, error: ReadError) -> CommandError {
         let name = self.names.get(&member).map_or("?", String::as_str);
         CommandError::from(error).context(format_args!("could not read the log of {name}"))
     }
+}
+
+/// A record as text, in the order of `HEADINGS`.
+pub(in crate::command) fn columns(
+    names: &BTreeMap<NodeId, String>,
+    record: &AuditRecord,
+) -> [String; 8] {
+    let name = names.get(&record.member);
+    let action = record.act.strip_prefix(API_PREFIX).unwrap_or(&record.act);
+    let mut target = String::from_utf8_lossy(&record.target).into_owned();
+    if record.revision != 0 {
+        target = format!("{target} @{}", record.revision);
+    }
+    let reason = match (record.allowed, record.unrecorded) {
+        (Some(false), 0) => record.rule.clone(),
+        (Some(false), more) => format!("{} (and {more} more like it before)", record.rule),
+        _ => record.reason.clone(),
+    };
+    [
+        name.map_or_else(|| record.member.to_string(), String::clone),
+        record.sequence.to_string(),
+        time::short(record.at),
+        match record.identity.as_str() {
+            "" => "(log)".to_owned(),
+            identity => identity.to_owned(),
+        },
+        action.to_owned(),
+        target,
+        match record.allowed {
+            Some(true) => "allowed",
+            Some(false) => "denied",
+            None => "",
+        }
+        .to_owned(),
+        reason,
+    ]
+    .map(|column| one_line(&column))
 }
 
 async fn next(mut tail: AuditTail) -> Result<Option<(Vec<AuditRecord>, AuditTail)>, ReadError> {

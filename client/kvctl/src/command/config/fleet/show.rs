@@ -57,7 +57,7 @@ pub(super) fn show(session: &Session, prefix: &str, fleet: &Fleet) -> Result<(),
 }
 
 /// The instance, with the node whose overrides apply unless the name contains it.
-fn instance(entry: &FleetEntry) -> String {
+pub(in crate::command) fn instance(entry: &FleetEntry) -> String {
     match &entry.report.node {
         Some(node) if !entry.instance.contains(node.as_str()) => {
             format!("{} (node {node})", entry.instance)
@@ -67,7 +67,7 @@ fn instance(entry: &FleetEntry) -> String {
 }
 
 /// The revision in use, and the one that should be.
-fn revision(entry: &FleetEntry) -> String {
+pub(in crate::command) fn revision(entry: &FleetEntry) -> String {
     let report = &entry.report;
     let used = match report.revision {
         0 => "none".to_owned(),
@@ -81,7 +81,7 @@ fn revision(entry: &FleetEntry) -> String {
 }
 
 /// Descriptions of everything that needs attention.
-fn problems(entry: &FleetEntry) -> Vec<String> {
+pub(in crate::command) fn problems(entry: &FleetEntry) -> Vec<String> {
     let report = &entry.report;
     let offered = match report.offered {
         0 => "the new values".to_owned(),
@@ -129,7 +129,7 @@ fn problems(entry: &FleetEntry) -> Vec<String> {
     problems
 }
 
-fn summary(fleet: &Fleet) -> String {
+pub(in crate::command) fn summary(fleet: &Fleet) -> String {
     let entries = &fleet.entries;
     let mut parts: Vec<String> = Vec::new();
     // Entries are sorted by state.

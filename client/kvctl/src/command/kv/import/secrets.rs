@@ -6,18 +6,18 @@ use holdfast_client::{
     formats::{Change, Document, import_prefix},
 };
 
-use crate::{command::secret::plain_versions, error::CommandError, session::Session};
+use crate::{command::secret::plain_versions, error::CommandError, output::Output};
 
 /// Parameters that are stored as secrets.
-pub(super) struct Secrets {
-    pub(super) keys: Vec<Key>,
+pub(in crate::command) struct Secrets {
+    pub(in crate::command) keys: Vec<Key>,
     values: Vec<Secret>,
 }
 
 impl Secrets {
     /// Takes the parameters that match a pattern out of the document. Each pattern must match one, because a mistyped one
     /// would leave a password readable.
-    pub(super) fn take(
+    pub(in crate::command) fn take(
         document: &mut Document,
         prefix: &str,
         patterns: &[String],
@@ -57,9 +57,9 @@ impl Secrets {
     }
 
     /// Stores them, and reports plaintext values that stay in the history. Returns the last revision.
-    pub(super) async fn store(
+    pub(in crate::command) async fn store(
         self,
-        session: &Session,
+        output: &Output,
         client: &Client,
         note: &str,
     ) -> Result<Option<u64>, CommandError> {
@@ -83,7 +83,7 @@ impl Secrets {
             }
         }
         if !readable.is_empty() {
-            session.output.warn(format_args!(
+            output.warn(format_args!(
                 "older plaintext values can still be read in the history of {}; `kvctl secret put KEY --forget-history` \
                  removes them",
                 readable.join(", ")
@@ -108,7 +108,7 @@ fn compile(patterns: &[String]) -> Result<GlobSet, CommandError> {
 }
 
 /// Warns about changes that store what looks like a secret as a plain value.
-pub(super) fn warn_about_plain(session: &Session, changes: &[Change]) {
+pub(super) fn warn_about_plain(output: &Output, changes: &[Change]) {
     let suspicious: Vec<String> = changes
         .iter()
         .filter(|change| change.after.as_ref().is_some_and(is_text))
@@ -119,7 +119,7 @@ pub(super) fn warn_about_plain(session: &Session, changes: &[Change]) {
         return;
     };
     let name = first.rsplit('/').next().unwrap_or_default();
-    session.output.warn(format_args!(
+    output.warn(format_args!(
         "by their names, these are secrets, but they are imported as plain values that everyone with read access, \
          backups and the history show: {}; --secret '*{name}' encrypts them",
         suspicious.join(", ")

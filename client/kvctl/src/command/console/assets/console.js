@@ -1,0 +1,173 @@
+// @ts-check
+// What HTML alone cannot do: live updates, long searches, revealing a secret and dropping a file.
+
+const REFRESH_MS = 2_000;
+const REVEAL_MS = 30_000;
+
+/**
+ * @param {string} selector An element that the page is known to have.
+ * @param {ParentNode} [root]
+ */
+function element(selector, root = document) {
+  return /** @type {HTMLElement} */ (root.querySelector(selector));
+}
+
+/** @param {Response} response */
+async function parse(response) {
+  return new DOMParser().parseFromString(await response.text(), "text/html");
+}
+
+/**
+ * Like `fetch`, but throws the message of an error page.
+ * @param {string} url
+ * @param {RequestInit} [options]
+ */
+async function request(url, options) {
+  const response = await fetch(url, options).catch(() => {
+    throw new Error("The console does not respond. Start kvctl console again.");
+  });
+  if (response.ok) return response;
+  const message = (await parse(response)).querySelector("[role=alert]:not([hidden])");
+  throw new Error(message?.textContent ?? response.statusText);
+}
+
+/**
+ * Runs an action, and shows its failure at the top of the page.
+ * @param {() => Promise<void>} action
+ */
+async function attempt(action) {
+  const message = await action().then(() => "", (error) => error.message);
+  const failure = element("#failure");
+  if (failure.textContent !== message) failure.textContent = message;
+  failure.hidden = !message;
+}
+
+/**
+ * Replaces the submission of a form with an action.
+ * @param {HTMLFormElement} form
+ * @param {(fields: URLSearchParams) => Promise<void>} action
+ */
+function onSubmit(form, action) {
+  form.addEventListener("submit", async (event) => {
+    event.preventDefault();
+    const fields = new URLSearchParams([...new FormData(form)].map(([name, value]) => [name, String(value)]));
+    form.ariaBusy = "true";
+    await attempt(() => action(fields));
+    form.ariaBusy = null;
+  });
+}
+
+/**
+ * Replaces only what differs, so that focus, selection and scroll positions survive.
+ * @param {Element} old
+ * @param {Element} fresh
+ */
+function update(old, fresh) {
+  if (old.isEqualNode(fresh)) return;
+  const counts = [old, fresh].flatMap((one) => [one.childNodes.length, one.children.length]);
+  if (new Set(counts).size > 1 || !old.cloneNode().isEqualNode(fresh.cloneNode())) return old.replaceWith(fresh);
+  [...fresh.children].forEach((child, index) => update(old.children[index], child));
+}
+
+async function refresh() {
+  if (!document.hidden) {
+    await attempt(async () => {
+      const page = await parse(await request(location.href));
+      for (const old of document.querySelectorAll("[data-live]")) update(old, page.getElementById(old.id) ?? old);
+    });
+  }
+  setTimeout(refresh, REFRESH_MS);
+}
+
+/**
+ * Continues a scan that stopped before the page was full.
+ * @param {HTMLElement} listing
+ */
+async function fill(listing) {
+  const rows = element("tbody", listing);
+  while (rows.children.length < Number(listing.dataset.rows)) {
+    const next = listing.querySelector("[rel=next]");
+    if (!(next instanceof HTMLAnchorElement)) return;
+    next.textContent = "Searching…";
+    const page = await parse(await request(next.href).finally(() => (next.textContent = "Continue")));
+    rows.append(...element("#listing tbody", page).children);
+    element("#more").replaceWith(element("#more", page));
+  }
+}
+
+/** @param {HTMLFormElement} form */
+function setUpReveal(form) {
+  const [panel, secret] = [element("#revealed"), element("#secret")];
+  let timer = 0;
+  const hide = () => {
+    clearTimeout(timer);
+    secret.textContent = "";
+    panel.hidden = true;
+  };
+  onSubmit(form, async (fields) => {
+    hide();
+    fields.set("script", "yes");
+    secret.textContent = await (await request(form.action, { method: "POST", body: fields })).text();
+    panel.hidden = false;
+    timer = setTimeout(hide, REVEAL_MS);
+  });
+  element("#copy").addEventListener("click", () => attempt(() => navigator.clipboard.writeText(secret.textContent ?? "")));
+  element("#hide").addEventListener("click", hide);
+  document.addEventListener("visibilitychange", hide);
+  addEventListener("pagehide", hide);
+}
+
+/** @param {HTMLFormElement} form */
+function setUpImport(form) {
+  const input = /** @type {HTMLInputElement} */ (element("[type=file]", form));
+  const result = element("#dry-run");
+  // A dry run is shown only while the form still has the file and the options that it was made with.
+  let changes = 0;
+  const discard = () => {
+    result.replaceChildren();
+    return ++changes;
+  };
+  form.addEventListener("input", discard);
+  onSubmit(form, async (fields) => {
+    const [started, file] = [discard(), input.files?.[0]];
+    fields.set("name", file?.name ?? "");
+    const options = { method: "POST", headers: { "content-type": "application/octet-stream" }, body: file };
+    const page = await parse(await request(`${form.action}?${fields}`, options));
+    if (started === changes) result.replaceChildren(...element("#content", page).children);
+  });
+  addEventListener("dragover", (event) => event.preventDefault());
+  addEventListener("drop", (event) => {
+    if (!event.dataTransfer?.files.length) return;
+    event.preventDefault();
+    input.files = event.dataTransfer.files;
+    form.requestSubmit();
+  });
+}
+
+addEventListener("submit", (event) => {
+  const form = /** @type {HTMLFormElement} */ (event.target);
+  if (event.defaultPrevented || form.method !== "post") return;
+  if (form.ariaBusy || (form.dataset.confirm && !confirm(form.dataset.confirm))) event.preventDefault();
+  else form.ariaBusy = "true";
+});
+
+addEventListener("pageshow", () => [...document.forms].forEach((form) => (form.ariaBusy = null)));
+
+addEventListener("keydown", (event) => {
+  const target = /** @type {HTMLElement} */ (event.target);
+  const search = document.querySelector("[name=search]");
+  if (event.key === "/" && search instanceof HTMLInputElement && !target.matches("input, textarea, select")) {
+    event.preventDefault();
+    search.focus();
+    search.select();
+  } else if (event.key === "Enter" && (event.ctrlKey || event.metaKey) && target instanceof HTMLTextAreaElement) {
+    target.form?.requestSubmit();
+  }
+});
+
+const listing = document.getElementById("listing");
+const [revealForm, importForm] = ["reveal", "import"].map((id) => document.forms.namedItem(id));
+if (listing) attempt(() => fill(listing));
+if (revealForm) setUpReveal(revealForm);
+if (importForm) setUpImport(importForm);
+if (document.querySelector("[data-live]")) setTimeout(refresh, REFRESH_MS);

@@ -1,0 +1,159 @@
+//! Roles, grants, and the question "who may do this?".
+
+use futures::future::try_join_all;
+use holdfast_client::{AccessDecision, AccessGrant, AccessRole, Capability};
+use maud::{Markup, html};
+
+use super::{Outcome, Reply};
+use crate::{
+    command::{
+        access::can,
+        console::{
+            request::{Link, Request},
+            state::Console,
+            view::{Tone, field, paged, select, table},
+        },
+    },
+    convert::{arguments::parse_identity, text::escape},
+    error::CommandError,
+};
+
+pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
+    let access = console.client.access();
+    if !access.can("", Capability::AdminPolicy, None).await?.allowed {
+        return Ok(Reply::page("Access", question(request, false)));
+    }
+    let (roles, grants) = (access.roles().await?, access.grants().await?);
+    let (shown, links) = paged(&grants, request, Link::to("access"))?;
+    let names: Vec<&str> = roles.iter().map(|role| role.name.as_str()).collect();
+    let content = html! {
+        (question(request, true))
+        h2 { "Grants" }
+        (table(&["Identity", "Roles"], "There are no grants.", html! { @for one in shown { (grant(one)) } }))
+        (links)
+        form.row method="post" action="access-grant" {
+            label { "Identity" input name="identity" autocomplete="off" required; }
+            (select("Role", "role", Some("Select a role"), &names, ""))
+            button { "Grant" }
+        }
+        h2 { "Roles" }
+        (table(&["Role", "Rules"], "There are no roles.", html! { @for one in &roles { (role(one)) } }))
+    };
+    Ok(Reply::page("Access", content))
+}
+
+/// Asks the servers about each identity that has a role, so the answer is the one that they enforce.
+pub(super) async fn check(console: &Console, request: &Request) -> Outcome {
+    let access = console.client.access();
+    let capability = request.required("capability")?;
+    let range = can::range(capability, request.optional::<String>("key")?.as_deref())?;
+    let own = access.can("", Capability::AdminPolicy, None).await?;
+    let identities: Vec<String> = match own.allowed {
+        true => access
+            .grants()
+            .await?
+            .into_iter()
+            .map(|grant| grant.identity)
+            .collect(),
+        false => vec![own.identity],
+    };
+    let mut decisions = Vec::new();
+    for batch in identities.chunks(CONCURRENT_QUESTIONS) {
+        let questions: Vec<_> = batch
+            .iter()
+            .map(|name| access.can(name.clone(), capability, range.clone()))
+            .collect();
+        decisions.extend(try_join_all(questions).await?);
+    }
+    decisions.sort_by_key(|decision| !decision.allowed);
+    let (shown, links) = paged(
+        &decisions,
+        request,
+        request.link("access-check", &["capability", "key"]),
+    )?;
+    let rows = html! { @for one in shown { (decision(one)) } };
+    let content = html! {
+        (question(request, own.allowed))
+        (table(&["Identity", "Answer", "Why"], "No identity has a role.", rows))
+        (links)
+    };
+    Ok(Reply::page("Access", content))
+}
+
+pub(super) async fn change_grant(console: &Console, request: &Request) -> Outcome {
+    let identity = parse_identity(request.text("identity").trim()).map_err(CommandError::usage)?;
+    let role: String = request.required("role")?;
+    let access = console.client.access();
+    let message = if request.bytes("remove").is_empty() {
+        access.change_grant(identity.clone(), &[&role], &[]).await?;
+        format!("{identity} now has the role {role}.")
+    } else {
+        access.change_grant(identity.clone(), &[], &[&role]).await?;
+        format!("{identity} no longer has the role {role}.")
+    };
+    console.refresh_operator().await;
+    Ok(Reply::Done(Link::to("access"), Tone::Good.message(message)))
+}
+
+fn question(request: &Request, is_administrator: bool) -> Markup {
+    let capabilities = Capability::ALL.map(Capability::as_str);
+    html! {
+        h2 { @if is_administrator { "Who may do this?" } @else { "May I do this?" } }
+        form.row action="access-check" {
+            (select("Capability", "capability", None, &capabilities, &request.text("capability")))
+            (field("Key, or prefix that ends with /", "key", &request.text("key"), "All keys"))
+            button { "Check" }
+        }
+    }
+}
+
+fn decision(decision: &AccessDecision) -> Markup {
+    html! {
+        tr {
+            td { (decision.identity) }
+            td {
+                @if !decision.allowed { (Tone::Neutral.badge("no")) }
+                @else if decision.reason_required { (Tone::Good.badge("yes, with a reason")) }
+                @else { (Tone::Good.badge("yes")) }
+            }
+            td.wrap {
+                @if decision.revoked { "the identity is revoked" }
+                @else if let Some(rule) = &decision.by { (escape(&rule.to_string())) }
+                @else { "no rule allows it" }
+            }
+        }
+    }
+}
+
+fn grant(grant: &AccessGrant) -> Markup {
+    let action = Link::to("access-grant")
+        .with("identity", &grant.identity)
+        .with("remove", "yes");
+    html! {
+        tr {
+            td { (grant.identity) }
+            td {
+                div.actions {
+                    @for role in &grant.roles {
+                        @let label = format!("Remove the role {role} from {}", grant.identity);
+                        form.badge.neutral method="post" action=(action) data-confirm={ (label) "?" } {
+                            (role)
+                            button name="role" value=(role) aria-label=(label) title=(label) { "×" }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn role(role: &AccessRole) -> Markup {
+    html! {
+        tr {
+            td { (role.name) @if role.built_in { " " small.faint { "built in" } } }
+            td.wrap { @for rule in &role.rules { div { code { (escape(&rule.to_string())) } } } }
+        }
+    }
+}
+
+const CONCURRENT_QUESTIONS: usize = 32;

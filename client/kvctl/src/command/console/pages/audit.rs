@@ -1,0 +1,197 @@
+//! The audit logs of all nodes, newest record first.
+//!
+//! A page reads a window of each log. Its link to older records has a field `before-ID` for each node: the sequence
+//! number at which that node's next window ends.
+
+use std::collections::BTreeMap;
+
+use futures::future::join_all;
+use holdfast_client::{AuditFrom, AuditRecord, Client, NodeId, ReadError};
+use maud::{Markup, html};
+
+use super::{Outcome, Reply};
+use crate::{
+    command::{
+        cluster::audit::{tail::columns, verify::lines},
+        console::{
+            request::{Link, Request},
+            state::Console,
+            view::{PAGE_ROWS, Tone, field, select, table},
+        },
+    },
+    convert::text::escape,
+};
+
+/// A part of one node's log.
+struct Window {
+    node: NodeId,
+    /// Oldest first.
+    records: Vec<AuditRecord>,
+    /// The first sequence number that was read; 1 if no older records exist.
+    start: u64,
+}
+
+pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
+    let members = console.monitor.lock().health.status.members.clone();
+    let names: BTreeMap<_, _> = members
+        .iter()
+        .map(|one| (one.member.id, one.member.name.clone()))
+        .collect();
+    let (node, mut problems, mut reads) = (request.text("node"), Vec::new(), Vec::new());
+    for status in &members {
+        let (id, name) = (status.member.id, &status.member.name);
+        match status.reachable {
+            _ if !node.is_empty() && node != *name => {}
+            true => reads.push(Window::read(
+                &console.client,
+                id,
+                request.optional(&format!("before-{id}"))?,
+            )),
+            false => problems.push(format!("{name} is down, so its records are missing.")),
+        }
+    }
+    let mut windows = join_all(reads)
+        .await
+        .into_iter()
+        .collect::<Result<Vec<_>, _>>()?;
+    let mut rows = Vec::new();
+    while rows.len() < PAGE_ROWS
+        && let Some(record) = take_newest(&mut windows)
+    {
+        let columns = columns(&names, &record);
+        if is_match(request, &columns) {
+            rows.push(row(columns));
+        }
+    }
+    let link = request.link("audit", &["search", "identity", "node", "result"]);
+    let older = windows.iter().fold(link, |link, window| {
+        link.with(&format!("before-{}", window.node), window.end().to_string())
+    });
+    let nodes: Vec<&str> = names.values().map(String::as_str).collect();
+    let headings = [
+        "When (UTC)",
+        "Identity",
+        "Action",
+        "Target",
+        "Result",
+        "Reason",
+        "Record",
+    ];
+    let content = html! {
+        form.toolbar method="post" action="audit-verify" {
+            span.faint { "Each node keeps its own log, anchored in the replicated state." }
+            button { "Verify the logs" }
+        }
+        form.row action="audit" role="search" {
+            (field("Action, target, reason or date", "search", &request.text("search"), "Press / to search"))
+            (field("Identity", "identity", &request.text("identity"), "All"))
+            (select("Node", "node", Some("All"), &nodes, &node))
+            (select("Result", "result", Some("All"), &["allowed", "denied"], &request.text("result")))
+            button { "Filter" }
+        }
+        @for problem in problems { (Tone::Warning.message(problem)) }
+        div id="listing" data-rows=(PAGE_ROWS) {
+            (table(&headings, "No records found.", html! { @for row in rows { (row) } }))
+            p.actions id="more" {
+                @if windows.iter().any(|window| window.end() > 1) {
+                    a.button rel="next" href=(older) { "Older records" }
+                }
+            }
+        }
+    };
+    Ok(Reply::page("Audit", content))
+}
+
+pub(super) async fn verify(console: &Console) -> Outcome {
+    let reports = console.client.audit().verify(None).await?;
+    let result = html! {
+        @for report in &reports {
+            @let tone = if report.is_whole() { Tone::Good } else { Tone::Bad };
+            (tone.message(anstream::adapter::strip_str(&lines(report).join("\n"))))
+        }
+    };
+    Ok(Reply::Done(Link::to("audit"), result))
+}
+
+impl Window {
+    async fn read(client: &Client, node: NodeId, before: Option<u64>) -> Result<Self, ReadError> {
+        let from = before.map_or(AuditFrom::Last(WINDOW_RECORDS), |before| {
+            AuditFrom::Sequence(before.saturating_sub(WINDOW_RECORDS).max(1))
+        });
+        let end = before.unwrap_or(u64::MAX);
+        let mut tail = client.audit().tail(node, from, false);
+        let mut records = Vec::new();
+        while end > 1
+            && let Some(batch) = tail.next().await?
+        {
+            records.extend(batch);
+            if records.len() as u64 >= WINDOW_RECORDS {
+                break;
+            }
+        }
+        records.retain(|record| record.sequence < end);
+        let start = records.first().map_or(1, |record| record.sequence);
+        Ok(Self {
+            node,
+            records,
+            start,
+        })
+    }
+
+    /// The records before this sequence number have not been taken.
+    fn end(&self) -> u64 {
+        self.records
+            .last()
+            .map_or(self.start, |record| record.sequence + 1)
+    }
+}
+
+/// Stops when a log needs its next window, which may hold newer records than the other logs have left.
+fn take_newest(windows: &mut [Window]) -> Option<AuditRecord> {
+    if windows
+        .iter()
+        .any(|window| window.records.is_empty() && window.start > 1)
+    {
+        return None;
+    }
+    let newest = windows
+        .iter_mut()
+        .max_by_key(|window| window.records.last().map(|record| record.at))?;
+    newest.records.pop()
+}
+
+fn is_match(
+    request: &Request,
+    [_, _, at, identity, action, target, result, reason]: &[String; 8],
+) -> bool {
+    let contains = |text: &str, name| {
+        text.to_lowercase()
+            .contains(&request.text(name).trim().to_lowercase())
+    };
+    contains(identity, "identity")
+        && contains(result, "result")
+        && [at, action, target, reason]
+            .iter()
+            .any(|text| contains(text, "search"))
+}
+
+fn row([node, sequence, at, identity, action, target, result, reason]: [String; 8]) -> Markup {
+    let tone = if result == "denied" {
+        Tone::Bad
+    } else {
+        Tone::Good
+    };
+    html! {
+        tr {
+            td { (at) }
+            td { (identity) }
+            td { (action) }
+            td.wrap { (escape(&target)) }
+            td { @if !result.is_empty() { (tone.badge(&result)) } }
+            td.wrap { (escape(&reason)) }
+            td.faint { (node) " #" (sequence) }
+        }
+    }
+}
+
+const WINDOW_RECORDS: u64 = 2_000;

@@ -1,0 +1,159 @@
+//! Certificates: when they expire, where they are installed, and what is served there.
+
+use std::time::SystemTime;
+
+use holdfast_client::{
+    Capability, Fleet,
+    certificates::{CertificateInfo, CertificateName, StoredCertificate},
+};
+use maud::{Markup, html};
+
+use super::{Outcome, Reply};
+use crate::{
+    command::{
+        certificate::{
+            list::{SOON, names},
+            missing,
+            status::Installed,
+        },
+        console::{
+            request::{Link, Request},
+            state::Console,
+            view::{Tone, field, paged, table},
+        },
+    },
+    convert::{duration, text::escape, time},
+};
+
+pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
+    if !console
+        .may_below(Capability::Read, CertificateName::PREFIX.as_bytes())
+        .await?
+    {
+        let content = html! {
+            (Tone::Neutral.message("Your roles do not allow reading all certificates. Enter the name of one."))
+            form.row action="certificates-show" { (field("Name", "name", "", "")) button { "Show" } }
+        };
+        return Ok(Reply::page("Certificates", content));
+    }
+    let mut all = console.client.certificates().list().await?;
+    let fleet = console.client.fleet().list(CertificateName::PREFIX).await?;
+    all.sort_by_key(|one| info(one).map(|info| info.not_after));
+    let (shown, links) = paged(&all, request, Link::to("certificates"))?;
+    let rows = html! {
+        @for one in shown {
+            @let nodes = installations(one, &fleet);
+            @let newest = nodes.iter().filter(|node| node.state == "newest").count();
+            tr {
+                td { a href=(Link::to("certificates-show").with("name", one.name.as_str())) { (one.name) } }
+                td { (expiry(one)) }
+                td.wrap { (escape(&names(one))) }
+                td { @if nodes.is_empty() { "not reported" } @else { "newest on " (newest) " of " (nodes.len()) } }
+                td.wrap {
+                    @let mut problems = one.problem.iter().chain(nodes.iter().map(|node| &node.problem));
+                    @if let Some(problem) = problems.find(|problem| !problem.is_empty()) { (escape(problem)) }
+                }
+            }
+        }
+    };
+    let empty = "There are no certificates. Add one with kvctl certificate issue or import.";
+    let table = table(
+        &["Name", "Expires", "Valid for", "Installed", "Problem"],
+        empty,
+        rows,
+    );
+    Ok(Reply::page("Certificates", html! { (table) (links) }))
+}
+
+pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
+    let name: CertificateName = request.required("name")?;
+    let one = console
+        .client
+        .certificates()
+        .get(&name)
+        .await?
+        .ok_or_else(|| missing(&name))?;
+    let nodes = installations(&one, &console.client.fleet().list(name.prefix()).await?);
+    let (shown, links) = paged(
+        &nodes,
+        request,
+        request.link("certificates-show", &["name"]),
+    )?;
+    let rows = html! {
+        @for node in shown {
+            @let tone = if node.state == "newest" { Tone::Good } else { Tone::Warning };
+            tr {
+                td { (escape(&node.node)) }
+                td { (tone.badge(node.state)) }
+                @for text in [&node.certificate, &node.hook, &node.problem] { td.wrap { (escape(text)) } }
+                td { (node.heard) }
+            }
+        }
+    };
+    let date = |at| time::short(time::from_system_time(at));
+    let headings = [
+        "Node",
+        "Installed",
+        "Certificate",
+        "Served (hook and probe)",
+        "Problem",
+        "Last report",
+    ];
+    let content = html! {
+        @if let Some(problem) = &one.problem { (Tone::Bad.message(problem)) }
+        @if let Some(Err(error)) = &one.chain { (Tone::Bad.message(error)) }
+        dl.card.properties {
+            dt { "Expires" } dd { (expiry(&one)) }
+            @if let Some(info) = info(&one) {
+                dt { "Valid (UTC)" } dd { (date(info.not_before)) " to " (date(info.not_after)) }
+                dt { "Valid for" } dd { (escape(&names(&one))) }
+                dt { "Issuer" } dd { (escape(&info.issuer)) }
+                dt { "Serial" } dd { code { (info.serial) } }
+                dt { "SHA-256" } dd { code { (info.fingerprint) } }
+            }
+            @if let Ok(settings) = &one.settings {
+                dt { "Purpose" } dd { (settings.purpose.as_str()) }
+                dt { "Source" } dd { (settings.source.as_str()) }
+            }
+            dt { "Changed (UTC)" } dd { (time::short(one.at)) " by " (escape(&one.author)) }
+        }
+        h2 { "Where it is installed" }
+        div id="installations" data-live {
+            (table(&headings, "No agent reports it. Install it with [[certificate]] in kvagent.toml.", rows))
+            (links)
+        }
+    };
+    Ok(Reply::page(format!("Certificate {name}"), content))
+}
+
+fn info(one: &StoredCertificate) -> Option<&CertificateInfo> {
+    Some(one.chain.as_ref()?.as_ref().ok()?.info())
+}
+
+fn installations(one: &StoredCertificate, fleet: &Fleet) -> Vec<Installed> {
+    let (prefix, newest) = (
+        one.name.prefix(),
+        info(one).map(|info| info.fingerprint.as_str()),
+    );
+    let reports = fleet
+        .entries
+        .iter()
+        .filter(|entry| entry.report.subject.prefix().starts_with(prefix.as_bytes()));
+    reports.map(|entry| Installed::of(entry, newest)).collect()
+}
+
+fn expiry(one: &StoredCertificate) -> Markup {
+    match info(one).map(|info| info.not_after.duration_since(SystemTime::now())) {
+        None if one.chain.is_some() => Tone::Bad.badge("damaged"),
+        None => Tone::Neutral.badge("requested"),
+        Some(Err(_)) => Tone::Bad.badge("expired"),
+        Some(Ok(left)) => {
+            let tone = if left < SOON {
+                Tone::Warning
+            } else {
+                Tone::Good
+            };
+            tone.badge(&format!("in {}", duration::show(left)))
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! Which service uses which revision of its configuration.
+
+use holdfast_client::{Capability, FleetEntry, Standing};
+use maud::{Markup, html};
+
+use super::{Outcome, Reply};
+use crate::{
+    command::{
+        config::fleet::show::{instance, problems, revision, summary},
+        console::{
+            request::Request,
+            state::Console,
+            view::{Tone, keys, paged, table},
+        },
+    },
+    convert::{duration, text::escape},
+};
+
+pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
+    let (prefix, search) = (
+        request.bytes("prefix"),
+        request.text("search").to_lowercase(),
+    );
+    let form = keys::search_form("fleet", request, "Instance or identity");
+    if !console.may_below(Capability::List, prefix).await? {
+        return Ok(Reply::page(
+            "Fleet",
+            html! { (form) (keys::not_listable()) },
+        ));
+    }
+    let mut fleet = console.client.fleet().list(prefix.to_vec()).await?;
+    fleet.entries.retain(|entry| {
+        format!("{} {}", instance(entry), entry.identity)
+            .to_lowercase()
+            .contains(&search)
+    });
+    let (shown, links) = paged(
+        &fleet.entries,
+        request,
+        request.link("fleet", &["prefix", "search"]),
+    )?;
+    let headings = [
+        "State",
+        "Subject",
+        "Instance",
+        "Identity",
+        "Revision",
+        "Last report",
+        "Problem",
+    ];
+    let empty = "No reports found. Agents, and services that use the SDK, report automatically.";
+    let content = html! {
+        (form)
+        div id="reports" data-live {
+            (table(&headings, empty, html! { @for entry in shown { (row(entry)) } }))
+            @if !shown.is_empty() { p.faint { (summary(&fleet)) } }
+            (links)
+        }
+    };
+    Ok(Reply::page("Fleet", content))
+}
+
+fn row(entry: &FleetEntry) -> Markup {
+    let tone = match entry.standing() {
+        Standing::Applied => Tone::Good,
+        Standing::Rejected | Standing::Stale => Tone::Bad,
+        _ => Tone::Warning,
+    };
+    html! {
+        tr {
+            td { (tone.badge(entry.standing().as_str())) }
+            td.wrap { (escape(&entry.report.subject.to_string())) }
+            td.wrap { (escape(&instance(entry))) }
+            td { (entry.identity) }
+            td { (revision(entry)) }
+            td { (duration::show(entry.heard)) " ago" }
+            td.wrap { (escape(&problems(entry).join("; "))) }
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! Nodes, findings and traffic. Uses only the monitor's report, so it loads at once in any state of the cluster.
+
+use holdfast_client::{ClusterHealth, Finding, MemberStatus, Severity};
+use maud::{Markup, html};
+
+use super::Reply;
+use crate::{
+    command::{
+        cluster::status::{member_row, newest_backup},
+        console::{
+            state::Console,
+            view::{PAGE_ROWS, Tone, chart::chart, number, table},
+        },
+    },
+    convert::{
+        duration,
+        text::{escape, size},
+        time,
+    },
+};
+
+pub(super) fn show(console: &Console) -> Reply {
+    let monitor = console.monitor.lock();
+    let ClusterHealth {
+        status, findings, ..
+    } = &monitor.health;
+    let leader = status
+        .members
+        .iter()
+        .find(|member| member.leader && member.reachable);
+    let reachable = status
+        .members
+        .iter()
+        .filter(|member| member.reachable)
+        .count();
+    let state = match findings.iter().map(|finding| finding.severity).max() {
+        _ if monitor.failure.is_some() => Tone::Bad.badge("Unreachable"),
+        _ if !status.has_quorum() => Tone::Bad.badge("No quorum"),
+        Some(Severity::Critical) => Tone::Bad.badge("Critical"),
+        Some(Severity::Warning) => Tone::Warning.badge("Warning"),
+        Some(Severity::Notice) | None => Tone::Good.badge("Healthy"),
+    };
+    let headings = [
+        "Node", "State", "Role", "Address", "Applied", "Lag", "Version",
+    ];
+    let content = html! {
+        div id="summary" data-live {
+            @if let Some(failure) = &monitor.failure {
+                @let age = duration::show(monitor.received.elapsed());
+                (Tone::Bad.message(format!("This page shows the state of {age} ago: {failure}")))
+            }
+            dl.figures {
+                div.card { dt { "Cluster" } dd { (state) } }
+                div.card { dt { "Nodes up" } dd { (reachable) " of " (status.members.len()) } }
+                div.card { dt { "Leader" } dd { (leader.map_or("none", |leader| leader.member.name.as_str())) } }
+                div.card { dt { "Keys" } dd { (number(status.keys)) } }
+                div.card { dt { "Size" } dd { (size(status.state_bytes, "bytes")) } }
+                div.card { dt { "Revision" } dd { (number(status.revision)) } }
+            }
+        }
+        div.charts {
+            (chart("reads", "Reads per second", &monitor.samples, |sample| sample.reads))
+            (chart("writes", "Writes per second", &monitor.samples, |sample| sample.writes))
+        }
+        h2 { "Findings" }
+        ul.card.findings id="findings" data-live {
+            @for one in findings.iter().take(PAGE_ROWS) { (finding(one)) }
+            @if findings.is_empty() { li.faint { "Nothing needs attention." } }
+            @if findings.len() > PAGE_ROWS { li { code { "kvctl check" } " lists all " (findings.len()) "." } }
+        }
+        h2 { "Nodes" }
+        div id="nodes" data-live {
+            (table(&headings, "No nodes are reported.", html! { @for member in &status.members { (node(member)) } }))
+            p.faint { "Term " (status.term) " · " (newest_backup(status)) }
+        }
+    };
+    Reply::page("Overview", content)
+}
+
+fn finding(finding: &Finding) -> Markup {
+    let tone = match finding.severity {
+        Severity::Critical => Tone::Bad,
+        Severity::Warning => Tone::Warning,
+        Severity::Notice => Tone::Neutral,
+    };
+    html! {
+        li {
+            div.actions {
+                (tone.badge(finding.severity.as_str()))
+                strong { (finding.id) }
+                span { (escape(&finding.subject)) }
+                span.faint { "since " (time::short(finding.since)) " UTC" }
+            }
+            div { (escape(&finding.description)) }
+            code.command { (escape(&finding.solution)) }
+        }
+    }
+}
+
+fn node(member: &MemberStatus) -> Markup {
+    let [name, role, state, address, applied, lag, _, version] = member_row(member);
+    let tone = match (member.reachable, member.leader) {
+        (false, _) => Tone::Bad,
+        (true, true) => Tone::Good,
+        (true, false) => Tone::Neutral,
+    };
+    html! {
+        tr {
+            td { strong { (name) } }
+            td { (tone.badge(&state)) }
+            @for cell in [role, address, applied, lag, version] { td { (cell) } }
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! One parameter: its value, layers and history.
+
+use holdfast_client::{Capability, DeleteOptions, Entry, HistoryOptions, KeyRange, RangeOptions};
+use maud::html;
+
+use super::{history, layers};
+use crate::{
+    command::console::{
+        pages::{Outcome, Reply},
+        request::{Link, Request},
+        state::Console,
+        view::{Tone, keys},
+    },
+    convert::{arguments::expected, text::escape_lines},
+};
+
+pub(in crate::command::console::pages) async fn show(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    let (client, key) = (&console.client, request.key()?);
+    let may_read = console.may(Capability::Read, &key).await?;
+    let options = RangeOptions {
+        keys_only: !may_read,
+        ..RangeOptions::default()
+    };
+    let current = client
+        .range(KeyRange::single(&key), options)
+        .await?
+        .entries
+        .pop();
+    if current.as_ref().is_some_and(Entry::is_secret) {
+        return Ok(Reply::redirect(&Link::key("secrets-key", &key)));
+    }
+    let may_edit = may_read && console.may(Capability::Write, &key).await?;
+    let may_delete = console.may(Capability::Delete, &key).await?;
+    let layers = layers::section(console, &key, request).await?;
+    let revision = current.as_ref().map(|entry| entry.modified);
+    let options = HistoryOptions {
+        limit: PAGE_VERSIONS,
+        before: request.revision("before")?,
+        values: may_read,
+    };
+    // The value is still useful while a node rebuilds its history.
+    let history = match client.history(key.clone(), options).await {
+        Ok(versions) => history::section(&key, &versions, revision, may_edit),
+        Err(error) => Tone::Warning.message(error),
+    };
+    let name = keys::name(key.as_bytes());
+    let content = html! {
+        div.toolbar {
+            (keys::breadcrumbs("parameters", key.as_bytes()))
+            @if let Some(revision) = revision.filter(|_| may_delete) {
+                form method="post" action=(Link::key("parameters-delete", &key)) data-confirm={ "Delete " (name) "?" } {
+                    input type="hidden" name="revision" value=(revision);
+                    button.danger { "Delete" }
+                }
+            }
+            @if may_edit {
+                a.button.primary href=(Link::key("parameters-edit", &key)) {
+                    @if current.is_some() { "Edit" } @else { "Create" }
+                }
+            }
+        }
+        @if let Some(entry) = &current {
+            div.card {
+                @if let Some(value) = &entry.value {
+                    pre id="value" { "\n" (escape_lines(&keys::editable(value))) }
+                    (Tone::Neutral.badge(value.kind().as_str()))
+                } @else {
+                    p { "Your roles do not allow reading this value." }
+                }
+                span.faint {
+                    " version " (entry.version) " · revision " (entry.modified)
+                    @if let Some(lease) = entry.lease { " · lease " (lease) }
+                }
+            }
+        } @else {
+            (Tone::Neutral.message("This key does not exist."))
+        }
+        (layers)
+        h2 { "History" }
+        (history)
+    };
+    Ok(Reply::page(name, content))
+}
+
+/// Deletes the key, unless it has changed since the page was shown.
+pub(in crate::command::console::pages) async fn delete(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    let key = request.key()?;
+    let options = DeleteOptions {
+        expected: Some(expected(request.required("revision")?)),
+        ..DeleteOptions::default()
+    };
+    console
+        .client
+        .delete_range(KeyRange::single(&key), options)
+        .await?;
+    Ok(Reply::Done(
+        Link::key("parameters-key", &key),
+        Tone::Good.message("Deleted."),
+    ))
+}
+
+const PAGE_VERSIONS: u64 = 20;

@@ -1,0 +1,106 @@
+//! A change of a parameter on its way through the editor and the review. The forms carry all of it.
+
+use base64::prelude::{BASE64_URL_SAFE, Engine as _};
+use holdfast_client::{Entry, Key, Value, ValueKind};
+use maud::{Markup, html};
+
+use crate::{
+    command::console::{
+        request::{Link, Request},
+        view::{field, keys, select},
+    },
+    convert::value::{self, RawValue},
+    error::CommandError,
+};
+
+pub(super) struct Draft {
+    pub(super) kind: ValueKind,
+    pub(super) text: String,
+    pub(super) note: String,
+    /// The revision that the change replaces; 0 for a new key.
+    pub(super) revision: u64,
+}
+
+impl Draft {
+    /// Starts with the value of an entry, or with empty text.
+    pub(super) fn of(entry: Option<&Entry>) -> Self {
+        let value = entry.and_then(|entry| entry.value.as_ref());
+        Self {
+            kind: value.map_or(ValueKind::Text, Value::kind),
+            text: value.map(keys::editable).unwrap_or_default(),
+            note: String::new(),
+            revision: entry.map_or(0, |entry| entry.modified.get()),
+        }
+    }
+
+    /// Reads either form.
+    pub(super) fn submitted(request: &Request) -> Result<Self, CommandError> {
+        // Browsers send every line break of a form as CRLF.
+        let text = match (request.bytes("exact"), request.bytes("crlf")) {
+            ([], []) => request.text("value").replace("\r\n", "\n"),
+            ([], _) => request.text("value"),
+            (exact, _) => BASE64_URL_SAFE
+                .decode(exact)
+                .ok()
+                .and_then(|bytes| String::from_utf8(bytes).ok())
+                .ok_or_else(|| CommandError::usage("the form is damaged; open the editor again"))?,
+        };
+        Ok(Self {
+            kind: request.required("type")?,
+            text,
+            note: request.text("note"),
+            revision: request.required("revision")?,
+        })
+    }
+
+    pub(super) fn value(&self) -> Result<Value, CommandError> {
+        let text = match self.kind {
+            ValueKind::Bytes => self.text.split_whitespace().collect(),
+            _ => self.text.clone(),
+        };
+        value::parse(RawValue::Argument(text), Some(self.kind))
+    }
+
+    /// The editor. `above` precedes its fields.
+    pub(super) fn editor(&self, action: &Link, cancel: &Link, above: Markup) -> Markup {
+        let kinds = ValueKind::ALL
+            .into_iter()
+            .filter(|kind| *kind != ValueKind::Sealed);
+        let kinds: Vec<_> = kinds.map(ValueKind::as_str).collect();
+        html! {
+            form.card.stack method="post" action=(action) {
+                (above)
+                input type="hidden" name="revision" value=(self.revision);
+                @if self.text.contains("\r\n") { input type="hidden" name="crlf" value="yes"; }
+                (select("Type", "type", None, &kinds, self.kind.as_str()))
+                label {
+                    "Value"
+                    // HTML drops the first line break of a text area.
+                    textarea name="value" rows=(self.text.lines().count().clamp(4, 24)) spellcheck="false" autofocus {
+                        "\n" (self.text)
+                    }
+                    small { "Boolean: true or false. List: one item per line, or a JSON array. Bytes: base64." }
+                }
+                (field("Note for the history", "note", &self.note, "Why does it change?"))
+                div.actions { button.primary { "Review" } a.button href=(cancel) { "Cancel" } }
+            }
+        }
+    }
+
+    /// The form below the difference. It saves exactly the reviewed text.
+    pub(super) fn confirmation(&self, key: &Key, label: &str) -> Markup {
+        html! {
+            form.stack method="post" action=(Link::key("parameters-save", key)) {
+                input type="hidden" name="revision" value=(self.revision);
+                input type="hidden" name="type" value=(self.kind);
+                input type="hidden" name="exact" value=(BASE64_URL_SAFE.encode(&self.text));
+                (field("Note for the history", "note", &self.note, "Why does it change?"))
+                div.actions {
+                    button.primary { (label) }
+                    button formaction=(Link::key("parameters-edit", key)) { "Edit" }
+                    a.button href=(Link::key("parameters-key", key)) { "Cancel" }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,206 @@
+//! Changing a parameter: edit, review the difference, save.
+//!
+//! A save replaces only the revision that the review has shown. No error discards what the operator has typed.
+
+use axum::http::StatusCode;
+use holdfast_client::{Capability, Entry, Key, PutOptions, WriteError};
+use maud::html;
+
+use super::{draft::Draft, history};
+use crate::{
+    command::console::{
+        pages::{Outcome, Reply},
+        request::{Link, Request},
+        state::Console,
+        view::{Tone, diff::diff, keys},
+    },
+    convert::{arguments::expected, time},
+    error::CommandError,
+    output::Output,
+    schemas::Schemas,
+};
+
+pub(in crate::command::console::pages) fn create(request: &Request) -> Reply {
+    let cancel = request.link("parameters", &["prefix"]);
+    new_key(&request.text("prefix"), &Draft::of(None), &cancel, None)
+}
+
+pub(in crate::command::console::pages) async fn open(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    let key = request.key()?;
+    let draft = Draft::of(current(console, &key).await?.as_ref());
+    Ok(editor(console, &key, &draft, None).await)
+}
+
+/// Returns from the review to the editor.
+pub(in crate::command::console::pages) async fn reopen(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    Ok(editor(console, &request.key()?, &Draft::submitted(request)?, None).await)
+}
+
+pub(in crate::command::console::pages) async fn review(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    let mut draft = Draft::submitted(request)?;
+    let key = match request.key() {
+        Ok(key) => key,
+        Err(error) => {
+            return Ok(new_key(
+                &request.text("key"),
+                &draft,
+                &Link::to("parameters"),
+                Some(error),
+            ));
+        }
+    };
+    match difference(console, &key, &mut draft).await {
+        Err(error) => Ok(editor(console, &key, &draft, Some(error)).await),
+        reply => reply,
+    }
+}
+
+/// Reviews a change back to an older value.
+pub(in crate::command::console::pages) async fn roll_back(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    let (key, to) = (request.key()?, request.required("to")?);
+    let old = history::version(&console.client, &key, to).await?;
+    if old.value.is_none() {
+        return Err(CommandError::usage(format!(
+            "revision {to} deleted {key}; select a version with a value"
+        )));
+    }
+    let mut draft = Draft {
+        note: format!("rolled back to revision {to}"),
+        revision: current(console, &key)
+            .await?
+            .map_or(0, |entry| entry.modified.get()),
+        ..Draft::of(Some(&old))
+    };
+    difference(console, &key, &mut draft).await
+}
+
+pub(in crate::command::console::pages) async fn save(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    let (key, draft) = (request.key()?, Draft::submitted(request)?);
+    let options = PutOptions {
+        expected: Some(expected(draft.revision)),
+        keep_lease: draft.revision != 0,
+        note: draft.note.clone(),
+        ..PutOptions::default()
+    };
+    match console
+        .client
+        .put_with(key.clone(), draft.value()?, options)
+        .await
+    {
+        Ok(written) => {
+            let message = Tone::Good.message(format!("Saved at revision {}.", written.revision));
+            Ok(Reply::Done(Link::key("parameters-key", &key), message))
+        }
+        Err(WriteError::Conflict { .. }) => review(console, request).await,
+        Err(error) => Ok(editor(console, &key, &draft, Some(error.into())).await),
+    }
+}
+
+/// Compares the draft with the current value, and makes that the one that it replaces.
+async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome {
+    let value = draft.value()?;
+    let current = current(console, key).await?;
+    let revision = current.as_ref().map_or(0, |entry| entry.modified.get());
+    let is_conflict = std::mem::replace(&mut draft.revision, revision) != revision;
+    let output = Output::collecting();
+    schemas(console, key)
+        .await
+        .warn_about_unknown(&output, [key]);
+    let content = html! {
+        @if is_conflict { (Tone::Bad.message(conflict(current.as_ref()))) }
+        @for warning in output.into_warnings() { (Tone::Warning.message(warning)) }
+        (diff(current.as_ref().and_then(|entry| entry.value.as_ref()), Some(&value)))
+        (draft.confirmation(key, if is_conflict { "Replace their change" } else { "Save" }))
+    };
+    let status = if is_conflict {
+        StatusCode::CONFLICT
+    } else {
+        StatusCode::OK
+    };
+    Ok(Reply::with_status(
+        status,
+        format!("Review {}", keys::name(key.as_bytes())),
+        content,
+    ))
+}
+
+fn conflict(current: Option<&Entry>) -> String {
+    match current {
+        Some(entry) => format!(
+            "Nothing was saved: {} changed this key at {} UTC (revision {}). Compare their value with yours.",
+            entry.author,
+            time::short(entry.at),
+            entry.modified
+        ),
+        None => "Nothing was saved: the key has been deleted. Saving creates it again.".to_owned(),
+    }
+}
+
+async fn editor(console: &Console, key: &Key, draft: &Draft, error: Option<CommandError>) -> Reply {
+    let schemas = schemas(console, key).await;
+    let above = html! {
+        @if let Some(error) = &error { (Tone::Bad.message(error)) }
+        @for expectation in schemas.expectations(key) { (Tone::Neutral.message(expectation.describe())) }
+    };
+    let form = draft.editor(
+        &Link::key("parameters-review", key),
+        &Link::key("parameters-key", key),
+        above,
+    );
+    Reply::with_status(
+        status(error.as_ref()),
+        format!("Edit {}", keys::name(key.as_bytes())),
+        form,
+    )
+}
+
+fn new_key(key: &str, draft: &Draft, cancel: &Link, error: Option<CommandError>) -> Reply {
+    let above = html! {
+        @if let Some(error) = &error { (Tone::Bad.message(error)) }
+        label {
+            "Key"
+            input name="key" value=(key) autocomplete="off" spellcheck="false" required autofocus;
+            small { "Add @role:NAME or @node:NAME for a value that applies only there." }
+        }
+    };
+    let form = draft.editor(&Link::to("parameters-review"), cancel, above);
+    Reply::with_status(status(error.as_ref()), "New parameter", form)
+}
+
+fn status(error: Option<&CommandError>) -> StatusCode {
+    error.map_or(StatusCode::OK, |_| StatusCode::UNPROCESSABLE_ENTITY)
+}
+
+/// The entry that a change would replace. Fails if the operator cannot replace it.
+async fn current(console: &Console, key: &Key) -> Result<Option<Entry>, CommandError> {
+    if !console.may(Capability::Write, key).await? {
+        return Err(CommandError::failed(format!(
+            "your roles do not allow writing {key}; ask an administrator for a role that allows it"
+        )));
+    }
+    match console.client.get(key.clone()).await? {
+        Some(found) if found.entry.is_secret() => Err(CommandError::failed(format!(
+            "{key} is a secret; change it with `kvctl secret put`"
+        ))),
+        found => Ok(found.map(|found| found.entry)),
+    }
+}
+
+async fn schemas(console: &Console, key: &Key) -> Schemas {
+    Schemas::read_if_allowed(&console.client, &key.to_string()).await
+}

@@ -1,0 +1,202 @@
+//! Importing a file. The dry run makes a plan, and the confirmation applies that same plan.
+
+use std::path::Path;
+
+use holdfast_client::{
+    Client, KeyRange, RangeOptions,
+    formats::{self, FileContent, FileFormat, ReadOptions, import_prefix},
+};
+use maud::{Markup, html};
+
+use crate::{
+    command::{
+        console::{
+            pages::{Outcome, Reply},
+            request::{Link, Request},
+            state::{Console, DryRun},
+            view::{Tone, field, keys, select, table},
+        },
+        kv::import::{self, report::ChangeCounts, secrets::Secrets},
+    },
+    convert::text::count,
+    error::CommandError,
+    output::Output,
+};
+
+pub(in crate::command::console::pages) fn form(request: &Request) -> Reply {
+    let formats = FileFormat::ALL.map(FileFormat::as_str);
+    let content = html! {
+        form.card.stack id="import" method="post" action="parameters-dry-run" {
+            label.drop { "Drop a file here, or choose one" input type="file" required; }
+            div.row {
+                label { "Prefix" input name="prefix" value=(request.text("prefix")) autocomplete="off" required; }
+                (field("Keys to encrypt (--secret)", "secrets", "", "*password* *token"))
+            }
+            div.row {
+                (select("Format", "format", Some("Detect"), &formats, ""))
+                (field("Encoding", "encoding", "", "UTF-8 or UTF-16"))
+                (field("Registry key of the prefix (--root)", "root", "", "For .reg files"))
+            }
+            div { button { "Dry run" } }
+        }
+        div id="dry-run" aria-live="polite" {}
+    };
+    Reply::page("Import a file", content)
+}
+
+pub(in crate::command::console::pages) async fn dry_run(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    let client = &console.client;
+    let prefix = import_prefix(&request.required::<String>("prefix")?);
+    let mut content = read(request)?;
+    let patterns: Vec<String> = request
+        .text("secrets")
+        .split_whitespace()
+        .map(str::to_owned)
+        .collect();
+    let mut document = std::mem::take(&mut content.document);
+    let secrets = Secrets::take(&mut document, &prefix, &patterns)?;
+    check_size(client, &prefix).await?;
+    let mut plan = formats::compare(client, &prefix, document, false).await?;
+    plan.keep(&secrets.keys.iter().cloned().collect());
+    let output = Output::collecting();
+    import::warn(&output, client, &prefix, &content, &plan).await;
+    if !content.nulls.is_empty() {
+        output.warn(format_args!(
+            "left out, because they are null: {}",
+            content.nulls.join(", ")
+        ));
+    }
+    let has_changes = !plan.changes().is_empty() || !secrets.keys.is_empty();
+    let dry_run = DryRun {
+        prefix,
+        plan,
+        secrets,
+    };
+    let content = html! {
+        h2 { "Dry run" }
+        @if let Some(root) = &content.registry_root {
+            (Tone::Neutral.message(format!("{} stands for {root}.", dry_run.prefix)))
+        }
+        (warnings(output))
+        (changes(&dry_run))
+        @if has_changes {
+            form.row method="post" action="parameters-import" {
+                input type="hidden" name="plan" value=(console.dry_runs.insert(dry_run));
+                (field("Note for the history", "note", &format!("import of {}", request.text("name")), ""))
+                button.primary { "Import" }
+            }
+        }
+    };
+    Ok(Reply::page("Import a file", content))
+}
+
+pub(in crate::command::console::pages) async fn apply(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    let Some(DryRun {
+        prefix,
+        plan,
+        secrets,
+    }) = console.dry_runs.take(request.required("plan")?)
+    else {
+        return Err(CommandError::failed(
+            "this dry run has been used or replaced; nothing was imported, run it again",
+        ));
+    };
+    let (note, output) = (request.text("note"), Output::collecting());
+    let keys = count((plan.changes().len() + secrets.keys.len()) as u64, "key");
+    secrets.store(&output, &console.client, &note).await?;
+    plan.apply(&console.client, &note).await?;
+    let result = html! { (Tone::Good.message(format!("{keys} imported."))) (warnings(output)) };
+    Ok(Reply::Done(
+        Link::to("parameters").with("prefix", prefix),
+        result,
+    ))
+}
+
+fn read(request: &Request) -> Result<FileContent, CommandError> {
+    let name = request.text("name");
+    let format = request
+        .optional("format")?
+        .or_else(|| FileFormat::detect(Path::new(&name), &request.file));
+    let format = format.ok_or_else(|| {
+        CommandError::usage(format!(
+            "cannot tell the format from the name {name}; select one"
+        ))
+    })?;
+    let options = ReadOptions {
+        encoding: request.optional("encoding")?,
+        registry_root: request.optional("root")?,
+    };
+    formats::read_file(&request.file, format, &options)
+        .map_err(|invalid| CommandError::usage(format!("{name}: nothing was imported: {invalid}")))
+}
+
+/// A dry run reads every key with the prefix.
+async fn check_size(client: &Client, prefix: &str) -> Result<(), CommandError> {
+    let options = RangeOptions {
+        count_only: true,
+        ..RangeOptions::default()
+    };
+    match client
+        .range(KeyRange::prefix(prefix.to_owned()), options)
+        .await?
+        .count
+    {
+        0..=MAX_EXISTING_KEYS => Ok(()),
+        keys => Err(CommandError::usage(format!(
+            "{prefix} has {keys} keys, and the console compares at most {MAX_EXISTING_KEYS}; use `kvctl import`"
+        ))),
+    }
+}
+
+fn changes(DryRun { plan, secrets, .. }: &DryRun) -> Markup {
+    let ChangeCounts {
+        added,
+        changed,
+        deleted,
+    } = ChangeCounts::of(plan.changes());
+    // Deletions and replacements come first, in case the list is cut off.
+    let mut changes: Vec<_> = plan.changes().iter().collect();
+    changes.sort_by_key(|change| (change.after.is_some(), change.before.is_none()));
+    let rows = html! {
+        @for change in changes.iter().take(MAX_ROWS) {
+            tr {
+                td.wrap { (keys::name(change.key.as_bytes())) }
+                td {
+                    @if change.before.is_none() { (Tone::Good.badge("add")) }
+                    @else if change.after.is_none() { (Tone::Bad.badge("delete")) }
+                    @else { (Tone::Warning.badge("change")) }
+                }
+                @for value in [change.before.as_ref().map(|before| &before.value), change.after.as_ref()] {
+                    td.wrap {
+                        code { (keys::preview(value)) }
+                        @if let Some(value) = value { " " small.faint { (value.kind()) } }
+                    }
+                }
+            }
+        }
+        @for key in secrets.keys.iter().take(MAX_ROWS) {
+            tr { td.wrap { (keys::name(key.as_bytes())) } td colspan="3" { (Tone::Neutral.badge("encrypt")) } }
+        }
+    };
+    html! {
+        p {
+            "Nothing has been written yet: " (added) " to add, " (changed) " to change, " (deleted) " to delete, "
+            (secrets.keys.len()) " to encrypt, " (plan.unchanged()) " unchanged."
+            @if changes.len().max(secrets.keys.len()) > MAX_ROWS { " The first " (MAX_ROWS) " are shown." }
+        }
+        (table(&["Key", "Action", "Before", "After"], "The file changes nothing.", rows))
+    }
+}
+
+fn warnings(output: Output) -> Markup {
+    html! { @for warning in output.into_warnings().iter().take(MAX_ROWS) { (Tone::Warning.message(warning)) } }
+}
+
+const MAX_ROWS: usize = 500;
+const MAX_EXISTING_KEYS: u64 = 100_000;

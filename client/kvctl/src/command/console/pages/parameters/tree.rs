@@ -1,0 +1,122 @@
+//! One folder of the tree of keys, or the results of a search in it.
+
+use holdfast_client::{Capability, Entry, Key, Value};
+use maud::{Markup, html};
+
+use crate::{
+    command::console::{
+        pages::{Outcome, Reply},
+        request::{Link, Request},
+        scan::{Scan, Visit},
+        state::Console,
+        view::{Tone, keys},
+    },
+    convert::{text::escape, time},
+};
+
+pub(in crate::command::console::pages) async fn show(
+    console: &Console,
+    request: &Request,
+) -> Outcome {
+    let prefix = request.bytes("prefix");
+    // The prefix as one key: a rule that denies a part of the folder still permits new keys in the rest.
+    let first = Key::copied(if prefix.is_empty() { b"\0" } else { prefix });
+    let may_write = match first {
+        Ok(first) => console.may(Capability::Write, &first).await?,
+        Err(_) => false,
+    };
+    let values = console.may_below(Capability::Read, prefix).await?;
+    let listing = if values || console.may_below(Capability::List, prefix).await? {
+        let search = request.text("search").to_lowercase();
+        let batch = if search.is_empty() {
+            Scan::LISTING
+        } else {
+            Scan::SEARCH
+        };
+        let scan = Scan {
+            prefix,
+            from: request.bytes("from"),
+            values,
+            batch,
+        };
+        let scanned = scan
+            .run(&console.client, |entry| visit(entry, prefix, &search))
+            .await?;
+        keys::listing(
+            "parameters",
+            request,
+            &["Key", "Value", "Type", "Changed (UTC)", "Author"],
+            &scanned,
+        )
+    } else {
+        keys::not_listable()
+    };
+    let content = html! {
+        div.toolbar {
+            (keys::breadcrumbs("parameters", prefix))
+            @if may_write {
+                @if values { a.button href=(request.link("parameters-import", &["prefix"])) { "Import a file" } }
+                a.button.primary href=(request.link("parameters-new", &["prefix"])) { "New parameter" }
+            }
+        }
+        (keys::search_form("parameters", request, if values { "Key or value" } else { "Key" }))
+        (listing)
+    };
+    Ok(Reply::page("Parameters", content))
+}
+
+fn visit(entry: &Entry, prefix: &[u8], search: &str) -> Visit {
+    let key = entry.key.as_bytes();
+    if !search.is_empty() {
+        return match is_match(entry, search) {
+            true => Visit::Row(row(entry, key)),
+            false => Visit::Skip,
+        };
+    }
+    let start = prefix
+        .iter()
+        .rposition(|byte| *byte == b'/')
+        .map_or(0, |slash| slash + 1);
+    let Some(length) = key[start..].iter().position(|byte| *byte == b'/') else {
+        return Visit::Row(row(entry, &key[start..]));
+    };
+    let folder = &key[..=start + length];
+    let link = Link::to("parameters").with("prefix", folder);
+    let row = html! { tr { td.wrap colspan="5" { a.folder href=(link) { (keys::name(&folder[start..])) } } } };
+    Visit::Folder(folder.to_vec(), row)
+}
+
+/// `search` is in lower case.
+fn is_match(entry: &Entry, search: &str) -> bool {
+    let contains = |bytes: &[u8]| {
+        String::from_utf8_lossy(bytes)
+            .to_lowercase()
+            .contains(search)
+    };
+    contains(entry.key.as_bytes())
+        || match &entry.value {
+            None | Some(Value::Sealed(_)) => false,
+            Some(value) => contains(&value.to_canonical()),
+        }
+}
+
+fn row(entry: &Entry, name: &[u8]) -> Markup {
+    let page = if entry.is_secret() {
+        "secrets-key"
+    } else {
+        "parameters-key"
+    };
+    html! {
+        tr {
+            td.wrap { a href=(Link::key(page, &entry.key)) { (keys::name(name)) } }
+            @if entry.is_secret() {
+                td colspan="2" { (Tone::Neutral.badge("secret")) }
+            } @else {
+                td.wrap { code { (keys::preview(entry.value.as_ref())) } }
+                td.faint { @if let Some(value) = &entry.value { (value.kind()) } }
+            }
+            td.faint { (time::short(entry.at)) }
+            td.faint { (escape(&entry.author)) }
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! Names and versions of secrets. The script fetches a value separately, so that no page contains one.
+
+use axum::{body::Bytes, response::IntoResponse as _};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use holdfast_client::{Capability, Entry, HistoryOptions, RevealOptions};
+use maud::html;
+use zeroize::Zeroizing;
+
+use super::{Outcome, Reply};
+use crate::{
+    command::{
+        console::{
+            request::{Link, Request},
+            scan::{Scan, Visit},
+            state::Console,
+            view::{Tone, keys, select, table},
+        },
+        secret::{history::kind, list::age},
+    },
+    convert::text::escape,
+    error::CommandError,
+    plaintext::is_printable,
+};
+
+pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
+    let (prefix, search) = (
+        request.bytes("prefix"),
+        request.text("search").to_lowercase(),
+    );
+    let listing = if console.may_below(Capability::List, prefix).await? {
+        let scan = Scan {
+            prefix,
+            from: request.bytes("from"),
+            values: false,
+            batch: Scan::SEARCH,
+        };
+        let scanned = scan
+            .run(&console.client, |entry| visit(entry, &search))
+            .await?;
+        keys::listing(
+            "secrets",
+            request,
+            &["Name", "Version", "Age", "Author"],
+            &scanned,
+        )
+    } else {
+        keys::not_listable()
+    };
+    let content = html! { (keys::search_form("secrets", request, "Name")) (listing) };
+    Ok(Reply::page("Secrets", content))
+}
+
+fn visit(entry: &Entry, search: &str) -> Visit {
+    if !entry.is_secret() || !entry.key.to_string().to_lowercase().contains(search) {
+        return Visit::Skip;
+    }
+    Visit::Row(html! {
+        tr {
+            td.wrap { a href=(Link::key("secrets-key", &entry.key)) { (keys::name(entry.key.as_bytes())) } }
+            td { (entry.version) }
+            td { (age(entry.at)) }
+            td { (escape(&entry.author)) }
+        }
+    })
+}
+
+pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
+    let key = request.key()?;
+    // Only a history with values tells secret versions from plain ones. The values are not shown.
+    let values = console.may(Capability::Read, &key).await?;
+    let may_reveal = console.may(Capability::Reveal, &key).await?;
+    let options = HistoryOptions {
+        limit: PAGE_VERSIONS,
+        before: request.revision("before")?,
+        values,
+    };
+    let history = console.client.history(key.clone(), options).await?;
+    let secret = history
+        .versions
+        .iter()
+        .filter(|version| !version.deleted && (!values || version.entry.is_secret()));
+    let revisions: Vec<String> = secret
+        .map(|version| version.entry.modified.to_string())
+        .collect();
+    let revisions: Vec<&str> = revisions.iter().map(String::as_str).collect();
+    let rows = html! {
+        @for version in &history.versions {
+            tr {
+                td { (version.entry.version) }
+                td { (version.entry.modified) }
+                td { @if values || version.deleted { (Tone::Neutral.badge(kind(version))) } }
+                td { (age(version.entry.at)) }
+                (keys::authorship(&version.entry))
+            }
+        }
+    };
+    let headings = [
+        "Version",
+        "Revision",
+        "Kind",
+        "Age",
+        "When (UTC)",
+        "Author",
+        "Note",
+    ];
+    let content = html! {
+        div.toolbar { (keys::breadcrumbs("secrets", key.as_bytes())) }
+        @if may_reveal {
+            div.card.stack {
+                form.row id="reveal" method="post" action=(Link::key("secrets-reveal", &key)) {
+                    label { "Reason, for the audit log" input name="reason" autocomplete="off" required; }
+                    (select("Revision", "revision", Some("Current"), &revisions, ""))
+                    button.primary { "Reveal" }
+                }
+                div id="revealed" hidden {
+                    pre id="secret" translate="no" {}
+                    div.actions {
+                        button id="copy" { "Copy" }
+                        button id="hide" { "Hide" }
+                        span.faint { "Hidden after 30 seconds, or when you leave this tab." }
+                    }
+                }
+            }
+        } @else {
+            (Tone::Neutral.message("Your roles do not allow revealing this secret."))
+        }
+        h2 { "Versions" }
+        (table(&headings, "No versions are kept.", rows))
+        p.actions { (keys::older_versions("secrets-key", &history)) }
+    };
+    Ok(Reply::page(keys::name(key.as_bytes()), content))
+}
+
+pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
+    // Without the script, the browser would show the response as a page and keep it in its history.
+    if request.bytes("script").is_empty() {
+        return Err(CommandError::usage(
+            "revealing needs JavaScript; enable it, or use `kvctl secret get`",
+        ));
+    }
+    let options = RevealOptions {
+        reason: request.required("reason")?,
+        revision: request.revision("revision")?,
+        ..RevealOptions::default()
+    };
+    let revealed = console
+        .client
+        .secrets()
+        .reveal_with(request.key()?, options)
+        .await?;
+    let bytes: &[u8] = revealed.secret.expose();
+    let text = Zeroizing::new(match is_printable(bytes) {
+        true => bytes.to_vec(),
+        false => [
+            b"base64:",
+            Zeroizing::new(BASE64_STANDARD.encode(bytes)).as_bytes(),
+        ]
+        .concat(),
+    });
+    Ok(Reply::Other(Bytes::from_owner(text).into_response()))
+}
+
+const PAGE_VERSIONS: u64 = 20;

@@ -1,0 +1,105 @@
+//! Reads one page of rows from any number of keys.
+//!
+//! A scan holds one response at a time. It stops when the page is full or its budget is spent, and names the key at
+//! which the next scan continues.
+
+use std::{
+    ops::Bound,
+    time::{Duration, Instant},
+};
+
+use holdfast_client::{Client, Entry, KeyRange, RangeOptions, ReadError};
+use maud::Markup;
+
+use super::view::PAGE_ROWS;
+
+pub(super) struct Scan<'a> {
+    pub(super) prefix: &'a [u8],
+    /// The first key to read; empty for the first page.
+    pub(super) from: &'a [u8],
+    pub(super) values: bool,
+    /// Keys for each request.
+    pub(super) batch: u64,
+}
+
+/// What becomes of a key.
+pub(super) enum Visit {
+    Skip,
+    Row(Markup),
+    /// One row for all keys with this prefix. The scan continues after them without reading them.
+    Folder(Vec<u8>, Markup),
+}
+
+#[derive(Default)]
+pub(super) struct Scanned {
+    pub(super) rows: Vec<Markup>,
+    pub(super) next: Option<Vec<u8>>,
+    /// The number of keys from `next` on. It may include keys of the last folder.
+    pub(super) remaining: u64,
+}
+
+impl Scan<'_> {
+    /// For scans that show or skip over every key.
+    pub(super) const LISTING: u64 = PAGE_ROWS as u64 + 1;
+    /// For scans that show few of the keys.
+    pub(super) const SEARCH: u64 = 10_000;
+
+    pub(super) async fn run(
+        self,
+        client: &Client,
+        visit: impl Fn(&Entry) -> Visit,
+    ) -> Result<Scanned, ReadError> {
+        let deadline = Instant::now() + MAX_TIME;
+        let range = KeyRange::prefix(self.prefix.to_vec());
+        let mut cursor = self.from.max(self.prefix).to_vec();
+        let mut scanned = Scanned::default();
+        let mut read = 0;
+        loop {
+            let options = RangeOptions {
+                limit: self.batch,
+                keys_only: !self.values,
+                ..RangeOptions::default()
+            };
+            let page = client
+                .range(range.continue_from(cursor.clone()), options)
+                .await?;
+            scanned.remaining = page.count;
+            for entry in &page.entries {
+                let key = entry.key.as_bytes();
+                let visited = if key < cursor.as_slice() {
+                    Visit::Skip
+                } else {
+                    visit(entry)
+                };
+                match visited {
+                    Visit::Skip => {}
+                    _ if scanned.rows.len() == PAGE_ROWS => {
+                        scanned.next = Some(key.to_vec());
+                        return Ok(scanned);
+                    }
+                    Visit::Row(row) => scanned.rows.push(row),
+                    Visit::Folder(prefix, row) => {
+                        scanned.rows.push(row);
+                        match KeyRange::prefix(prefix).bounds() {
+                            Some((_, Bound::Excluded(end))) => cursor = end.to_vec(),
+                            _ => return Ok(scanned),
+                        }
+                    }
+                }
+                scanned.remaining = scanned.remaining.saturating_sub(1);
+            }
+            let Some(next) = page.next.filter(|_| page.more) else {
+                return Ok(scanned);
+            };
+            cursor = cursor.max(next.as_bytes().to_vec());
+            read += page.entries.len();
+            if read >= MAX_KEYS || Instant::now() >= deadline {
+                scanned.next = Some(cursor);
+                return Ok(scanned);
+            }
+        }
+    }
+}
+
+const MAX_TIME: Duration = Duration::from_secs(1);
+const MAX_KEYS: usize = 50_000;

@@ -1,0 +1,121 @@
+//! What the requests of the console share.
+
+use std::time::Duration;
+
+use holdfast_client::{Capabilities, Capability, Client, Key, KeyRange, formats::ImportPlan};
+use maud::Markup;
+use parking_lot::Mutex;
+
+use super::{monitor::Monitor, pending::Pending};
+use crate::{command::kv::import::secrets::Secrets, error::CommandError};
+
+pub(super) struct Console {
+    pub(super) client: Client,
+    pub(super) monitor: Mutex<Monitor>,
+    pub(super) operator: Mutex<Operator>,
+    /// Results of actions, for the page that follows the redirect.
+    pub(super) results: Pending<Markup>,
+    pub(super) dry_runs: Pending<DryRun>,
+}
+
+/// What the navigation shows. It is cached, because asking needs a quorum and the overview must work without one.
+#[derive(Clone, Default)]
+pub(super) struct Operator {
+    pub(super) identity: String,
+    pub(super) capabilities: Capabilities,
+}
+
+/// An import that the operator has seen and may confirm.
+pub(super) struct DryRun {
+    pub(super) prefix: String,
+    pub(super) plan: ImportPlan,
+    pub(super) secrets: Secrets,
+}
+
+impl Console {
+    /// Succeeds if any node responds.
+    pub(super) async fn connect(client: Client) -> Result<Self, CommandError> {
+        let health = client.cluster().health().await?;
+        let has_quorum = health.status.has_quorum();
+        let console = Self {
+            client,
+            monitor: Mutex::new(Monitor::new(health)),
+            operator: Mutex::default(),
+            results: Pending::new(),
+            dry_runs: Pending::new(),
+        };
+        if has_quorum {
+            console.refresh_operator().await;
+        }
+        Ok(console)
+    }
+
+    /// Polls the cluster's health and the operator's capabilities. Never returns.
+    pub(super) async fn keep_current(&self) {
+        let health = async {
+            loop {
+                tokio::time::sleep(HEALTH_INTERVAL).await;
+                let health = self.client.cluster().health().await;
+                self.monitor.lock().record(health);
+            }
+        };
+        let operator = async {
+            loop {
+                tokio::time::sleep(OPERATOR_INTERVAL).await;
+                self.refresh_operator().await;
+            }
+        };
+        futures::future::join(health, operator).await;
+    }
+
+    /// Keeps the previous answer if the cluster gives none.
+    pub(super) async fn refresh_operator(&self) {
+        let mut operator = Operator::default();
+        for capability in [
+            Capability::AdminPolicy,
+            Capability::AdminAudit,
+            Capability::AdminBackup,
+        ] {
+            let Ok(decision) = self.client.access().can("", capability, None).await else {
+                return;
+            };
+            operator.identity = decision.identity;
+            if decision.allowed {
+                operator.capabilities =
+                    operator.capabilities.union(Capabilities::of(&[capability]));
+            }
+        }
+        *self.operator.lock() = operator;
+    }
+
+    /// Whether the operator has a capability for a key. Unlike a refused call, asking leaves no audit record.
+    pub(super) async fn may(
+        &self,
+        capability: Capability,
+        key: &Key,
+    ) -> Result<bool, CommandError> {
+        self.may_in(capability, KeyRange::single(key)).await
+    }
+
+    /// Whether the operator has a capability for all keys with a prefix.
+    pub(super) async fn may_below(
+        &self,
+        capability: Capability,
+        prefix: &[u8],
+    ) -> Result<bool, CommandError> {
+        self.may_in(capability, KeyRange::prefix(prefix.to_vec()))
+            .await
+    }
+
+    async fn may_in(&self, capability: Capability, range: KeyRange) -> Result<bool, CommandError> {
+        Ok(self
+            .client
+            .access()
+            .can("", capability, Some(range))
+            .await?
+            .allowed)
+    }
+}
+
+const HEALTH_INTERVAL: Duration = Duration::from_secs(2);
+const OPERATOR_INTERVAL: Duration = Duration::from_secs(10);

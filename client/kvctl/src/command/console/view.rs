@@ -1,0 +1,120 @@
+//! The HTML that several pages use.
+
+pub(super) mod chart;
+pub(super) mod diff;
+pub(super) mod keys;
+pub(super) mod layout;
+
+use maud::{Markup, html};
+
+use super::request::{Link, Request};
+use crate::{convert::text::escape_lines, error::CommandError};
+
+/// The colour of a badge or message. Its text always says the same.
+#[derive(Clone, Copy)]
+pub(super) enum Tone {
+    Neutral,
+    Good,
+    Warning,
+    Bad,
+}
+
+impl Tone {
+    fn class(self) -> &'static str {
+        match self {
+            Self::Neutral => "neutral",
+            Self::Good => "good",
+            Self::Warning => "warning",
+            Self::Bad => "bad",
+        }
+    }
+
+    pub(super) fn badge(self, text: &str) -> Markup {
+        html! { span class={ "badge " (self.class()) } { (text) } }
+    }
+
+    pub(super) fn message(self, text: impl std::fmt::Display) -> Markup {
+        let role = if matches!(self, Self::Bad) {
+            "alert"
+        } else {
+            "status"
+        };
+        let text = shorten(&escape_lines(&text.to_string()), MAX_MESSAGE_CHARACTERS);
+        html! { p class={ "message " (self.class()) } role=(role) { (text) } }
+    }
+}
+
+/// A table that scrolls sideways on a small screen. The style sheet shows `empty` instead if it has no rows.
+pub(super) fn table(headings: &[&str], empty: &str, rows: Markup) -> Markup {
+    html! {
+        div.table {
+            table {
+                thead { tr { @for heading in headings { th scope="col" { (heading) } } } }
+                tbody { (rows) }
+            }
+            p.empty { (empty) }
+        }
+    }
+}
+
+/// A labelled text field.
+pub(super) fn field(label: &str, name: &str, value: &str, example: &str) -> Markup {
+    html! {
+        label { (label) input name=(name) value=(value) placeholder=(example) autocomplete="off" spellcheck="false"; }
+    }
+}
+
+/// A labelled list of choices. `none` names an additional, empty choice.
+pub(super) fn select(
+    label: &str,
+    name: &str,
+    none: Option<&str>,
+    choices: &[&str],
+    chosen: &str,
+) -> Markup {
+    html! {
+        label {
+            (label)
+            select name=(name) {
+                @if let Some(none) = none { option value="" { (none) } }
+                @for choice in choices { option value=(choice) selected[*choice == chosen] { (choice) } }
+            }
+        }
+    }
+}
+
+/// The items that the field `offset` selects, and links to the others.
+pub(super) fn paged<'a, T>(
+    items: &'a [T],
+    request: &Request,
+    link: Link,
+) -> Result<(&'a [T], Markup), CommandError> {
+    let start = request
+        .optional::<usize>("offset")?
+        .unwrap_or(0)
+        .min(items.len());
+    let end = (start + PAGE_ROWS).min(items.len());
+    let at = |offset: usize| link.clone().with("offset", offset.to_string());
+    let links = html! {
+        p.actions {
+            @if start > 0 { a.button rel="prev" href=(at(start.saturating_sub(PAGE_ROWS))) { "Previous page" } }
+            @if end < items.len() { a.button rel="next" href=(at(end)) { "Next page" } }
+        }
+    };
+    Ok((&items[start..end], links))
+}
+
+pub(super) fn shorten(text: &str, characters: usize) -> String {
+    match text.char_indices().nth(characters) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
+}
+
+/// A number with commas between thousands.
+pub(super) fn number(number: u64) -> String {
+    indicatif::HumanCount(number).to_string()
+}
+
+pub(super) const PAGE_ROWS: usize = 100;
+const MAX_MESSAGE_CHARACTERS: usize = 4_000;

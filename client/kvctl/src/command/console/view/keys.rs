@@ -1,0 +1,118 @@
+//! Keys, values and lists of them.
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use holdfast_client::{Entry, History, Key, Value};
+use maud::{Markup, html};
+
+use super::{PAGE_ROWS, Tone, field, number, shorten, table};
+use crate::{
+    command::console::{
+        request::{Link, Request},
+        scan::Scanned,
+    },
+    convert::{text::escape, time, value},
+};
+
+/// A key or a part of one, with invisible characters escaped.
+pub(in crate::command::console) fn name(bytes: &[u8]) -> String {
+    Key::copied(bytes).map_or_else(|_| "(no name)".to_owned(), |key| escape(&key.to_string()))
+}
+
+/// The beginning of a value, on one line.
+pub(in crate::command::console) fn preview(value: Option<&Value>) -> String {
+    value.map_or_else(String::new, |value| {
+        shorten(&value::show(value), PREVIEW_CHARACTERS)
+    })
+}
+
+/// A whole value as text, from which `value::parse` restores it.
+pub(in crate::command::console) fn editable(value: &Value) -> String {
+    match value {
+        Value::Text(text) | Value::Json(text) => text.clone(),
+        Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes),
+        Value::List(items) => format!("{:#}", serde_json::json!(items)),
+        other => value::show(other),
+    }
+}
+
+/// Links to the folders that contain a key or prefix.
+pub(in crate::command::console) fn breadcrumbs(page: &str, path: &[u8]) -> Markup {
+    let ends: Vec<usize> = (0..path.len()).filter(|end| path[*end] == b'/').collect();
+    let starts = std::iter::once(0).chain(ends.iter().map(|end| end + 1));
+    html! {
+        nav.breadcrumbs aria-label="Folders" {
+            a href=(page) { "All " (page) }
+            @for (start, end) in starts.zip(&ends) {
+                " / "
+                a href=(Link::to(page).with("prefix", &path[..=*end])) { (name(&path[start..*end])) }
+            }
+        }
+    }
+}
+
+/// The fields `prefix` and `search`.
+pub(in crate::command::console) fn search_form(
+    page: &str,
+    request: &Request,
+    label: &str,
+) -> Markup {
+    html! {
+        form.row action=(page) role="search" {
+            (field(label, "search", &request.text("search"), "Press / to search"))
+            (field("Prefix", "prefix", &request.text("prefix"), "All keys"))
+            button { "Search" }
+        }
+    }
+}
+
+/// Replaces a list that the servers would refuse.
+pub(in crate::command::console) fn not_listable() -> Markup {
+    Tone::Neutral.message(
+        "Your roles do not allow listing all of these keys. Enter a prefix that they allow.",
+    )
+}
+
+/// The rows of a scan and the link that continues it. The script follows that link until the page is full.
+pub(in crate::command::console) fn listing(
+    page: &str,
+    request: &Request,
+    headings: &[&str],
+    scanned: &Scanned,
+) -> Markup {
+    let first = request.link(page, &["prefix", "search"]);
+    html! {
+        div id="listing" data-rows=(PAGE_ROWS) {
+            (table(headings, "Nothing found.", html! { @for row in &scanned.rows { (row) } }))
+            p.actions {
+                @if !request.bytes("from").is_empty() { a.button href=(first) { "First page" } }
+                span.actions id="more" {
+                    @if let Some(next) = &scanned.next {
+                        a.button rel="next" href=(first.clone().with("from", next)) { "Next page" }
+                        span.faint { (number(scanned.remaining)) " more keys to look at" }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The cells for the time, author and note of a version.
+pub(in crate::command::console) fn authorship(entry: &Entry) -> Markup {
+    html! {
+        td { (time::short(entry.at)) }
+        td { (escape(&entry.author)) }
+        td.wrap { (escape(&entry.note)) }
+    }
+}
+
+/// The link to the next page of a history, if there is one.
+pub(in crate::command::console) fn older_versions(page: &str, history: &History) -> Markup {
+    html! {
+        @if let Some(oldest) = history.versions.last().filter(|_| history.more) {
+            @let link = Link::key(page, &oldest.entry.key).with("before", oldest.entry.modified.to_string());
+            a.button rel="next" href=(link) { "Older versions" }
+        }
+    }
+}
+
+const PREVIEW_CHARACTERS: usize = 120;
