@@ -4,6 +4,7 @@
 
 mod bad_input;
 mod certificates;
+mod console;
 mod dev_and_demo;
 mod docs;
 mod embedded;

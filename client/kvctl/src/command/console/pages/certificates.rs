@@ -85,7 +85,9 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             tr {
                 td { (escape(&node.node)) }
                 td { (tone.badge(node.state)) }
-                @for text in [&node.certificate, &node.hook, &node.problem] { td.wrap { (escape(text)) } }
+                td.wrap { (escape(&node.certificate)) }
+                td.wrap { @if node.hook.is_empty() { span.faint { "not checked" } } @else { (escape(&node.hook)) } }
+                td.wrap { (escape(&node.problem)) }
                 td { (node.heard) }
             }
         }
@@ -95,7 +97,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         "Node",
         "Installed",
         "Certificate",
-        "Served (hook and probe)",
+        "Hook and probe",
         "Problem",
         "Last report",
     ];

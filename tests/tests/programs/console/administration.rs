@@ -1,0 +1,226 @@
+//! Secrets, the audit log, certificates, the fleet, backups and access.
+
+use std::fs;
+
+use futures::future::try_join_all;
+use holdfast_tests::harness::{Agent, ports};
+use serde_json::json;
+
+use super::{Console, HTML, Subject, until};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn secret_is_revealed_on_record_and_is_in_no_page() {
+    let Some(subject) = Subject::start(1).await else {
+        return;
+    };
+    let browser = &subject.browser;
+    subject.enable_secrets().await;
+    let secrets = subject.client.secrets();
+    let old = secrets
+        .put("shop/password", HTML.as_bytes().to_vec())
+        .await
+        .unwrap();
+    secrets
+        .put("shop/password", b"hunter2".to_vec())
+        .await
+        .unwrap();
+    subject.kvctl("put shop/plain 1").await;
+    browser.follow("Secrets");
+    assert_eq!(browser.count("tbody tr"), 1);
+    browser.check_layout("secrets");
+    browser.follow("shop/password");
+    for fields in ["script=yes&reason=+", "reason=as+a+page"] {
+        assert_eq!(
+            post(&subject, "secrets-reveal?key=shop/password", fields),
+            400
+        );
+    }
+    browser.fill("reason", HTML);
+    browser.fill("revision", &old.revision.to_string());
+    browser.click("Reveal");
+    browser.expect("#secret", HTML);
+    browser.evaluate("document.dispatchEvent(new Event('visibilitychange'))");
+    assert_eq!(browser.count("#secret:empty"), 1);
+    browser.fill("reason", "ticket 4711");
+    browser.fill("revision", "");
+    browser.click("Reveal");
+    browser.expect("#secret", "hunter2");
+    browser.check_layout("secret");
+    let source = browser.evaluate("fetch(location).then(response => response.text())");
+    assert!(!source.as_str().unwrap().contains("hunter2"));
+    browser.follow("Audit");
+    browser.expect("td", HTML);
+    browser.post("/back", json!({}));
+    browser.expect("h1", "shop/password");
+    assert!(!browser.contains("hunter2"));
+
+    browser.follow("Audit");
+    browser.follow("Verify the logs");
+    browser.expect("[role=status]", "intact");
+    browser.check_layout("audit");
+    for _ in 0..100 {
+        secrets.reveal("shop/password").await.unwrap();
+    }
+    browser.fill("search", "reveal");
+    browser.follow("Filter");
+    assert!(browser.count("tbody tr") == 100 && !browser.contains("ticket 4711"));
+    browser.follow("Older records");
+    browser.expect("tr:first-child", "ticket 4711");
+    // More records than one request reads.
+    for _ in 0..40 {
+        try_join_all((0..50).map(|_| secrets.reveal("shop/password")))
+            .await
+            .unwrap();
+    }
+    browser.fill("search", "TICKET");
+    browser.follow("Filter");
+    browser.expect("td", "ticket 4711");
+    assert_eq!(browser.count("tbody tr"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn installed_certificate_is_shown_and_backup_is_tested_and_downloaded() {
+    let Some(subject) = Subject::start(1).await else {
+        return;
+    };
+    let browser = &subject.browser;
+    subject.enable_secrets().await;
+    subject
+        .kvctl("certificate issue web --dns shop.example --valid 20d")
+        .await;
+    browser.follow("Fleet");
+    let settings = "[[certificate]]\nname = \"web\"\nfolder = \"@DIR@/web\"\n";
+    let mut agent = Agent::new(&subject.cluster, "agent", settings).unwrap();
+    agent.start().unwrap();
+    browser.expect("tr:has(.good)", "certificates/web");
+    browser.check_layout("fleet");
+    browser.follow("Certificates");
+    browser.expect("tr:has(.warning)", "newest on 1 of 1");
+    browser.check_layout("certificates");
+    browser.follow("web");
+    browser.expect("dd", "shop.example");
+    browser.expect("#installations tr:has(.good)", "n1");
+    let [closed] = ports::free();
+    let probed = format!(
+        "{settings}[certificate.hook]\nexec = [\"true\"]\n\
+         [certificate.probe]\naddress = \"127.0.0.1:{closed}\"\ntimeout = \"1s\"\n"
+    );
+    agent.kill();
+    let mut agent = Agent::new(&subject.cluster, "probed", &probed).unwrap();
+    agent.start().unwrap();
+    browser.expect("#installations", "no TLS handshake");
+    browser.check_layout("certificate");
+
+    browser.follow("Backups");
+    browser.follow("Create a backup");
+    browser.follow("Test restore");
+    browser.expect("[role=status]", "can be restored");
+    browser.check_layout("backups");
+    browser.click("Download");
+    let name = browser.evaluate("document.querySelector('td[title]').title");
+    let (name, copy) = (
+        name.as_str().unwrap(),
+        subject.cluster.folder().join("copy"),
+    );
+    subject
+        .kvctl(&format!("backup fetch {name} --out {}", copy.display()))
+        .await;
+    let expected = fs::read(copy).unwrap();
+    until("the download", || {
+        fs::read(browser.folder.join("Downloads").join(name))
+            .ok()
+            .filter(|file| *file == expected)
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn forbidden_actions_are_neither_offered_nor_possible() {
+    let Some(subject) = Subject::start(1).await else {
+        return;
+    };
+    let browser = &subject.browser;
+    subject.enable_secrets().await;
+    let folder = subject.cluster.folder().join("clerk");
+    for line in [
+        "put shop/mode closed",
+        "put shop/mode open",
+        "put bank/limit confidential",
+        "secret generate shop/password",
+        "role set shop --allow read:shop/ --allow list:bank/",
+        &format!(
+            "identity issue clerk --role operator --out {}",
+            folder.display()
+        ),
+    ] {
+        subject.kvctl(line).await;
+    }
+    browser.follow("Access");
+    browser.fill("identity", "clerk");
+    browser.fill("role", "shop");
+    browser.follow("Grant");
+    browser.follow("Remove the role operator from client/clerk");
+    browser.expect("code", "list:bank/");
+    browser.check_layout("access");
+    for (key, answer) in [
+        ("shop/", "tr:has(.good)"),
+        ("bank/limit", "tr:has(.neutral)"),
+    ] {
+        browser.fill("capability", "read");
+        browser.fill("key", key);
+        browser.follow("Check");
+        browser.expect(answer, "client/clerk");
+    }
+    browser.check_layout("who");
+
+    let console = Console::start(&folder.join("clerk.toml"));
+    browser.open(&format!("http://{}", console.address));
+    browser.check_layout("sign-in");
+    browser.fill("token", &console.token);
+    browser.click("Sign in");
+    browser.expect("header", "client/clerk");
+    for (page, shown) in [
+        ("parameters", "Enter a prefix"),
+        ("parameters?prefix=shop/", "open"),
+        ("parameters?prefix=bank/", "limit"),
+        ("parameters-key?key=shop/mode", "closed"),
+        ("parameters-key?key=bank/limit", "do not allow reading"),
+        ("secrets-key?key=shop/password", "do not allow revealing"),
+        ("access", "May I do this?"),
+    ] {
+        browser.open(page);
+        browser.expect("main", shown);
+        for text in [
+            "Audit",
+            "Backups",
+            "New",
+            "Import",
+            "Edit",
+            "Delete",
+            "Roll back",
+            "Reveal",
+            "Grant",
+            "confidential",
+        ] {
+            assert!(!browser.contains(text), "{page} has {text}");
+        }
+    }
+    for (action, fields) in [
+        (
+            "parameters-save",
+            "key=shop/new&type=text&value=1&revision=0",
+        ),
+        (
+            "secrets-reveal",
+            "key=shop/password&reason=curious&script=yes",
+        ),
+        ("access-grant", "identity=clerk&role=admin"),
+        ("backups-create", ""),
+    ] {
+        assert_eq!(post(&subject, action, fields), 422, "{action}");
+    }
+}
+
+/// Posts a form that the page does not offer, and returns the status.
+fn post(subject: &Subject, action: &str, fields: &str) -> serde_json::Value {
+    subject.browser.evaluate(&format!("fetch('{action}', {{ method: 'POST', body: '{fields}' }}).then(response => response.status)"))
+}

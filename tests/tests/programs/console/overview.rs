@@ -1,0 +1,41 @@
+//! The overview follows the cluster without being reloaded.
+
+use super::Subject;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn open_page_shows_traffic_and_failures() {
+    let Some(mut subject) = Subject::start(3).await else {
+        return;
+    };
+    let browser = &subject.browser;
+    browser.expect("#summary", "3 of 3");
+    browser.expect("#nodes", "leader");
+    for number in 0..50 {
+        subject.client.put("counter", number).await.unwrap();
+        subject.client.get("counter").await.unwrap();
+    }
+    browser.wait("[...document.querySelectorAll('.chart svg')].filter(chart => chart.ariaLabel != 'Peak: 0').length == 2");
+
+    let leader = subject.cluster.leader(&subject.client).await.unwrap();
+    subject.cluster.kill(leader);
+    browser.expect("#nodes", "down");
+    browser.expect("#findings", "node-down");
+    browser.expect("#findings code", "systemctl");
+    browser.check_layout("overview");
+
+    subject.cluster.kill((leader + 1) % 3);
+    browser.expect("#summary", "No quorum");
+    subject.cluster.kill_all();
+    browser.expect("#summary", "This page shows the state of");
+    subject.cluster.repair().unwrap();
+    subject.cluster.wait_until_converged().await.unwrap();
+    browser.expect("#summary", "3 of 3");
+    browser.follow("Audit");
+    browser.follow("Filter");
+    for node in 0..3 {
+        browser.expect("td", &format!("{} #", subject.cluster.name(node)));
+    }
+    browser.follow("Overview");
+    subject.console.process.kill();
+    browser.expect("#failure", "The console does not respond");
+}
