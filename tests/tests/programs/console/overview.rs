@@ -1,6 +1,6 @@
 //! The overview follows the cluster without being reloaded.
 
-use super::Subject;
+use super::{Subject, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn open_page_shows_traffic_and_failures() {
@@ -28,13 +28,13 @@ async fn open_page_shows_traffic_and_failures() {
     subject.cluster.kill_all();
     browser.expect("#summary", "This page shows the state of");
     subject.cluster.repair().unwrap();
-    subject.cluster.wait_until_converged().await.unwrap();
     browser.expect("#summary", "3 of 3");
-    browser.follow("Audit");
-    browser.follow("Filter");
-    for node in 0..3 {
-        browser.expect("td", &format!("{} #", subject.cluster.name(node)));
-    }
+    until("audit records of all nodes", || {
+        browser.open("audit");
+        (0..3)
+            .all(|node| browser.contains(&format!("{} #", subject.cluster.name(node))))
+            .then_some(())
+    });
     browser.follow("Overview");
     subject.console.process.kill();
     browser.expect("#failure", "The console does not respond");

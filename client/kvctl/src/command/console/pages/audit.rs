@@ -50,10 +50,14 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             false => problems.push(format!("{name} is down, so its records are missing.")),
         }
     }
-    let mut windows = join_all(reads)
-        .await
-        .into_iter()
-        .collect::<Result<Vec<_>, _>>()?;
+    let mut windows = Vec::new();
+    for read in join_all(reads).await {
+        match read {
+            Ok(window) => windows.push(window),
+            Err(error @ ReadError::Denied { .. }) => return Err(error.into()),
+            Err(error) => problems.push(format!("The records of a node are missing: {error}")),
+        }
+    }
     let mut rows = Vec::new();
     while rows.len() < PAGE_ROWS
         && let Some(record) = take_newest(&mut windows)
