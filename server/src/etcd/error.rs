@@ -46,6 +46,15 @@ pub(super) fn too_large() -> Status {
     Status::new(Code::InvalidArgument, "etcdserver: request is too large")
 }
 
+/// etcd has no such error.
+fn response_too_large(refusal: &Refusal) -> Status {
+    let limit = refusal.expected;
+    Status::invalid_argument(format!(
+        "etcdserver: response is too large: more than {limit} bytes; nothing was changed, leave out prev_kv or use \
+         smaller ranges"
+    ))
+}
+
 pub(super) fn compacted() -> Status {
     Status::new(Code::OutOfRange, COMPACTED)
 }
@@ -172,6 +181,7 @@ pub(super) fn refused(refusal: &Refusal) -> Status {
         Reason::Compacted => compacted(),
         Reason::FutureRevision => future_revision(),
         Reason::StateFull => no_space(),
+        Reason::TooLarge if &*refusal.limit == "answer bytes" => response_too_large(refusal),
         Reason::TooLarge => too_large(),
         Reason::IsSecret => permission_denied(),
         Reason::TooMany | Reason::TooManySessions => too_many_requests(),

@@ -10,7 +10,7 @@ use holdfast_proto::{
         AlarmRequest, AlarmResponse, DefragmentRequest, DefragmentResponse, DowngradeRequest,
         DowngradeResponse, HashKvRequest, HashKvResponse, HashRequest, HashResponse,
         MoveLeaderRequest, MoveLeaderResponse, SnapshotRequest, SnapshotResponse, StatusRequest,
-        StatusResponse, maintenance_server::Maintenance,
+        StatusResponse, alarm_request::AlarmAction, maintenance_server::Maintenance,
     },
 };
 use holdfast_raft::ChangeError;
@@ -29,7 +29,15 @@ pub(super) struct MaintenanceService(pub(super) Arc<EtcdApi>);
 #[tonic::async_trait]
 impl Maintenance for MaintenanceService {
     /// There are no alarms: above a limit, writes are refused.
-    async fn alarm(&self, _: Request<AlarmRequest>) -> Result<Response<AlarmResponse>, Status> {
+    async fn alarm(
+        &self,
+        request: Request<AlarmRequest>,
+    ) -> Result<Response<AlarmResponse>, Status> {
+        if request.get_ref().action() == AlarmAction::Activate {
+            return Err(error::unimplemented(
+                "alarms cannot be activated; to stop writes, deny them with `kvctl role set`. See docs/etcd.md",
+            ));
+        }
         Ok(Response::new(AlarmResponse {
             header: self.0.header_now(),
             alarms: Vec::new(),
@@ -184,4 +192,4 @@ fn hash_at(state: &State, revision: Revision) -> Result<u32, ReadError> {
 }
 
 /// The reported etcd version. Clients use it to detect features.
-const API_VERSION: &str = "3.6.0";
+pub(super) const API_VERSION: &str = "3.6.0";
