@@ -6,6 +6,7 @@
 
 pub mod differential;
 pub mod endpoints;
+pub mod gateway;
 pub mod generate;
 pub mod normalize;
 pub mod operation;

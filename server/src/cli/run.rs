@@ -133,12 +133,19 @@ async fn serve(dir: NodeDir) -> Result<(), RunError> {
     let http = dir.configuration().http.clone();
     let metrics = telemetry::start_metrics()?;
     let node = Node::start(dir).await?;
+    let (vitals, recorded) = (NodeVitals::of(&node), metrics.clone());
+    node.serve_metrics(move || crate::http::render(&vitals, &recorded));
     let http = match http {
         Some(address) => {
             let vitals = Arc::new(NodeVitals::of(&node));
             Some(HttpServer::start(&address, vitals, metrics).await?)
         }
-        None => None,
+        None => {
+            node.run_in_background(|context| {
+                crate::http::run_upkeep(metrics, context.closing.clone())
+            });
+            None
+        }
     };
     let address = node.address().to_string();
     systemd::ready();

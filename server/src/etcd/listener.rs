@@ -16,6 +16,7 @@ use tokio::{
 };
 use tonic::transport::server::Connected;
 
+use super::authority_filter::AuthorityFilter;
 use crate::{
     api::caller::Caller,
     identity::tls::{self, NodeTls, PeerStream},
@@ -24,6 +25,7 @@ use crate::{
 /// A connection and its authenticated caller.
 pub(super) struct Connection {
     stream: Inner,
+    filter: AuthorityFilter,
     caller: Caller,
 }
 
@@ -50,7 +52,8 @@ pub(super) fn connections(
 ) -> impl Stream<Item = io::Result<Connection>> + Send + use<> {
     match access {
         Access::Certificates(tls) => {
-            Either::Left(tls::incoming(listener, tls).map(|stream| stream.map(Connection::of_peer)))
+            let incoming = tls::incoming_with(listener, tls, tls.etcd_server_config());
+            Either::Left(incoming.map(|stream| stream.map(Connection::of_peer)))
         }
         Access::Plaintext { cluster } => {
             let caller = Caller::plaintext(cluster);
@@ -96,12 +99,14 @@ impl Connection {
     fn of_peer(stream: PeerStream) -> Self {
         Self {
             caller: Caller::of_peer(stream.connect_info()),
+            filter: AuthorityFilter::default(),
             stream: Inner::Tls(Box::new(stream)),
         }
     }
 
     fn plain(stream: TcpStream, caller: Caller) -> Self {
         Self {
+            filter: AuthorityFilter::default(),
             stream: Inner::Plain(CoalescingWriter::new(stream)),
             caller,
         }
@@ -122,10 +127,11 @@ impl AsyncRead for Connection {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        match &mut self.get_mut().stream {
+        let Self { stream, filter, .. } = self.get_mut();
+        filter.poll_read(buffer, |buffer| match stream {
             Inner::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
             Inner::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
-        }
+        })
     }
 }
 

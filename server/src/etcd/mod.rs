@@ -9,18 +9,21 @@
 //! 3. A write is applied at most once, also if its response was lost between nodes ([`propose`]).
 //! 4. Secrets are invisible ([`secret_filter`]); other entries appear in their canonical text ([`convert`]).
 //!
-//! [`listener`] accepts connections, [`auth_layer`] authorizes and counts requests, [`serving`] starts the
+//! [`listener`] accepts connections, [`authority_filter`] repairs the headers of older clients, [`gateway`] translates
+//! HTTP and JSON, [`auth_layer`] authorizes and counts requests, [`serving`] starts the
 //! services. There is one module per service. [`check`] validates requests, [`range`] and [`transaction`]
 //! convert reads and transactions, [`lock_queue`] is the queue for locks and elections.
 
 mod addresses;
 mod auth;
 mod auth_layer;
+mod authority_filter;
 mod check;
 mod cluster;
 mod convert;
 mod election;
 mod error;
+mod gateway;
 mod header;
 mod kv;
 mod lease;
@@ -37,7 +40,7 @@ mod snapshot;
 mod transaction;
 mod watch;
 
-pub(crate) use self::serving::serve;
+pub(crate) use self::{gateway::Probes, serving::serve};
 
 use std::sync::{Arc, atomic::AtomicU64};
 

@@ -22,8 +22,10 @@ use super::{
     EtcdApi,
     auth::AuthService,
     auth_layer::AuthLayer,
+    authority_filter::MAX_PAYLOAD_BYTES,
     cluster::ClusterService,
     election::ElectionService,
+    gateway::{Gateway, Probes},
     kv::KvService,
     lease::LeaseService,
     listener::{Access, connections},
@@ -43,6 +45,7 @@ pub(crate) fn serve(
     listener: TcpListener,
     tls: Option<&NodeTls>,
     in_flight: InFlight,
+    probes: Arc<Probes>,
 ) -> Running {
     let api = Arc::new(EtcdApi::new(context.clone()));
     let access = match tls {
@@ -54,7 +57,13 @@ pub(crate) fn serve(
     let connections = connections(listener, access);
     let (health, health_service) = tonic_health::server::health_reporter();
     let kv = KvServer::new(KvService(api.clone())).max_decoding_message_size(limits::MESSAGE_BYTES);
+    let shared = context.clone();
+    let gateway =
+        tower::layer::layer_fn(move |grpc| Gateway::new(grpc, shared.clone(), probes.clone()));
     let router = Server::builder()
+        .accept_http1(true)
+        .max_frame_size(MAX_PAYLOAD_BYTES as u32)
+        .layer(gateway)
         .layer(AuthLayer::new(api.clone(), kv, in_flight))
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))

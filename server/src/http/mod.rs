@@ -106,10 +106,9 @@ fn router(vitals: Arc<dyn Vitals>, metrics: PrometheusHandle) -> Router {
         .route(
             "/metrics",
             get(async |State(shared): State<Shared>| {
-                shared.vitals.measure();
                 (
                     [("content-type", "text/plain; version=0.0.4")],
-                    shared.metrics.render() + &shared.vitals.findings(),
+                    render(&*shared.vitals, &shared.metrics),
                 )
             }),
         )
@@ -124,6 +123,12 @@ fn router(vitals: Arc<dyn Vitals>, metrics: PrometheusHandle) -> Router {
         .with_state(Shared { vitals, metrics })
 }
 
+/// All metrics in Prometheus' text format.
+pub(crate) fn render(vitals: &dyn Vitals, metrics: &PrometheusHandle) -> String {
+    vitals.measure();
+    metrics.render() + &vitals.findings()
+}
+
 fn verdict(state: Result<(), String>) -> (StatusCode, String) {
     match state {
         Ok(()) => (StatusCode::OK, "ok\n".to_owned()),
@@ -132,7 +137,7 @@ fn verdict(state: Result<(), String>) -> (StatusCode, String) {
 }
 
 /// Empties the buffers of histograms, which grow otherwise.
-async fn run_upkeep(metrics: PrometheusHandle, stop: CancellationToken) {
+pub(crate) async fn run_upkeep(metrics: PrometheusHandle, stop: CancellationToken) {
     let mut ticks = tokio::time::interval(UPKEEP_INTERVAL);
     loop {
         tokio::select! {

@@ -1,7 +1,7 @@
 //! TLS of a node: its own certificate, what it trusts, and the identity of the other end.
 //!
 //! One port serves clients and peers. TLS 1.3 only, with the hybrid post-quantum key exchange X25519MLKEM768
-//! preferred. A node trusts certificates of the cluster CA and the keys of members: see [`trust`].
+//! preferred; the etcd port also accepts TLS 1.2. A node trusts certificates of the cluster CA and the keys of members: see [`trust`].
 //!
 //! Invariants: (1) Clients without a certificate can connect, because a new node has none. [`Peer`] says so, and only
 //! `Join`, health and reflection accept them. (2) An invalid certificate fails the handshake. (3) A dialled peer must
@@ -29,6 +29,7 @@ use rustls::{ClientConfig, ServerConfig, crypto::CryptoProvider, sign::Certified
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
+pub(crate) use self::listen::incoming_with;
 pub use addresses::PeerAddresses;
 pub use dial::PeerDialer;
 pub use listen::{PeerStream, incoming};
@@ -190,15 +191,30 @@ impl NodeTls {
 
     /// For the port that serves clients and peers.
     pub fn server_config(&self) -> Arc<ServerConfig> {
+        self.server_config_for(&[&rustls::version::TLS13], &[HTTP2])
+    }
+
+    /// For the etcd port, whose older clients need TLS 1.2 or HTTP/1.1. rustls has only AEAD suites with forward secrecy.
+    pub(crate) fn etcd_server_config(&self) -> Arc<ServerConfig> {
+        let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
+        self.server_config_for(&versions, &[HTTP2, b"http/1.1"])
+    }
+
+    fn server_config_for(
+        &self,
+        versions: &[&'static rustls::SupportedProtocolVersion],
+        protocols: &[&[u8]],
+    ) -> Arc<ServerConfig> {
         let verifier = Arc::new(ClientVerifier(self.trust.clone()));
         let mut config = ServerConfig::builder_with_provider(provider())
-            .with_protocol_versions(&[&rustls::version::TLS13])
-            .expect("the provider knows TLS 1.3")
+            .with_protocol_versions(versions)
+            .expect("the provider knows TLS 1.2 and 1.3")
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(self.own.clone());
-        config.alpn_protocols = vec![HTTP2.to_vec()];
-        // No session tickets: they would outlive a replaced certificate.
+        config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+        // No resumption: a session would outlive a replaced certificate.
         config.send_tls13_tickets = 0;
+        config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
         Arc::new(config)
     }
 

@@ -1,8 +1,8 @@
 //! Whether a node is alive, and whether requests should be sent to it.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use crate::context::NodeContext;
+use crate::{context::NodeContext, etcd::Probes};
 
 /// The health of a node.
 #[derive(Clone)]
@@ -13,6 +13,16 @@ pub struct Health {
 impl Health {
     pub(super) fn of(context: Arc<NodeContext>) -> Self {
         Self { context }
+    }
+
+    /// For the etcd port.
+    pub(super) fn into_probes(self) -> Probes {
+        let health = self.clone();
+        Probes {
+            live: Box::new(move || health.alive()),
+            ready: Box::new(move || self.ready()),
+            metrics: OnceLock::new(),
+        }
     }
 
     /// Whether the process works; otherwise the reason.

@@ -64,6 +64,8 @@ pub struct Node {
 /// The etcd API, on its own listener.
 struct EtcdApi {
     serving: Running,
+    #[cfg(feature = "programs")]
+    probes: Arc<etcd::Probes>,
     address: SocketAddr,
 }
 
@@ -196,8 +198,14 @@ impl Node {
         let serving = Serving::begin(&context, in_flight.clone(), connections);
         let etcd = etcd.map(|(listener, address)| {
             let tls = (!configuration.etcd_plaintext).then_some(&tls);
-            let serving = etcd::serve(&context, listener, tls, in_flight.clone());
-            EtcdApi { serving, address }
+            let probes = Arc::new(Health::of(context.clone()).into_probes());
+            let serving = etcd::serve(&context, listener, tls, in_flight.clone(), probes.clone());
+            EtcdApi {
+                serving,
+                address,
+                #[cfg(feature = "programs")]
+                probes,
+            }
         });
         if let Some(etcd) = &etcd {
             let (url, address) = (&context.etcd, etcd.address);
@@ -264,6 +272,14 @@ impl Node {
     /// The address of its etcd API, if it has one.
     pub fn etcd_address(&self) -> Option<SocketAddr> {
         self.etcd.as_ref().map(|etcd| etcd.address)
+    }
+
+    /// Serves `/metrics` on the etcd port, if there is one.
+    #[cfg(feature = "programs")]
+    pub(crate) fn serve_metrics(&self, render: impl Fn() -> String + Send + Sync + 'static) {
+        if let Some(etcd) = &self.etcd {
+            etcd.probes.metrics.get_or_init(|| Box::new(render));
+        }
     }
 
     /// Its name.

@@ -16,22 +16,23 @@ use etcd_client::proto::{
 };
 use futures::future::try_join;
 use parking_lot::Mutex;
-use tonic::{Code, transport::Channel};
+use tonic::Code;
 
 use super::{
     Endpoints,
+    gateway::Gateway,
     generate::Generator,
     normalize,
     operation::{Answer, Operation},
     readable::readable,
-    wire::Refusal,
+    wire::{Refusal, Wire},
 };
 
 /// One of the two servers.
 pub struct Side {
     /// Its name in reports.
     pub name: &'static str,
-    channels: Vec<Channel>,
+    channels: Vec<Wire>,
     /// Its revision when the comparison began.
     base: i64,
 }
@@ -57,11 +58,22 @@ impl Side {
     pub async fn connect(name: &'static str, endpoints: &Endpoints) -> anyhow::Result<Self> {
         let mut channels = Vec::new();
         for node in (0..endpoints.urls.len()).cycle().take(CONNECTIONS) {
-            channels.push(endpoints.channel(node).await?);
+            channels.push(Wire::Grpc(endpoints.channel(node).await?));
         }
         Ok(Self {
             name,
             channels,
+            base: 0,
+        })
+    }
+
+    /// Like [`Side::connect`], with JSON over HTTP/1.1 and TLS 1.2.
+    pub fn over_json(name: &'static str, endpoints: &Endpoints) -> anyhow::Result<Self> {
+        let channels =
+            (0..endpoints.urls.len()).map(|node| Gateway::new(endpoints, node).map(Wire::Json));
+        Ok(Self {
+            name,
+            channels: channels.collect::<Result<_, _>>()?,
             base: 0,
         })
     }

@@ -11,9 +11,8 @@ use etcd_client::proto::{
     PbRangeRequest, PbRangeResponse, PbTargetUnion, PbTxnOpRequest, PbTxnRequest, PbTxnRequestOp,
     PbTxnResponse,
 };
-use tonic::transport::Channel;
 
-use super::wire::{self, Refusal};
+use super::wire::{self, Refusal, Wire};
 
 /// One request.
 #[derive(Clone, Debug, PartialEq)]
@@ -99,7 +98,7 @@ impl Operation {
     }
 
     /// Sends it to a side whose revisions start after `base`.
-    pub async fn send(&self, channel: &Channel, base: i64) -> Result<Answer, Refusal> {
+    pub async fn send(&self, channel: &Wire, base: i64) -> Result<Answer, Refusal> {
         match self.at(base) {
             Self::Range(it) => {
                 let answer = wire::call(channel, "/etcdserverpb.KV/Range", it).await;

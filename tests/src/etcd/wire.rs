@@ -10,6 +10,16 @@ use tonic::{
 };
 use tonic_prost::ProstCodec;
 
+use super::gateway::Gateway;
+
+/// How calls reach a node.
+pub enum Wire {
+    /// Protobuf over HTTP/2.
+    Grpc(Channel),
+    /// JSON over HTTP/1.1.
+    Json(Gateway),
+}
+
 /// The error of a call, as clients see it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
@@ -20,11 +30,15 @@ pub struct Refusal {
 }
 
 /// Calls a method once.
-pub async fn call<Q, A>(channel: &Channel, method: &'static str, request: Q) -> Result<A, Refusal>
+pub async fn call<Q, A>(wire: &Wire, method: &'static str, request: Q) -> Result<A, Refusal>
 where
     Q: Message + 'static,
     A: Message + Default + 'static,
 {
+    let channel = match wire {
+        Wire::Grpc(channel) => channel,
+        Wire::Json(gateway) => return gateway.call(method, request).await,
+    };
     let mut grpc = Grpc::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES);
     grpc.ready().await.map_err(unreachable)?;
     let path = PathAndQuery::from_static(method);
@@ -35,12 +49,16 @@ where
 
 /// Renews a lease once, on a new stream.
 pub async fn keep_alive(
-    channel: &Channel,
+    wire: &Wire,
     request: PbLeaseKeepAliveRequest,
 ) -> Result<PbLeaseKeepAliveResponse, Refusal> {
+    const METHOD: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
+    let Wire::Grpc(channel) = wire else {
+        return call(wire, METHOD, request).await;
+    };
     let mut grpc = Grpc::new(channel.clone());
     grpc.ready().await.map_err(unreachable)?;
-    let path = PathAndQuery::from_static("/etcdserverpb.Lease/LeaseKeepAlive");
+    let path = PathAndQuery::from_static(METHOD);
     let requests = Request::new(tokio_stream::once(request));
     let answers = grpc
         .streaming(requests, path, ProstCodec::default())

@@ -33,6 +33,24 @@ async fn etcd_and_holdfast_return_the_same() -> anyhow::Result<()> {
     compare(&mut pair, operations()?).await
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn etcd_and_holdfast_return_the_same_over_json_and_tls_1_2() -> anyhow::Result<()> {
+    let options = ClusterOptions {
+        etcd: true,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start_with(options).await?;
+    let options = EtcdOptions {
+        tls: false,
+        ..one_member()
+    };
+    let etcd = Etcd::start(options).await?;
+    let theirs = Side::over_json("etcd", &etcd.endpoints())?;
+    let ours = Side::over_json("kvd", &cluster.etcd()?)?;
+    let mut pair = Pair::new(theirs, ours).await?;
+    compare(&mut pair, operations()?).await
+}
+
 /// Shows that the comparison ignores no more than the differences between two etcd clusters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_etcd_clusters_return_the_same() -> anyhow::Result<()> {
@@ -208,14 +226,17 @@ fn all_kinds(tally: &BTreeMap<String, u64>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// One member without syncs, because it is never killed.
 async fn etcd() -> anyhow::Result<Etcd> {
-    let options = EtcdOptions {
+    Etcd::start(one_member()).await
+}
+
+/// One member without syncs, because it is never killed.
+pub(crate) fn one_member() -> EtcdOptions {
+    EtcdOptions {
         nodes: 1,
         arguments: vec!["--unsafe-no-fsync".to_owned()],
         ..EtcdOptions::default()
-    };
-    Etcd::start(options).await
+    }
 }
 
 fn operations() -> anyhow::Result<usize> {

@@ -6,5 +6,6 @@ mod client_suite;
 mod differential;
 mod etcdctl;
 mod faults;
+mod gateway;
 #[cfg(feature = "bench")]
 mod side_by_side;

@@ -62,7 +62,16 @@ pub fn incoming(
     listener: TcpListener,
     tls: &NodeTls,
 ) -> impl Stream<Item = io::Result<PeerStream>> + Send + use<> {
-    let acceptor = TlsAcceptor::from(tls.server_config());
+    incoming_with(listener, tls, tls.server_config())
+}
+
+/// Like [`incoming`], with another configuration of the same node.
+pub(crate) fn incoming_with(
+    listener: TcpListener,
+    tls: &NodeTls,
+    config: Arc<rustls::ServerConfig>,
+) -> impl Stream<Item = io::Result<PeerStream>> + Send + use<> {
+    let acceptor = TlsAcceptor::from(config);
     let (sender, receiver) = mpsc::channel(BACKLOG);
     tokio::spawn(accept(listener, acceptor, tls.trust().clone(), sender));
     ReceiverStream::new(receiver)

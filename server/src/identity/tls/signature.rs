@@ -1,8 +1,9 @@
-//! Signature checks that the client and the server side share: TLS 1.3 with the provider's algorithms.
+//! Signature checks that the client and the server side share, with the provider's algorithms.
 
 use rustls::{
-    DigitallySignedStruct, Error, SignatureScheme, client::danger::HandshakeSignatureValid,
-    crypto::verify_tls13_signature,
+    DigitallySignedStruct, Error, SignatureScheme,
+    client::danger::HandshakeSignatureValid,
+    crypto::{verify_tls12_signature, verify_tls13_signature},
 };
 use rustls_pki_types::CertificateDer;
 
@@ -16,6 +17,16 @@ pub(super) fn verify(
 ) -> Result<HandshakeSignatureValid, Error> {
     let algorithms = &provider().signature_verification_algorithms;
     verify_tls13_signature(message, certificate, signature, algorithms)
+}
+
+/// Like [`verify`], for TLS 1.2, which only the etcd port offers.
+pub(super) fn verify_tls12(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signature: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let algorithms = &provider().signature_verification_algorithms;
+    verify_tls12_signature(message, certificate, signature, algorithms)
 }
 
 /// Rejects TLS 1.2.
