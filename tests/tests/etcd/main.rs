@@ -7,5 +7,6 @@ mod differential;
 mod etcdctl;
 mod faults;
 mod gateway;
+mod migration;
 #[cfg(feature = "bench")]
 mod side_by_side;

@@ -1,5 +1,6 @@
-//! `import`: writes the parameters of a file under a prefix.
+//! `import`: writes the parameters of a file under a prefix, or copies the keys of etcd.
 
+mod etcd;
 pub(in crate::command) mod report;
 pub(in crate::command) mod secrets;
 pub(in crate::command) mod source;
@@ -20,17 +21,24 @@ use crate::{
     session::Session,
 };
 
-/// Import the parameters of a file under a prefix
+/// Import the parameters of a file under a prefix, or the keys of a running etcd
 ///
 /// Writes only what differs, in transactions of up to 512 keys. Stops if another client changes one of the
 /// keys meanwhile. Keys with the prefix that are not in the file are kept, unless you add --sync.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Import {
     /// File to import, or a folder with a file for each key; - reads standard input
-    file: PathBuf,
+    #[arg(required_unless_present = "from_etcd")]
+    file: Option<PathBuf>,
 
-    /// Prefix of the imported keys; a missing trailing / is added
-    #[arg(long)]
+    /// Prefix of the imported keys; a missing trailing / is added. With --from-etcd, only keys with this prefix are
+    /// copied, and they keep their names
+    #[arg(
+        long,
+        required_unless_present = "from_etcd",
+        default_value = "",
+        hide_default_value = true
+    )]
     prefix: String,
 
     /// File format: json, yaml, toml, env, properties, ini, reg, consul (`consul kv export`) or etcd (`etcdctl get -w
@@ -56,7 +64,7 @@ pub(crate) struct Import {
     #[arg(long)]
     sync: bool,
 
-    /// Do not ask before --sync deletes keys
+    /// Do not ask before --sync or --from-etcd deletes keys
     #[arg(long)]
     yes: bool,
 
@@ -75,6 +83,9 @@ pub(crate) struct Import {
     /// Write also what a running service does not accept. The history says so
     #[arg(long)]
     force: bool,
+
+    #[command(flatten)]
+    etcd: etcd::EtcdArguments,
 }
 
 /// What happens to null.
@@ -87,14 +98,17 @@ enum NullAction {
 
 impl Import {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let Some(file) = &self.file else {
+            return etcd::run(&self, session).await;
+        };
         let options = ReadOptions {
             encoding: self.encoding,
             registry_root: self.root.clone(),
         };
-        let mut content = source::read(&self.file, self.format, &options)?;
+        let mut content = source::read(file, self.format, &options)?;
         self.handle_nulls(session, &mut content)?;
         let document = &mut content.document;
-        let name = self.file.display();
+        let name = file.display();
         if document.entries.is_empty() && document.deletions.is_empty() {
             return Err(CommandError::failed(format!(
                 "{name} contains no parameters; nothing was imported"
