@@ -144,6 +144,14 @@ async fn watches_locks_elections_and_probes_answer_as_in_etcd() {
     );
 }
 
+/// Patroni starts its watch at this revision.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_empty_store_reports_its_revision() {
+    let (_cluster, gateway) = start(1).await;
+    let (_, range) = post(&gateway, "kv/range", json!({ "key": "YQ==" }));
+    assert_eq!(range["header"]["revision"], "0");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusals_name_their_cause() {
     let (_cluster, gateway) = start(1).await;

@@ -57,14 +57,28 @@ pub(super) async fn response(
     let converting = convert(message, |message| {
         let message =
             DynamicMessage::decode(descriptor, message).map_err(|_| error::unexpected())?;
-        let mut json = serde_json::Serializer::new(Vec::new());
         let options = SerializeOptions::new().use_proto_field_name(true);
+        if is_at_revision_zero(&message) {
+            // etcd starts at revision 1, so clients expect the field even in an empty store.
+            let json = message.serialize_with_options(serde_json::value::Serializer, &options);
+            let mut json = json.map_err(|_| error::unexpected())?;
+            json["header"]["revision"] = "0".into();
+            return Ok(json.to_string());
+        }
+        let mut json = serde_json::Serializer::new(Vec::new());
         message
             .serialize_with_options(&mut json, &options)
             .map_err(|_| error::unexpected())?;
         String::from_utf8(json.into_inner()).map_err(|_| error::unexpected())
     });
     converting.await
+}
+
+fn is_at_revision_zero(message: &DynamicMessage) -> bool {
+    let header = message.get_field_by_name("header");
+    let header = header.as_ref().and_then(|header| header.as_message());
+    message.has_field_by_name("header")
+        && header.is_some_and(|header| !header.has_field_by_name("revision"))
 }
 
 /// Has the fields of all versions of etcd: clients for 3.5 and earlier read `error`.
