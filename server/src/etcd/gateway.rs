@@ -129,6 +129,15 @@ where
                 full(json::response(output, message).await?),
             ));
         }
+        // Clients take a renewal with status 200 and no TTL for an expired lease, so a failure needs its own status.
+        let mut first = None;
+        if method.name() == "LeaseKeepAlive" {
+            first = messages.next().await;
+        }
+        if let Some(Err(status)) = &first {
+            return Ok(refusal(status, json::stream_error(status)));
+        }
+        let messages = stream::iter(first).chain(messages);
         let results = messages.and_then(move |message| json::response(output.clone(), message));
         // One chunk for each line, because some clients parse chunks.
         let lines = results.map(|result| {

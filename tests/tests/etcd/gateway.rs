@@ -284,6 +284,17 @@ async fn without_a_leader_probes_fail_and_a_watch_that_requires_one_ends() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_renewal_does_not_look_like_an_expired_lease() {
+    let (mut cluster, gateway) = start(2).await;
+    post(&gateway, "lease/grant", json!({ "ID": 7, "TTL": 600 }));
+    let renew = || post(&gateway, "lease/keepalive", json!({ "ID": 7 }));
+    assert_eq!(renew().1["result"]["TTL"], "600");
+    cluster.kill(1);
+    until_status(&gateway, "/health", 503).await;
+    assert_refused(renew(), 503, "etcdserver");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_etcd_port_accepts_tls_1_2_and_only_with_aead() {
     if Command::new("openssl").arg("version").output().is_err() {
         return println!("skipped: it needs openssl");
