@@ -61,6 +61,13 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     if let Some(installed) = certificate.and_then(|certificate| certificate.installed.as_ref()) {
         report.items.insert(0, certificate_item(installed));
     }
+    if let Some((address, served)) = certificate.and_then(|certificate| certificate.served.as_ref())
+    {
+        let mut item = certificate_item(served);
+        item.name = "served".to_owned();
+        item.result = format!("{address}: {}", item.result);
+        report.items.insert(0, item);
+    }
     // First in the list, because a long list of files is truncated.
     report.items.insert(0, rollout_item());
     if let Some(health) = &status.health {

@@ -235,6 +235,8 @@ async fn new_certificate_is_installed_on_one_node_first() {
     });
     let newest = newest.await.unwrap();
     assert_eq!(newest["nodes"].as_array().unwrap().len(), 2, "{newest}");
+    let served = newest["nodes"][0]["served"].as_str().unwrap();
+    assert!(served.contains(": second, valid until"), "{newest}");
     let table = program::kvctl(&context, &["certificate", "status", "web"])
         .await
         .success();

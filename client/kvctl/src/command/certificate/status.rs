@@ -76,6 +76,8 @@ pub(in crate::command) struct Installed {
     sha256: Option<String>,
     pub(in crate::command) certificate: String,
     pub(in crate::command) hook: String,
+    /// What the last TLS probe found.
+    pub(in crate::command) served: String,
     pub(in crate::command) heard: String,
     pub(in crate::command) problem: String,
 }
@@ -96,6 +98,7 @@ impl Installed {
             sha256,
             certificate: result("certificate"),
             hook: result("hook"),
+            served: result("served"),
             heard: format!("{} ago", duration::show(entry.heard)),
             problem: entry.report.detail.clone(),
         }
@@ -108,6 +111,7 @@ impl Installed {
             "sha256": self.sha256,
             "certificate": self.certificate,
             "hook": self.hook,
+            "served": self.served,
             "problem": self.problem,
         })
     }

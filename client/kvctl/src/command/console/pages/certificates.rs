@@ -86,6 +86,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
                 td { (escape(&node.node)) }
                 td { (tone.badge(node.state)) }
                 td.wrap { (escape(&node.certificate)) }
+                td.wrap { @if node.served.is_empty() { span.faint { "unknown" } } @else { (escape(&node.served)) } }
                 td.wrap { @if node.hook.is_empty() { span.faint { "not checked" } } @else { (escape(&node.hook)) } }
                 td.wrap { (escape(&node.problem)) }
                 td { (node.heard) }
@@ -97,6 +98,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         "Node",
         "Installed",
         "Certificate",
+        "Served",
         "Hook and probe",
         "Problem",
         "Last report",
