@@ -27,7 +27,7 @@ class Mail:
     async def handle_DATA(self, _server: SMTP, session: Session, envelope: Envelope) -> str:
         message = email.message_from_bytes(envelope.original_content or b"", policy=email.policy.default)
         login = "login" if session.authenticated else "anonymous"
-        print("MAIL", *envelope.rcpt_tos, login, message["Subject"], repr(message.get_content()), flush=True)
+        print("MAIL", *envelope.rcpt_tos, login, message["Subject"], repr(message.get_payload()), flush=True)
         return "250 OK"
 
 
