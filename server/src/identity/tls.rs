@@ -1,7 +1,8 @@
 //! TLS of a node: its own certificate, what it trusts, and the identity of the other end.
 //!
 //! One port serves clients and peers. TLS 1.3 only, with the hybrid post-quantum key exchange X25519MLKEM768
-//! preferred; the etcd port also accepts TLS 1.2. A node trusts certificates of the cluster CA and the keys of members: see [`trust`].
+//! preferred; the etcd port also accepts TLS 1.2.
+//! A node trusts certificates of the cluster CA and the keys of members: see [`trust`].
 //!
 //! Invariants: (1) Clients without a certificate can connect, because a new node has none. [`Peer`] says so, and only
 //! `Join`, health and reflection accept them. (2) An invalid certificate fails the handshake. (3) A dialled peer must
