@@ -26,12 +26,12 @@ const FILES: [&str; 20] = [
     "holdfast/v1/audit.proto",
     "holdfast/v1/access.proto",
     "holdfast/v1/fleet.proto",
-    "holdfast/v1/monitoring.proto",
     "holdfast/log/v1/record.proto",
     "holdfast/log/v1/raft.proto",
     "holdfast/log/v1/state.proto",
     "holdfast/log/v1/backup.proto",
     "holdfast/v1/backup.proto",
+    "holdfast/v1/monitoring.proto",
     "holdfast/peer/v1/peer.proto",
     "holdfast/cache/v1/cache.proto",
 ];
