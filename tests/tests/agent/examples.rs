@@ -150,8 +150,17 @@ async fn install_in_sandbox(cluster: &Cluster, agent: &Agent) {
         agent.render(&["--once"]).await.success();
         return;
     };
-    command
+    // The sandbox hides a repository below /tmp. Another process copies the program, because a file that this one has
+    // open for writing during a fork cannot be started.
+    let kvagent = cluster.folder().join("sandboxed-kvagent");
+    let mut copy = tokio::process::Command::new("cp");
+    run(copy
         .arg(holdfast_tests::harness::binaries::kvagent())
+        .arg(&kvagent))
+    .await
+    .success();
+    command
+        .arg(kvagent)
         .args(["render", "--once", "--config"])
         .arg(agent.config());
     run(&mut command).await.success();
