@@ -126,7 +126,12 @@ impl Gateway {
         }
         let response =
             DynamicMessage::deserialize(method.output(), &json).expect("only known fields");
-        assert_eq!(canonical(&response), json, "{}", self.url);
+        let mut expected = canonical(&response);
+        // An empty store writes its revision although it is the default.
+        if json["header"]["revision"] == "0" {
+            expected["header"]["revision"] = "0".into();
+        }
+        assert_eq!(expected, json, "{}", self.url);
         Ok(response.transcode_to().expect("the method's response"))
     }
 }
