@@ -169,7 +169,8 @@ async fn forward(
 ) {
     let pid = {
         let pids: Vec<u32> = rules.pids.lock().keys().copied().collect();
-        rules.sockets.owner(peer.port(), accepted, &pids)
+        let own = stream.local_addr().map_or(0, |own| own.port());
+        rules.sockets.owner((peer.port(), own), accepted, &pids)
     };
     let from = pid
         .and_then(|pid| rules.pids.lock().get(&pid).copied())
