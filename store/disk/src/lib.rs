@@ -26,6 +26,7 @@ mod faults;
 mod faulty;
 mod history;
 mod log;
+mod loss_record;
 mod marker;
 mod restore;
 mod snapshot;
@@ -38,6 +39,7 @@ pub use history::{HistoryError, HistoryStatus};
 pub use log::{
     Admission, FlushCallback, Log, LogEntry, LogError, LogOptions, LogPosition, LogState,
 };
+pub use loss_record::LossRecord;
 pub use restore::{Contents, Restored, check, restore};
 pub use snapshot::{IncomingSnapshot, SnapshotError, SnapshotFile};
 pub use store::{Recovered, Replay, ReplayedCommands, SnapshotJob, Store, StoreOptions};

@@ -211,6 +211,12 @@ impl Log {
         self.shared.sync_times.lock().median(Instant::now())
     }
 
+    /// How long the write in flight has lasted, with its sync; zero if there is none.
+    pub fn pending_sync(&self) -> Duration {
+        let since = *self.shared.flushing_since.lock();
+        since.map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     /// Admits an entry of `bytes` that is about to be proposed, or says why it does not fit on the disk. An append
     /// that does not fit would end the log.
     pub fn admit(&self, bytes: usize) -> Result<Admission, LogError> {

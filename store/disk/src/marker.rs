@@ -53,7 +53,8 @@ pub(crate) fn ensure(dir: &Path, kind: Kind) -> Result<(), OpenError> {
                     expected: kind.title(),
                 });
             }
-            write(dir, &path, kind)
+            let line = format!("holdfast {} {VERSION}", kind.name());
+            write_line(dir, FILE, &line).map_err(|error| OpenError::io(&path, "written", error))
         }
         Err(error) => Err(OpenError::io(&path, "read", error)),
     }
@@ -61,16 +62,14 @@ pub(crate) fn ensure(dir: &Path, kind: Kind) -> Result<(), OpenError> {
 
 const TEMPORARY: &str = "FORMAT.new";
 
-fn write(dir: &Path, path: &Path, kind: Kind) -> Result<(), OpenError> {
-    let made = || {
-        let temporary = dir.join(TEMPORARY);
-        let mut file = fs::File::create(&temporary)?;
-        writeln!(file, "holdfast {} {VERSION}", kind.name())?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        sync_folder(dir)
-    };
-    made().map_err(|error| OpenError::io(path, "written", error))
+/// Replaces a file of one line, atomically and durably.
+pub(crate) fn write_line(dir: &Path, name: &str, line: &str) -> std::io::Result<()> {
+    let temporary = dir.join(format!("{name}.new"));
+    let mut file = fs::File::create(&temporary)?;
+    writeln!(file, "{line}")?;
+    file.sync_all()?;
+    fs::rename(&temporary, dir.join(name))?;
+    sync_folder(dir)
 }
 
 fn check(dir: &Path, path: &Path, kind: Kind, line: &str) -> Result<(), OpenError> {

@@ -29,6 +29,8 @@ pub(super) struct Shared {
     pub(super) dir: PathBuf,
     pub(super) disk_space: DiskSpace,
     pub(super) sync_times: Mutex<SyncTimes>,
+    /// When the flush in flight began.
+    pub(super) flushing_since: Mutex<Option<Instant>>,
     queue: Mutex<Queue>,
     /// Signalled when the writer thread has something to do.
     wake: Condvar,
@@ -61,6 +63,7 @@ impl Shared {
             dir,
             disk_space,
             sync_times: Mutex::default(),
+            flushing_since: Mutex::default(),
             queue: Mutex::new(queue),
             wake: Condvar::new(),
             failure: OnceLock::new(),
@@ -193,7 +196,9 @@ struct Writer {
 impl Writer {
     fn run(&mut self) {
         while let Some((batch, callbacks)) = self.shared.next_flush() {
+            *self.shared.flushing_since.lock() = Some(Instant::now());
             self.flush(&batch, callbacks);
+            *self.shared.flushing_since.lock() = None;
         }
         if self.shared.failure().is_none() {
             // The last mark covers the last flush.
