@@ -56,16 +56,16 @@ pub struct NodeConfiguration {
     pub archive_after_bytes: u64,
 }
 
-/// Raft's timeouts. They should be equal on all nodes of a cluster.
+/// When a silent leader is replaced: after the sum of both election times, plus an allowance for measured round trips
+/// and pauses. The defaults suit all supported links and disks. The values should be equal on all nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Timing {
     /// The interval of the leader's heartbeats in milliseconds. Default: 50. Each costs a message per peer.
     pub heartbeat_ms: u64,
-    /// The minimum election timeout in milliseconds. Default: 60. Must exceed the heartbeat interval.
+    /// The first part of the tolerated silence in milliseconds. Default: 60. Must exceed the heartbeat interval.
     pub election_min_ms: u64,
-    /// The maximum election timeout and the leader's lease in milliseconds. Default: 240, so a silent
-    /// leader is replaced after about 300 ms.
+    /// The second part in milliseconds. Default: 640. Must exceed the first.
     pub election_max_ms: u64,
 }
 
@@ -285,7 +285,7 @@ impl Default for Timing {
         Self {
             heartbeat_ms: 50,
             election_min_ms: 60,
-            election_max_ms: 240,
+            election_max_ms: 640,
         }
     }
 }
@@ -320,6 +320,29 @@ mod tests {
             NodeConfiguration::parse(&configuration.to_toml()).unwrap(),
             configuration
         );
+    }
+
+    #[test]
+    fn a_new_file_repeats_no_defaults() {
+        let text = example().to_toml();
+        for default in ["timing", "backup", "archive_after_bytes", "founder"] {
+            assert!(!text.contains(default), "{text}");
+        }
+    }
+
+    #[test]
+    fn timing_written_by_earlier_releases_means_the_default_and_chosen_timing_counts() {
+        let read = |min: u64, max: u64| {
+            let timing = format!(
+                "[timing]\nheartbeat_ms = 50\nelection_min_ms = {min}\nelection_max_ms = {max}"
+            );
+            NodeConfiguration::parse(&(example().to_toml() + &timing))
+                .unwrap()
+                .timing
+        };
+        assert_eq!(read(60, 240), Timing::default());
+        assert_eq!(read(100, 240).election_max_ms, 240);
+        assert_eq!(read(60, 3_000).election_max_ms, 3_000);
     }
 
     #[test]

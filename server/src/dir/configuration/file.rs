@@ -28,17 +28,17 @@ pub(super) struct NodeFile {
     etcd_plaintext: bool,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     witness: bool,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     founder: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     key_protector: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     worker_threads: Option<usize>,
-    #[serde(default = "default_archive_after_bytes")]
-    archive_after_bytes: u64,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    archive_after_bytes: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
     timing: Timing,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "is_default")]
     backup: BackupSettings,
 }
 
@@ -70,9 +70,11 @@ impl NodeFile {
                 })?,
             },
             worker_threads: self.worker_threads,
-            timing: self.timing,
+            timing: without_old_default(self.timing),
             backup: self.backup,
-            archive_after_bytes: self.archive_after_bytes,
+            archive_after_bytes: self
+                .archive_after_bytes
+                .unwrap_or(DEFAULT_ARCHIVE_AFTER_BYTES),
         };
         configuration.check()?;
         Ok(configuration)
@@ -110,13 +112,26 @@ impl From<&NodeConfiguration> for NodeFile {
                 protector => Some(protector.name().to_owned()),
             },
             worker_threads: configuration.worker_threads,
-            archive_after_bytes: configuration.archive_after_bytes,
+            archive_after_bytes: Some(configuration.archive_after_bytes)
+                .filter(|bytes| *bytes != DEFAULT_ARCHIVE_AFTER_BYTES),
             timing: configuration.timing,
             backup: configuration.backup.clone(),
         }
     }
 }
 
-fn default_archive_after_bytes() -> u64 {
-    DEFAULT_ARCHIVE_AFTER_BYTES
+/// Defaults are not written, so that later releases can change them.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
+}
+
+/// Earlier releases wrote these two values into every file, so nobody chose them.
+fn without_old_default(timing: Timing) -> Timing {
+    match (timing.election_min_ms, timing.election_max_ms) {
+        (60, 240) => Timing {
+            heartbeat_ms: timing.heartbeat_ms,
+            ..Timing::default()
+        },
+        _ => timing,
+    }
 }

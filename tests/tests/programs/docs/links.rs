@@ -90,6 +90,9 @@ fn every_setting_of_a_node_is_in_the_reference() {
     settings.etcd = Some("127.0.0.1:7301".to_owned());
     settings.etcd_plaintext = true;
     settings.witness = true;
+    settings.founder = true;
+    settings.archive_after_bytes += 1;
+    settings.timing.election_max_ms += 1;
     settings.key_protector = holdfast_seal::Protector::Passphrase;
     settings.worker_threads = Some(1);
     settings.backup.folder = Some("backups".into());
