@@ -11,11 +11,22 @@ pub struct AppendRequest {
     pub entries: ::prost::alloc::vec::Vec<super::super::log::v1::LogEntry>,
     #[prost(message, optional, tag = "5")]
     pub leader_commit: ::core::option::Option<super::super::log::v1::LogId>,
+    /// first request of a stream only
+    #[prost(message, optional, tag = "6")]
+    pub log: ::core::option::Option<LogSummary>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendResponse {
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
+    /// Both shorten the search for the end of the log. Absent from earlier releases.
+    ///
+    /// with `matched`: a committed entry on the node's disk
+    #[prost(message, optional, tag = "6")]
+    pub committed: ::core::option::Option<super::super::log::v1::LogId>,
+    /// with `conflict`: the node has no entries from here on
+    #[prost(uint64, optional, tag = "7")]
+    pub next_index: ::core::option::Option<u64>,
     #[prost(oneof = "append_response::Outcome", tags = "2, 3, 4, 5")]
     pub outcome: ::core::option::Option<append_response::Outcome>,
 }
@@ -48,6 +59,7 @@ pub struct VoteRequest {
     pub vote: ::core::option::Option<super::super::log::v1::Vote>,
     #[prost(message, optional, tag = "2")]
     pub last: ::core::option::Option<super::super::log::v1::LogId>,
+    /// the lease of the last leader is to be ignored
     #[prost(bool, tag = "3")]
     pub leader_transfer: bool,
 }
@@ -89,6 +101,46 @@ pub struct TransferLeaderRequest {
 pub struct TransferLeaderResponse {
     #[prost(bool, tag = "1")]
     pub accepted: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PingRequest {
+    /// absent: logs are not compared
+    #[prost(message, optional, tag = "1")]
+    pub log: ::core::option::Option<LogSummary>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PingResponse {
+    #[prost(message, optional, tag = "1")]
+    pub vote: ::core::option::Option<super::super::log::v1::Vote>,
+    /// it knows no working leader or candidate, not even itself
+    #[prost(bool, tag = "2")]
+    pub suspects: bool,
+    #[prost(message, optional, tag = "3")]
+    pub log: ::core::option::Option<LogSummary>,
+}
+/// Lets the receiver detect that it has lost entries, or has committed other ones than the sender.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogSummary {
+    #[prost(uint64, tag = "1")]
+    pub from: u64,
+    #[prost(message, optional, tag = "2")]
+    pub applied: ::core::option::Option<super::super::log::v1::LogId>,
+    /// time in that entry; 0: not a command; absent: purged
+    #[prost(uint64, optional, tag = "3")]
+    pub applied_at_ms: ::core::option::Option<u64>,
+    /// the receiver's last summary contradicts the sender's log
+    #[prost(bool, tag = "4")]
+    pub forked: bool,
+    #[prost(message, repeated, tag = "5")]
+    pub acknowledged: ::prost::alloc::vec::Vec<Acknowledged>,
+}
+/// The last committed entry that is known to have been on a member's disk.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Acknowledged {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    #[prost(message, optional, tag = "2")]
+    pub last: ::core::option::Option<super::super::log::v1::LogId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaderEndedRequest {
@@ -575,7 +627,29 @@ pub mod raft_client {
                 .insert(GrpcMethod::new("holdfast.peer.v1.Raft", "TransferLeader"));
             self.inner.unary(req, path, codec).await
         }
-        /// Whether this node also detected that the process of its current leader has ended.
+        /// Answered without waiting for consensus or a sync.
+        pub async fn ping(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PingRequest>,
+        ) -> std::result::Result<tonic::Response<super::PingResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.peer.v1.Raft/Ping",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.peer.v1.Raft", "Ping"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Whether this node suspects its current leader, too. Only earlier releases ask.
         pub async fn leader_ended(
             &mut self,
             request: impl tonic::IntoRequest<super::LeaderEndedRequest>,
@@ -699,7 +773,12 @@ pub mod raft_server {
             tonic::Response<super::TransferLeaderResponse>,
             tonic::Status,
         >;
-        /// Whether this node also detected that the process of its current leader has ended.
+        /// Answered without waiting for consensus or a sync.
+        async fn ping(
+            &self,
+            request: tonic::Request<super::PingRequest>,
+        ) -> std::result::Result<tonic::Response<super::PingResponse>, tonic::Status>;
+        /// Whether this node suspects its current leader, too. Only earlier releases ask.
         async fn leader_ended(
             &self,
             request: tonic::Request<super::LeaderEndedRequest>,
@@ -1016,6 +1095,49 @@ pub mod raft_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TransferLeaderSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.peer.v1.Raft/Ping" => {
+                    #[allow(non_camel_case_types)]
+                    struct PingSvc<T: Raft>(pub Arc<T>);
+                    impl<T: Raft> tonic::server::UnaryService<super::PingRequest>
+                    for PingSvc<T> {
+                        type Response = super::PingResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PingRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Raft>::ping(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PingSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

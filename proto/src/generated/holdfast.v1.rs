@@ -3559,7 +3559,7 @@ pub struct Member {
     #[prost(uint64, tag = "5")]
     pub joined_at_ms: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberStatus {
     #[prost(message, optional, tag = "1")]
     pub member: ::core::option::Option<Member>,
@@ -3614,7 +3614,7 @@ pub struct MemberStatus {
     pub report: ::core::option::Option<NodeReport>,
 }
 /// What a node knows about itself, from which findings are computed. Empty descriptions: no problem.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NodeReport {
     #[prost(string, tag = "1")]
     pub clock_problem: ::prost::alloc::string::String,
@@ -3644,6 +3644,34 @@ pub struct NodeReport {
     pub reads: u64,
     #[prost(uint64, tag = "11")]
     pub writes: u64,
+    /// why its writes or linearizable reads keep failing
+    #[prost(string, tag = "12")]
+    pub request_problem: ::prost::alloc::string::String,
+    /// how long the write in flight to its log has lasted
+    #[prost(uint64, tag = "13")]
+    pub pending_sync_ms: u64,
+    /// failed leaders that were replaced within 10 minutes
+    #[prost(uint64, tag = "14")]
+    pub failovers: u64,
+    #[prost(message, repeated, tag = "15")]
+    pub round_trips: ::prost::alloc::vec::Vec<RoundTrip>,
+    /// when it last learned that it had lost acknowledged entries; 0: never
+    #[prost(uint64, tag = "16")]
+    pub reverted_at_ms: u64,
+    /// it has not received them again yet
+    #[prost(bool, tag = "17")]
+    pub lacks_entries: bool,
+    /// members that have committed other entries
+    #[prost(uint64, repeated, tag = "18")]
+    pub forked_from: ::prost::alloc::vec::Vec<u64>,
+}
+/// The shortest of the last round trips to a member.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RoundTrip {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {

@@ -26,8 +26,9 @@ use tonic::Streaming;
 
 use crate::{
     errors::BarrierError,
+    leadership::replaced,
     options::{PeerNode, Purpose},
-    peer::channels::Channels,
+    peer::channels::{ANSWER_TIMEOUT, Channels},
     progress::Progress,
     record::vote_to_wire,
     status::Leadership,
@@ -41,8 +42,6 @@ type Reader = oneshot::Sender<ReadIndex>;
 /// Delay between two attempts, which doubles up to `MAX_RETRY_DELAY`.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(2);
 const MAX_RETRY_DELAY: Duration = Duration::from_millis(50);
-/// Longest wait for the answer of a leader.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(500);
 /// After this time without readers, the stream to the leader is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Most readers that share a confirmation.
@@ -66,6 +65,7 @@ impl Barrier {
         raft: Raft,
         channels: Arc<Channels>,
         leader: impl Fn() -> Option<PeerNode> + Send + Sync + 'static,
+        leadership: watch::Receiver<Leadership>,
     ) -> (
         Self,
         impl Future<Output = ()> + Send,
@@ -90,7 +90,7 @@ impl Barrier {
         (
             barrier,
             confirm_locally(raft, local_readers),
-            leader_client.run(remote_readers),
+            leader_client.run(remote_readers, leadership),
         )
     }
 
@@ -238,7 +238,11 @@ struct LeaderStream {
 }
 
 impl LeaderClient {
-    async fn run(mut self, mut queue: mpsc::UnboundedReceiver<Reader>) {
+    async fn run(
+        mut self,
+        mut queue: mpsc::UnboundedReceiver<Reader>,
+        mut leadership: watch::Receiver<Leadership>,
+    ) {
         let mut readers = Vec::new();
         loop {
             match timeout(IDLE_TIMEOUT, next_readers(&mut queue, &mut readers)).await {
@@ -250,7 +254,13 @@ impl LeaderClient {
                 }
                 Ok(true) | Err(_) => {}
             }
-            let index = match timeout(ANSWER_TIMEOUT, self.read_index()).await {
+            let asked = leadership.borrow().leader;
+            let answer = tokio::select! {
+                biased;
+                answer = timeout(ANSWER_TIMEOUT, self.read_index()) => answer,
+                () = replaced(&mut leadership, asked) => Ok(Err(None)),
+            };
+            let index = match answer {
                 Ok(index) => index,
                 Err(_) => {
                     if let Some(stream) = self.stream.take() {

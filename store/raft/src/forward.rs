@@ -1,7 +1,7 @@
 //! Forwards a follower's proposals to the leader, over one stream. Proposals that arrive together share a
 //! message.
 //!
-//! The stream ends when it breaks, when an answer takes too long, or when the leader changes. Proposals that
+//! The stream ends when it breaks, when answers stop, or when the leader changes. Proposals that
 //! were sent and not answered are then *unknown*; others were not accepted.
 
 use std::{
@@ -10,7 +10,6 @@ use std::{
         Arc,
         atomic::{AtomicU8, Ordering},
     },
-    time::Duration,
 };
 
 use bytes::Bytes;
@@ -25,12 +24,13 @@ use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{Instant, sleep_until, timeout, timeout_at},
 };
-use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::Streaming;
 
 use crate::{
+    leadership::replaced,
     options::{PeerNode, Purpose},
-    peer::channels::Channels,
+    peer::channels::{ANSWER_TIMEOUT, Channels, answer_timeout},
     propose::{Applied, Outcome},
     status::Leadership,
 };
@@ -38,12 +38,9 @@ use crate::{
 /// Most proposals in a message.
 const MAX_BATCH: usize = 512;
 /// Most bytes of proposals in a message, unless a single one is larger.
-const MAX_BATCH_BYTES: usize = 2 * 1024 * 1024;
-/// Most messages that wait to be sent.
-const WINDOW: usize = 16;
-const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
-/// Longest time without an answer while any is outstanding.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_BATCH_BYTES: usize = 256 * 1024;
+/// No more proposals are sent while those without an answer have this size, bytes.
+const WINDOW_BYTES: usize = 16 * 1024 * 1024;
 
 /// Passes proposals to the task that forwards them; clones share it. The queue needs no limit: each proposal has a
 /// caller that waits for its answer.
@@ -76,6 +73,7 @@ impl ForwardQueue {
             queue,
             stream: None,
             pending: HashMap::new(),
+            pending_bytes: 0,
             next_id: 0,
         };
         (Self(proposals), task.run())
@@ -114,13 +112,15 @@ struct Forwarder {
     leadership: watch::Receiver<Leadership>,
     queue: mpsc::UnboundedReceiver<Proposal>,
     stream: Option<LeaderStream>,
-    pending: HashMap<u64, oneshot::Sender<Outcome>>,
+    /// Proposals without an answer, and their sizes.
+    pending: HashMap<u64, (oneshot::Sender<Outcome>, usize)>,
+    pending_bytes: usize,
     next_id: u64,
 }
 
 struct LeaderStream {
     leader: PeerNode,
-    batches: mpsc::Sender<wire::ForwardBatch>,
+    batches: mpsc::UnboundedSender<wire::ForwardBatch>,
     answers: Streaming<wire::ForwardReplies>,
     /// When the leader last answered, or when the oldest unanswered message was sent.
     last_answer: Instant,
@@ -155,10 +155,9 @@ impl Forwarder {
 
     async fn event(&mut self, proposals: &mut Vec<Proposal>) -> Event {
         let awaits_answer = !self.pending.is_empty();
-        let timeout_at = self
-            .stream
-            .as_ref()
-            .map_or_else(Instant::now, |stream| stream.last_answer + ANSWER_TIMEOUT);
+        let timeout_at = self.stream.as_ref().map_or_else(Instant::now, |stream| {
+            stream.last_answer + answer_timeout(self.pending_bytes)
+        });
         let has_stream = self.stream.is_some();
         let answers = async {
             match self.stream.as_mut() {
@@ -167,7 +166,7 @@ impl Forwarder {
             }
         };
         tokio::select! {
-            count = self.queue.recv_many(proposals, MAX_BATCH) => {
+            count = self.queue.recv_many(proposals, MAX_BATCH), if self.pending_bytes < WINDOW_BYTES => {
                 if count == 0 { Event::Closed } else { Event::Queued }
             }
             answers = answers, if has_stream => Event::Answers(answers),
@@ -212,7 +211,9 @@ impl Forwarder {
                 continue;
             }
             self.next_id += 1;
-            self.pending.insert(self.next_id, proposal.answer);
+            self.pending
+                .insert(self.next_id, (proposal.answer, proposal.command.len()));
+            self.pending_bytes += proposal.command.len();
             if bytes > 0 && bytes + proposal.command.len() > MAX_BATCH_BYTES {
                 batches.push(std::mem::take(&mut batch));
                 bytes = 0;
@@ -228,10 +229,8 @@ impl Forwarder {
             let Some(stream) = self.stream.as_ref() else {
                 return;
             };
-            match timeout(ANSWER_TIMEOUT, stream.batches.send(batch)).await {
-                Ok(Ok(())) => {}
-                Ok(Err(_)) => self.end_stream("the leader closed the stream", false),
-                Err(_) => self.end_stream("the leader takes no more proposals", true),
+            if stream.batches.send(batch).is_err() {
+                self.end_stream("the leader closed the stream", false);
             }
         }
     }
@@ -250,9 +249,13 @@ impl Forwarder {
         let Ok(mut client) = self.channels.client(&leader, Purpose::Append) else {
             return Err(None);
         };
-        let (batches, outgoing) = mpsc::channel(WINDOW);
-        let opening = client.forward(ReceiverStream::new(outgoing));
-        match timeout(CONNECT_TIMEOUT, opening).await {
+        let (batches, outgoing) = mpsc::unbounded_channel();
+        let opening = client.forward(UnboundedReceiverStream::new(outgoing));
+        let opened = tokio::select! {
+            opened = timeout(ANSWER_TIMEOUT, opening) => opened,
+            () = replaced(&mut self.leadership, Some(leader.id)) => return Err(None),
+        };
+        match opened {
             Ok(Ok(response)) => {
                 self.stream = Some(LeaderStream {
                     leader,
@@ -282,7 +285,8 @@ impl Forwarder {
             stream.last_answer = Instant::now();
         }
         for reply in replies.replies {
-            if let Some(waiting) = self.pending.remove(&reply.id) {
+            if let Some((waiting, bytes)) = self.pending.remove(&reply.id) {
+                self.pending_bytes -= bytes;
                 drop(waiting.send(outcome(reply)));
             }
         }
@@ -295,7 +299,8 @@ impl Forwarder {
         {
             self.channels.forget(&stream.leader, Purpose::Append);
         }
-        for (_, waiting) in self.pending.drain() {
+        self.pending_bytes = 0;
+        for (_, (waiting, _)) in self.pending.drain() {
             drop(waiting.send(Outcome::Unknown(why.to_owned())));
         }
     }

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use crate::{
     progress::Progress,
     status::Leadership,
+    suspicion::Suspicion,
     types::{LogId, Raft, term_of},
 };
 
@@ -16,20 +17,26 @@ use crate::{
 pub(crate) async fn follow(
     raft: Raft,
     progress: Arc<Progress>,
+    suspicion: Suspicion,
     leadership: watch::Sender<Leadership>,
     failure: watch::Sender<Option<String>>,
 ) {
     let mut server = raft.server_metrics();
     let mut applied = progress.applied();
+    let mut evidence = suspicion.subscribe();
     loop {
         let now = {
             let server = server.borrow_and_update();
             let applied = *applied.borrow_and_update();
             let term = server.vote.leader_id.term;
-            let leads = server.state.is_leader() && server.current_leader == Some(server.id);
+            // Consensus reports a newer vote only after its sync, which may hang.
+            let newest = evidence.borrow_and_update().vote;
+            let is_current = newest.is_none_or(|vote| vote.leader_id.term <= term);
+            let leader = server.current_leader.filter(|_| is_current);
+            let leads = server.state.is_leader() && leader == Some(server.id);
             Leadership {
                 term,
-                leader: server.current_leader.map(NodeId),
+                leader: leader.map(NodeId),
                 is_self_ready: leads && applied_own_term(applied, term),
             }
         };
@@ -43,6 +50,7 @@ pub(crate) async fn follow(
             changed = server.changed() => if changed.is_err() {
                 break;
             },
+            _ = evidence.changed() => {}
             // Ignored otherwise, since it changes a thousand times a second under load.
             _ = applied.changed(), if is_getting_ready => {}
         }
@@ -69,6 +77,12 @@ pub(crate) fn stop(
         known.leader = None;
         known.is_self_ready = false;
     });
+}
+
+/// Returns when another node than `leader` leads. A frozen leader never answers, so requests to it end with this.
+pub(crate) async fn replaced(leadership: &mut watch::Receiver<Leadership>, leader: Option<NodeId>) {
+    let is_other = |now: &Leadership| now.leader.is_some() && now.leader != leader;
+    drop(leadership.wait_for(is_other).await);
 }
 
 fn applied_own_term(applied: Option<LogId>, term: u64) -> bool {

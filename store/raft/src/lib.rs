@@ -12,6 +12,8 @@
 //!   the call.
 //! * A replica whose log fails stops and reports why, see [`Replica::failure`]. A full disk is not a failure:
 //!   writes are refused until there is space.
+//! * Slow links and disks delay requests. Only a leader that a quorum suspects is replaced.
+//! * A node that is told that it has lost acknowledged entries helps to elect no leader without them.
 //! * Node ids are never reused.
 //! * A wall clock that most voters disagree with does not advance cluster time, see [`Clock`].
 //!
@@ -24,7 +26,8 @@
 //! | `log`, `state_machine`, `snapshot` | storage for consensus |
 //! | `network`, `peer` | messages between members |
 //! | `propose`, `proposal_batcher`, `forward`, `barrier` | writes and linearizable reads |
-//! | `membership`, `leadership`, `failure_detector` | members and leader |
+//! | `membership`, `leadership`, `heartbeat` | members and leader |
+//! | `failure_detector`, `suspicion`, `election` | replacing a leader |
 //!
 //! Not here: encryption (consensus sees ciphertext only), TLS and authorization (the server's task), and
 //! lease-based reads, which are not safe across restarts.
@@ -35,11 +38,13 @@ mod barrier;
 mod clock;
 mod cooperative_yield;
 mod disk_space;
+mod election;
 mod errors;
 mod failure_detector;
 #[cfg(debug_assertions)]
 mod faults;
 mod forward;
+mod heartbeat;
 mod leadership;
 mod log;
 mod membership;
@@ -57,6 +62,7 @@ mod state_machine;
 mod status;
 #[cfg(test)]
 mod storage_suite;
+mod suspicion;
 mod types;
 
 pub use background::run_in_background;
@@ -69,4 +75,4 @@ pub use errors::{
 pub use options::{Dial, DialError, PeerNode, Purpose, ReplicaOptions, Timing};
 pub use propose::Applied;
 pub use replica::Replica;
-pub use status::{Leadership, PeerProgress, ReplicaRole, ReplicaStatus};
+pub use status::{Leadership, PeerProgress, ReplicaHealth, ReplicaRole, ReplicaStatus};

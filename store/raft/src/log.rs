@@ -19,22 +19,28 @@ use tokio::sync::oneshot;
 
 use crate::{
     record::{entry_from_row, log_id_at, position, row_payload, vote_from_wire, vote_to_wire},
+    suspicion::Suspicion,
     types::{Entry, IoFlushed, LogId, LogState, Payload, Types, Vote},
 };
 
-/// Size of the pieces in which entries are read, bytes. A piece fits into one message and is large enough to
-/// use the network well.
-const READ_BYTES: usize = 1024 * 1024;
+/// Size of the pieces in which entries are read, bytes. A piece is one message, which a slow link has to
+/// transfer in a moment.
+const READ_BYTES: usize = 256 * 1024;
 
 /// The log; clones share it.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     log: Log,
+    /// Learns of each vote before its sync, during which consensus reports nothing.
+    pub(crate) suspicion: Suspicion,
 }
 
 impl LogStore {
     pub(crate) fn new(log: Log) -> Self {
-        Self { log }
+        Self {
+            log,
+            suspicion: Suspicion::default(),
+        }
     }
 
     /// The first entries of a range, about `READ_BYTES`.
@@ -183,6 +189,7 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+        self.suspicion.voted(*vote);
         let (done, saved) = oneshot::channel();
         let vote: Bytes = vote_to_wire(vote).encode_to_vec().into();
         self.log

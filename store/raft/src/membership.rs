@@ -5,24 +5,24 @@ use std::{collections::BTreeMap, time::Duration};
 use holdfast_core::Role;
 use holdfast_disk::Store;
 use holdfast_proto::NodeId;
-use openraft::ChangeMembers as Change;
+use openraft::{ChangeMembers as Change, async_runtime::watch::WatchReceiver as _};
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::{
     errors::ChangeError,
     options::PeerNode,
     replica::Replica,
+    status::ReplicaStatus,
     types::{ChangeMembers, ChangeMembershipError, ClientWriteError, WriteError},
 };
 
 /// Longest wait until a change is committed.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Most log entries that a learner may lack when it becomes a voter.
-const MAX_LAG: u64 = 2_000;
-/// Interval of checks of a learner's progress.
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// How long a promotion waits for the learner to catch up.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval of checks of a member's progress.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// A member is up to date if it receives everything that is committed within this time. Counting entries would ignore
+/// their size and the speed of the link.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Replica {
     /// Adds a member that receives the log and does not vote. Adding it again changes nothing; an id that
@@ -68,6 +68,12 @@ impl Replica {
         self.must_lead()?;
         if !self.status().changing {
             return Ok(());
+        }
+        let metrics = self.raft().server_metrics();
+        let newest = metrics.borrow_watched().membership_config.clone();
+        if newest.membership().get_joint_config().len() == 1 {
+            // Its last step only has to be committed.
+            return Err(ChangeError::InProgress);
         }
         self.change(Change::AddVoterIds(std::collections::BTreeSet::new()))
             .await
@@ -116,19 +122,17 @@ impl Replica {
             Some(to) if to == self.id() => return Ok(to),
             Some(to) if status.voters.contains(&to) => to,
             Some(id) => return Err(ChangeError::NotMember { id }),
-            None => status
-                .peers
-                .iter()
-                .filter(|peer| {
-                    status.voters.contains(&peer.id) && !is_witness(self.store(), peer.id)
-                })
-                .filter(|peer| peer.last_ack_ms.is_some_and(|ms| ms < 1_000))
-                .max_by_key(|peer| (peer.matched, peer.last_ack_ms.map(std::cmp::Reverse)))
-                .map(|peer| peer.id)
-                .ok_or_else(|| ChangeError::NoSuccessor {
-                    why: "no other voter answers".to_owned(),
-                })?,
+            None => successor(self.store(), &status).ok_or_else(|| ChangeError::NoSuccessor {
+                why: "no other voter answers".to_owned(),
+            })?,
         };
+        // Writes stop with the start of a transfer, until there is a new leader or the lease has expired.
+        self.caught_up(to).await.map_err(|error| match error {
+            ChangeError::Lagging { .. } => ChangeError::NoSuccessor {
+                why: format!("node {to} does not answer or is not up to date"),
+            },
+            error => error,
+        })?;
         let mut leadership = self.leadership();
         leadership.borrow_and_update();
         if let Err(fatal) = self.raft().trigger().transfer_leader(to.0).await {
@@ -160,18 +164,22 @@ impl Replica {
         }
     }
 
+    /// Waits until a member has answered again, and has everything that was committed before the call.
     async fn caught_up(&self, id: NodeId) -> Result<(), ChangeError> {
-        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+        let (began, committed) = (Instant::now(), self.status().committed);
+        // An error means that consensus has stopped, which `must_lead` reports.
+        drop(self.raft().trigger().heartbeat().await);
         loop {
+            let waited = began.elapsed();
             let status = self.status();
-            let matched = status.peers.iter().find(|peer| peer.id == id);
-            let matched = matched.and_then(|peer| peer.matched);
+            let peer = status.peers.iter().find(|peer| peer.id == id);
             let next = |index: Option<u64>| index.map_or(0, |index| index + 1);
-            let behind = next(status.last_log).saturating_sub(next(matched));
-            if matched.is_some() && behind <= MAX_LAG {
+            let behind = next(committed).saturating_sub(next(peer.and_then(|peer| peer.matched)));
+            let answered = peer.and_then(|peer| peer.last_ack_ms);
+            if behind == 0 && answered.is_some_and(|ms| Duration::from_millis(ms) <= waited) {
                 return Ok(());
             }
-            if Instant::now() >= deadline {
+            if waited >= CATCH_UP_TIMEOUT {
                 return Err(ChangeError::Lagging { id, behind });
             }
             self.must_lead()?;
@@ -193,7 +201,7 @@ impl Replica {
         let wait = self.raft().wait(Some(CHANGE_TIMEOUT));
         let visible = wait.metrics(
             |now| {
-                now.membership_config
+                now.committed_membership_config
                     .log_id()
                     .is_some_and(|id| id.index() >= index)
             },
@@ -202,6 +210,15 @@ impl Replica {
         // The change is committed even if this fails, for instance because the leader changed.
         drop(visible.await);
     }
+}
+
+/// The most up-to-date voter that answers and is not a witness.
+pub(crate) fn successor(store: &Store, status: &ReplicaStatus) -> Option<NodeId> {
+    let peers = status.peers.iter().filter(|peer| peer.is_responsive());
+    peers
+        .filter(|peer| status.voters.contains(&peer.id) && !is_witness(store, peer.id))
+        .max_by_key(|peer| (peer.matched, peer.last_ack_ms.map(std::cmp::Reverse)))
+        .map(|peer| peer.id)
 }
 
 /// Whether a member is a witness, which leads only if no other voter can.

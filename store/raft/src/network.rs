@@ -1,26 +1,25 @@
 //! The network of consensus: one client for each peer and purpose.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc};
 
 use futures::{Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use holdfast_proto::peer::v1 as wire;
 use openraft::{
-    RPCTypes,
-    errors::{ReplicationClosed, Timeout},
+    errors::ReplicationClosed,
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
 };
-use tokio::time::timeout;
 
 use crate::{
     options::{PeerNode, Purpose},
     peer::{
         append::{AppendLink, unreachable},
         channels::{Channels, Client},
-        log_loss::LogLossDetector,
+        log_check::LogCheck,
         send_snapshot,
     },
     record::{log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire},
     snapshot::SnapshotData,
+    suspicion::Suspicion,
     types::{
         AppendEntriesRequest, AppendEntriesResponse, NetworkError, NodeInfo, RpcError, Snapshot,
         SnapshotResponse, StreamAppendError, StreamAppendResult, StreamingError,
@@ -29,43 +28,21 @@ use crate::{
     },
 };
 
-/// Longest wait for the answer to an append. Well above the sync of a slow disk.
-const APPEND_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest wait for the answer to a heartbeat, which may wait for one sync.
-const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Shortest timeout of a vote. That of consensus can be too short for a new connection.
-const MIN_VOTE_TIMEOUT: Duration = Duration::from_millis(40);
-
 /// Creates clients; clones share channels.
 #[derive(Clone)]
 pub(crate) struct Network {
-    id: u64,
-    channels: Arc<Channels>,
-    log_loss: LogLossDetector,
+    pub(crate) channels: Arc<Channels>,
+    pub(crate) log_check: Arc<LogCheck>,
+    pub(crate) suspicion: Suspicion,
 }
 
 impl Network {
-    pub(crate) fn new(id: u64, channels: Arc<Channels>) -> Self {
-        Self {
-            id,
-            channels,
-            log_loss: LogLossDetector::default(),
-        }
-    }
-
-    fn peer(&self, target: u64, info: &NodeInfo, purpose: Purpose, timeout: Duration) -> Peer {
+    fn peer(&self, target: u64, info: &NodeInfo, purpose: Purpose) -> Peer {
         let node = PeerNode::new(target, info);
         Peer {
-            id: self.id,
             node: node.clone(),
-            channels: self.channels.clone(),
-            link: AppendLink::new(
-                self.channels.clone(),
-                self.log_loss.clone(),
-                node,
-                purpose,
-                timeout,
-            ),
+            network: self.clone(),
+            link: AppendLink::new(self.channels.clone(), self.log_check.clone(), node, purpose),
         }
     }
 }
@@ -74,52 +51,30 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, target: u64, info: &NodeInfo) -> Peer {
-        self.peer(target, info, Purpose::Append, APPEND_TIMEOUT)
+        self.peer(target, info, Purpose::Append)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, info: &NodeInfo) -> Peer {
-        self.peer(target, info, Purpose::Heartbeat, HEARTBEAT_TIMEOUT)
+        self.peer(target, info, Purpose::Heartbeat)
     }
 
     async fn new_snapshot_client(&mut self, target: u64, info: &NodeInfo) -> Peer {
-        self.peer(target, info, Purpose::Snapshot, APPEND_TIMEOUT)
+        self.peer(target, info, Purpose::Snapshot)
     }
 }
 
 /// A peer, as used by one task of consensus.
 pub(crate) struct Peer {
-    id: u64,
     node: PeerNode,
-    channels: Arc<Channels>,
+    network: Network,
     link: AppendLink,
 }
 
 impl Peer {
-    /// Sends a request over the channel for urgent messages, and returns the answer.
-    async fn call<Q, A, F>(
-        &self,
-        kind: RPCTypes,
-        limit: Duration,
-        request: Q,
-        send: impl FnOnce(Client, Q) -> F,
-    ) -> Result<A, RpcError>
-    where
-        F: Future<Output = Result<tonic::Response<A>, tonic::Status>>,
-    {
-        let client = self
-            .channels
-            .client(&self.node, Purpose::Heartbeat)
-            .map_err(|error| unreachable(error.to_string()))?;
-        match timeout(limit, send(client, request)).await {
-            Ok(Ok(answer)) => Ok(answer.into_inner()),
-            Ok(Err(status)) => Err(unreachable(status.message().to_owned())),
-            Err(_) => Err(RpcError::Timeout(Timeout {
-                action: kind,
-                id: self.id,
-                target: self.node.id.0,
-                timeout: limit,
-            })),
-        }
+    /// A client for urgent messages. Consensus limits the time for their answers.
+    fn client(&self) -> Result<Client, RpcError> {
+        let client = self.network.channels.client(&self.node, Purpose::Heartbeat);
+        client.map_err(|error| unreachable(error.to_string()))
     }
 }
 
@@ -162,37 +117,14 @@ impl RaftNetworkV2<Types> for Peer {
     async fn vote(
         &mut self,
         request: VoteRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        let limit = option.hard_ttl().max(MIN_VOTE_TIMEOUT);
-        let message = vote_request(&request);
-        let answer = self
-            .call(
-                RPCTypes::Vote,
-                limit,
-                message,
-                |mut client, message| async move { client.vote(message).await },
-            )
-            .await?;
-        vote_response(answer)
-    }
-
-    async fn pre_vote(
-        &mut self,
-        request: VoteRequest,
-        option: RPCOption,
-    ) -> Result<VoteResponse, RpcError> {
-        let limit = option.hard_ttl().max(MIN_VOTE_TIMEOUT);
-        let message = vote_request(&request);
-        let answer = self
-            .call(
-                RPCTypes::Vote,
-                limit,
-                message,
-                |mut client, message| async move { client.pre_vote(message).await },
-            )
-            .await?;
-        vote_response(answer)
+        let answer = self.client()?.vote(vote_request(&request)).await;
+        let answer = answer_of(answer).and_then(vote_response);
+        if !answer.as_ref().is_ok_and(|answer| answer.vote_granted) {
+            self.network.suspicion.refused(request.vote, self.node.id.0);
+        }
+        answer
     }
 
     async fn full_snapshot(
@@ -202,23 +134,17 @@ impl RaftNetworkV2<Types> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse, StreamingError> {
-        send_snapshot::send(&self.channels, &self.node, vote, snapshot, cancel).await
+        self.link.check_history()?;
+        send_snapshot::send(&self.network.channels, &self.node, vote, snapshot, cancel).await
     }
 
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse, RpcError> {
         let message = transfer_request(&request);
-        let answer = self
-            .call(
-                RPCTypes::TransferLeader,
-                option.hard_ttl(),
-                message,
-                |mut client, message| async move { client.transfer_leader(message).await },
-            )
-            .await?;
+        let answer = answer_of(self.client()?.transfer_leader(message).await)?;
         Ok(if answer.accepted {
             Ok(())
         } else {
@@ -231,7 +157,12 @@ impl RaftNetworkV2<Types> for Peer {
     }
 }
 
-pub(crate) fn transfer_request(request: &TransferLeaderRequest) -> wire::TransferLeaderRequest {
+fn answer_of<T>(response: tonic::Result<tonic::Response<T>>) -> Result<T, RpcError> {
+    let response = response.map_err(|status| unreachable(status.message().to_owned()))?;
+    Ok(response.into_inner())
+}
+
+fn transfer_request(request: &TransferLeaderRequest) -> wire::TransferLeaderRequest {
     wire::TransferLeaderRequest {
         from: Some(vote_to_wire(request.from_leader())),
         to: *request.to_node_id(),

@@ -68,17 +68,15 @@ pub struct DialError {
 
 /// Timing of heartbeats and elections.
 ///
-/// A follower starts an election when it has heard nothing for `election_max_ms` (the leader's lease) plus a
-/// random time between both bounds. A leader whose process has ended is replaced within milliseconds, because
-/// its connections are closed.
+/// A silent leader is suspected after the sum of both election times, plus an allowance for the round trips and
+/// pauses that were measured. A leader whose process has ended is suspected at once. Answers may take longer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
     /// Interval of heartbeats, milliseconds.
     pub heartbeat_ms: u64,
-    /// Shortest random time, milliseconds. Longer than a heartbeat interval.
+    /// The first part of the tolerated silence, milliseconds. Longer than a heartbeat interval.
     pub election_min_ms: u64,
-    /// Longest random time, and the leader's lease, milliseconds. Longer values delay the replacement of a
-    /// failed leader; values shorter than a stall of the disk cause unnecessary elections.
+    /// The second part, milliseconds. Longer than the first.
     pub election_max_ms: u64,
 }
 
@@ -87,28 +85,41 @@ impl Default for Timing {
         Self {
             heartbeat_ms: 50,
             election_min_ms: 60,
-            election_max_ms: 240,
+            election_max_ms: 640,
         }
     }
 }
 
 impl Timing {
-    /// For a node that should lead only if no other can: it waits as long as possible before an election.
-    /// Its lease is unchanged, so it grants its vote as early as others.
+    /// Changes nothing.
+    #[deprecated(note = "a witness campaigns last with every timing")]
     #[must_use]
     pub fn last_to_campaign(self) -> Self {
-        Self {
-            election_min_ms: self
-                .election_max_ms
-                .saturating_sub(1)
-                .max(self.election_min_ms),
-            ..self
-        }
+        self
     }
 
-    /// The leader's lease: how long after a heartbeat followers refuse to vote for another node.
+    /// The leader's lease: how long it continues without an answer from a quorum.
     pub fn lease(&self) -> Duration {
-        Duration::from_millis(self.election_max_ms)
+        Duration::from_millis(self.deadlines().election_max_ms)
+    }
+
+    pub(crate) fn heartbeat(&self) -> Duration {
+        Duration::from_millis(self.heartbeat_ms)
+    }
+
+    /// The shortest silence after which a leader is suspected.
+    pub(crate) fn silence(&self) -> Duration {
+        Duration::from_millis(self.election_min_ms.saturating_add(self.election_max_ms))
+    }
+
+    /// The timing of consensus, for which the three values are the deadline of a heartbeat, the deadline of a vote,
+    /// and the lease. An answer can take a round trip and two syncs.
+    pub(crate) fn deadlines(&self) -> Self {
+        Self {
+            heartbeat_ms: self.heartbeat_ms.max(1_500),
+            election_min_ms: self.election_min_ms.max(2_000),
+            election_max_ms: self.election_max_ms.max(2_500),
+        }
     }
 }
 

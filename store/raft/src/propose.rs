@@ -4,7 +4,13 @@
 //! have been accepted, it is repeated only if it has a request id, which makes repeats harmless; otherwise the
 //! outcome is *unknown*.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use holdfast_core::Reply;
@@ -129,13 +135,15 @@ fn outcome(result: Option<WriteResult>) -> Outcome {
 }
 
 /// Proposes to the leader, on this node or another.
-#[derive(Clone)]
 pub(crate) struct Proposer {
     pub(crate) id: NodeId,
     pub(crate) local: Local,
     pub(crate) forward: ForwardQueue,
     pub(crate) leadership: watch::Receiver<Leadership>,
     pub(crate) failure: watch::Receiver<Option<String>>,
+    /// How many proposals were started, and how many of them were applied.
+    pub(crate) started: AtomicU64,
+    pub(crate) applied: AtomicU64,
 }
 
 impl Proposer {
@@ -144,6 +152,7 @@ impl Proposer {
         command: Bytes,
         deadline: Instant,
     ) -> Result<Applied, ProposeError> {
+        self.started.fetch_add(1, Ordering::Relaxed);
         let began = Instant::now();
         let mut leadership = self.leadership.clone();
         let mut delay = MIN_RETRY_DELAY;
@@ -162,7 +171,10 @@ impl Proposer {
                 Some(_) => self.forward.propose(command.clone(), deadline).await,
             };
             match attempt {
-                Outcome::Applied(applied) => return Ok(applied),
+                Outcome::Applied(applied) => {
+                    self.applied.fetch_add(1, Ordering::Relaxed);
+                    return Ok(applied);
+                }
                 Outcome::Refused(why) => {
                     return Err(match unknown {
                         Some(why) => ProposeError::Unknown { why },

@@ -1,6 +1,12 @@
 //! The facade: one member of the cluster.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+};
 
 use bytes::Bytes;
 use holdfast_disk::{Log, LogOptions, Store, StoreOptions};
@@ -9,36 +15,40 @@ use holdfast_proto::{
     limits::MESSAGE_BYTES,
     peer::v1::raft_server::{Raft as RaftService, RaftServer},
 };
-use openraft::{Config, SnapshotPolicy, async_runtime::watch::WatchReceiver as _};
+use openraft::{
+    Config, SnapshotPolicy, async_runtime::watch::WatchReceiver as _, storage::RaftLogReader as _,
+};
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, oneshot, watch},
     task::{JoinSet, spawn_blocking},
-    time::{Instant, MissedTickBehavior, interval},
+    time::Instant,
 };
 
 use crate::{
     barrier::Barrier,
     disk_space,
+    election::Elections,
     errors::{BarrierError, InitializeError, ProposeError, SnapshotError, StartError},
     failure_detector::FailureDetector,
     forward::ForwardQueue,
+    heartbeat::Heartbeats,
     leadership,
     log::LogStore,
     network::Network,
     options::{PeerNode, ReplicaOptions, Timing},
-    peer::{channels::Channels, service::PeerService},
+    peer::{
+        channels::Channels, log_check::LogCheck, log_loss::LogLossDetector, service::PeerService,
+    },
     progress::Progress,
     proposal_batcher::ProposalBatcher,
     propose::{Applied, Local, Proposer},
     snapshot_task::{self, SnapshotTask},
     state_machine::{StateMachine, notify_watchers},
-    status::{Leadership, ReplicaStatus},
+    status::{Leadership, ReplicaHealth, ReplicaRole, ReplicaStatus},
     types::{self, Raft},
 };
 
-/// Interval of checks that the channels to all peers are open.
-const CHANNEL_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Most entries in a replication message.
 const MAX_MESSAGE_ENTRIES: u64 = 1024;
 
@@ -57,7 +67,7 @@ struct Inner {
     snapshots: mpsc::Sender<snapshot_task::Request>,
     leadership: watch::Sender<Leadership>,
     failure: watch::Sender<Option<String>>,
-    detector: FailureDetector,
+    service: PeerService,
     tasks: Mutex<JoinSet<()>>,
 }
 
@@ -75,16 +85,28 @@ impl Replica {
         let replay = LogStore::new(log.clone());
         store.replay_from(Box::new(move |range| replay.commands(range)));
         let channels = Arc::new(Channels::new(options.dial.clone()));
-        let network = Network::new(options.id.0, channels.clone());
-        let raft = Raft::new(
+        let loss = LogLossDetector::open(options.dir.clone(), options.clock.clone())
+            .map_err(|error| StartError::Open(Box::new(error)))?;
+        let log_check = Arc::new(LogCheck::new(
             options.id.0,
-            config,
-            network,
-            LogStore::new(log.clone()),
-            state_machine,
-        )
-        .await
-        .map_err(|error| StartError::Consensus(error.to_string()))?;
+            log.clone(),
+            progress.applied(),
+            loss,
+        ));
+        let mut log_store = LogStore::new(log.clone());
+        let suspicion = log_store.suspicion.clone();
+        // Consensus reports an unreadable vote.
+        if let Ok(Some(vote)) = log_store.read_vote().await {
+            suspicion.start(options.id.0, vote);
+        }
+        let network = Network {
+            channels: channels.clone(),
+            log_check: log_check.clone(),
+            suspicion: suspicion.clone(),
+        };
+        let raft = Raft::new(options.id.0, config, network, log_store, state_machine)
+            .await
+            .map_err(|error| StartError::Consensus(error.to_string()))?;
 
         let mut tasks = JoinSet::new();
         tasks.spawn(disk_space::report(log.clone()));
@@ -94,12 +116,13 @@ impl Replica {
         tasks.spawn(leadership::follow(
             raft.clone(),
             progress.clone(),
+            suspicion.clone(),
             leadership.clone(),
             failure.clone(),
         ));
         let (forward, forwarder) = ForwardQueue::new(
             channels.clone(),
-            leader_of(raft.clone()),
+            leader_of(raft.clone(), log_check.clone()),
             leadership.subscribe(),
         );
         tasks.spawn(forwarder);
@@ -107,7 +130,8 @@ impl Replica {
             options.id,
             raft.clone(),
             channels.clone(),
-            leader_of(raft.clone()),
+            leader_of(raft.clone(), log_check.clone()),
+            leadership.subscribe(),
         );
         tasks.spawn(local_reads);
         tasks.spawn(remote_reads);
@@ -120,9 +144,32 @@ impl Replica {
             requests,
         };
         tasks.spawn(snapshot_task.run());
-        tasks.spawn(keep_channels_open(raft.clone(), channels.clone()));
-        let detector = FailureDetector::new(raft.clone(), store.clone(), channels);
+        tasks.spawn(log_check.clone().run(raft.clone(), channels.clone()));
+        let heartbeats = Heartbeats {
+            raft: raft.clone(),
+            store: store.clone(),
+            log: log.clone(),
+            log_check: log_check.clone(),
+            interval: options.timing.heartbeat(),
+        };
+        tasks.spawn(heartbeats.run());
+        let detector = FailureDetector {
+            raft: raft.clone(),
+            channels: channels.clone(),
+            suspicion: suspicion.clone(),
+            timing: options.timing,
+            ping_due: Arc::default(),
+        };
         tasks.spawn(detector.clone().run());
+        let elections = Elections {
+            raft: raft.clone(),
+            store: store.clone(),
+            log: log.clone(),
+            channels,
+            suspicion,
+            log_check: log_check.clone(),
+        };
+        tasks.spawn(elections.clone().run());
         let (batcher, batching) = ProposalBatcher::new({
             let raft = raft.clone();
             move |record, responder| {
@@ -142,6 +189,18 @@ impl Replica {
             forward,
             leadership: leadership.subscribe(),
             failure: failure.subscribe(),
+            started: AtomicU64::new(0),
+            applied: AtomicU64::new(0),
+        };
+        let service = PeerService {
+            raft: raft.clone(),
+            local: proposer.local.clone(),
+            barrier: barrier.clone(),
+            store: store.clone(),
+            detector,
+            elections,
+            log_check,
+            failure: failure.subscribe(),
         };
         Ok(Self(Arc::new(Inner {
             id: options.id,
@@ -154,7 +213,7 @@ impl Replica {
             snapshots,
             leadership,
             failure,
-            detector,
+            service,
             tasks: Mutex::new(tasks),
         })))
     }
@@ -226,7 +285,36 @@ impl Replica {
 
     /// The current status.
     pub fn status(&self) -> ReplicaStatus {
-        ReplicaStatus::of(&self.0.raft.metrics().borrow_watched())
+        let mut status = ReplicaStatus::of(&self.0.raft.metrics().borrow_watched());
+        // Consensus reports a newer vote only after its sync, which may hang.
+        let newest = self.0.service.detector.suspicion.evidence().vote;
+        if newest.is_some_and(|vote| vote.leader_id.term > status.term) {
+            status.leader = None;
+            status.peers.clear();
+            if status.role == ReplicaRole::Leader {
+                status.role = ReplicaRole::Follower;
+            }
+        }
+        status
+    }
+
+    /// What it has observed of its disk, its links and its log.
+    pub fn health(&self) -> ReplicaHealth {
+        let PeerService {
+            detector,
+            log_check,
+            ..
+        } = &self.0.service;
+        ReplicaHealth {
+            pending_sync: self.0.log.pending_sync(),
+            round_trips: detector.channels.round_trips(),
+            failovers: detector.suspicion.failovers(),
+            reverted_at_ms: log_check.loss.record().map(|record| record.noticed_at_ms),
+            lacks_entries: log_check.last() < log_check.loss.required(),
+            forked_from: log_check.forks.current().into_iter().map(NodeId).collect(),
+            proposals: self.0.proposer.started.load(Ordering::Relaxed),
+            applied_proposals: self.0.proposer.applied.load(Ordering::Relaxed),
+        }
     }
 
     /// Size of the log on disk, bytes.
@@ -244,11 +332,11 @@ impl Replica {
         self.0.log.admit(0).err().map(|why| why.to_string())
     }
 
-    /// The log index of the newest change of the members.
+    /// The log index of the newest committed change of the members.
     pub fn membership_index(&self) -> u64 {
         let metrics = self.0.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        let changed_at = metrics.membership_config.log_id();
+        let changed_at = metrics.committed_membership_config.log_id();
         changed_at.as_ref().map_or(0, |id| id.index)
     }
 
@@ -274,14 +362,7 @@ impl Replica {
 
     /// The gRPC service for peers. The caller must restrict access to members.
     pub fn service(&self) -> RaftServer<impl RaftService> {
-        let service = PeerService {
-            raft: self.0.raft.clone(),
-            local: self.0.proposer.local.clone(),
-            barrier: self.0.barrier.clone(),
-            store: self.0.store.clone(),
-            detector: self.0.detector.clone(),
-        };
-        RaftServer::new(service)
+        RaftServer::new(self.0.service.clone())
             .max_decoding_message_size(MESSAGE_BYTES)
             .max_encoding_message_size(MESSAGE_BYTES)
     }
@@ -328,6 +409,13 @@ async fn open(options: &ReplicaOptions) -> Result<(Log, Store, Option<Bytes>), S
 }
 
 fn config(timing: &Timing) -> Result<Config, StartError> {
+    if timing.election_min_ms <= timing.heartbeat_ms
+        || timing.election_max_ms <= timing.election_min_ms
+    {
+        let why = "heartbeat_ms, election_min_ms and election_max_ms must rise in this order";
+        return Err(StartError::Timing(why.to_owned()));
+    }
+    let timing = timing.deadlines();
     let config = Config {
         cluster_name: "holdfast".to_owned(),
         heartbeat_interval: timing.heartbeat_ms,
@@ -338,13 +426,15 @@ fn config(timing: &Timing) -> Result<Config, StartError> {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: u64::MAX,
         broadcast_submitted_on_append: Some(true),
-        enable_pre_vote: Some(true),
+        // `Elections` starts them, after pre-votes of its own.
+        enable_elect: false,
         // A leader without a quorum stops sending heartbeats, so that the others can elect a leader that they
         // all reach.
         quorum_loss_probe_interval: Some(2 * timing.election_max_ms),
         // A restarted leader has to be elected again.
         enable_leader_restore: Some(false),
-        allow_log_reversion: Some(false),
+        // A follower receives lost entries again. `LogLossDetector` restricts its votes until then.
+        allow_log_reversion: Some(true),
         backoff: "50ms 100ms 200ms ...500ms".to_owned(),
         ..Config::default()
     };
@@ -353,33 +443,19 @@ fn config(timing: &Timing) -> Result<Config, StartError> {
         .map_err(|error| StartError::Timing(error.to_string()))
 }
 
-/// The leader, unless it is this node.
-fn leader_of(raft: Raft) -> impl Fn() -> Option<PeerNode> + Send + Sync + 'static {
+/// The leader, unless it is this node or may have another history.
+fn leader_of(
+    raft: Raft,
+    log_check: Arc<LogCheck>,
+) -> impl Fn() -> Option<PeerNode> + Send + Sync + 'static {
     move || {
         let metrics = raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let leader = metrics.current_leader.filter(|id| *id != metrics.id)?;
         let info = metrics.membership_config.get_node(&leader)?;
-        Some(PeerNode::new(leader, info))
-    }
-}
-
-/// Opens channels to all peers before they are needed.
-async fn keep_channels_open(raft: Raft, channels: Arc<Channels>) {
-    let mut ticks = interval(CHANNEL_CHECK_INTERVAL);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        ticks.tick().await;
-        let peers: Vec<PeerNode> = {
-            let metrics = raft.server_metrics();
-            let metrics = metrics.borrow_watched();
-            let nodes = metrics.membership_config.nodes();
-            nodes
-                .filter(|(id, _)| **id != metrics.id)
-                .map(|(id, info)| PeerNode::new(*id, info))
-                .collect()
-        };
-        channels.open_all(&peers).await;
+        log_check
+            .agrees_with(leader)
+            .then(|| PeerNode::new(leader, info))
     }
 }
 
@@ -390,13 +466,13 @@ mod tests {
     #[test]
     fn the_default_timing_is_valid() {
         let config = config(&Timing::default()).unwrap();
-        assert_eq!(config.enable_pre_vote, Some(true));
+        assert!(!config.enable_elect);
         assert_eq!(config.snapshot_policy, SnapshotPolicy::Never);
     }
 
     #[test]
     fn a_leader_without_a_quorum_is_quiet_for_at_least_two_elections() {
-        for election_max_ms in [240, 400, 1_000] {
+        for election_max_ms in [240, 1_000, 10_000] {
             let timing = Timing {
                 election_max_ms,
                 ..Timing::default()
@@ -404,14 +480,6 @@ mod tests {
             let quiet = config(&timing).unwrap().quorum_loss_probe_interval.unwrap();
             assert!(quiet >= 2 * election_max_ms);
         }
-    }
-
-    #[test]
-    fn last_to_campaign_delays_elections_but_not_votes() {
-        let (usual, last) = (Timing::default(), Timing::default().last_to_campaign());
-        assert!(config(&last).is_ok());
-        assert_eq!(last.election_min_ms, usual.election_max_ms - 1);
-        assert_eq!(last.lease(), usual.lease());
     }
 
     #[test]

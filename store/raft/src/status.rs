@@ -1,6 +1,6 @@
 //! Status of a replica.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use holdfast_proto::NodeId;
 use openraft::Instant as _;
@@ -48,6 +48,35 @@ pub struct PeerProgress {
     pub last_ack_ms: Option<u64>,
 }
 
+impl PeerProgress {
+    /// Whether it has answered a recent heartbeat. That needs a working disk.
+    pub fn is_responsive(&self) -> bool {
+        self.last_ack_ms.is_some_and(|ms| ms < 1_500)
+    }
+}
+
+/// What a replica has observed of its disk, its links and its log.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ReplicaHealth {
+    /// How long the write in flight to the log has lasted.
+    pub pending_sync: Duration,
+    /// The shortest of the last round trips to each peer.
+    pub round_trips: Vec<(NodeId, Duration)>,
+    /// Failed leaders that were replaced within ten minutes.
+    pub failovers: usize,
+    /// When it last learned that it had lost acknowledged entries, milliseconds since 1970.
+    pub reverted_at_ms: Option<u64>,
+    /// It has not received them again yet.
+    pub lacks_entries: bool,
+    /// Peers that have committed other entries.
+    pub forked_from: Vec<NodeId>,
+    /// Calls of [`Replica::propose`](crate::Replica::propose) since the start.
+    pub proposals: u64,
+    /// Those of them that were applied.
+    pub applied_proposals: u64,
+}
+
 /// Status of a replica. Indexes refer to the log; `None` means none yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
@@ -59,11 +88,11 @@ pub struct ReplicaStatus {
     pub leader: Option<NodeId>,
     /// Its role.
     pub role: ReplicaRole,
-    /// Members that vote.
+    /// Members that vote. A change appears only when it is complete, so any minority of them may fail.
     pub voters: BTreeSet<NodeId>,
     /// Members that receive the log and do not vote.
     pub learners: BTreeSet<NodeId>,
-    /// A change of the voters is in progress: two sets of voters have to agree.
+    /// A change of the voters is in progress: two sets of voters may have to agree.
     pub changing: bool,
     /// All members with their addresses.
     pub nodes: Vec<PeerNode>,
@@ -84,6 +113,14 @@ pub struct ReplicaStatus {
 impl ReplicaStatus {
     pub(crate) fn of(metrics: &RaftMetrics) -> Self {
         let membership = metrics.membership_config.membership();
+        let committed = metrics.committed_membership_config.membership();
+        // The old voters come first. A new cluster has committed none.
+        let mut sets = committed
+            .get_joint_config()
+            .iter()
+            .chain(membership.get_joint_config());
+        let voters = sets.next().cloned().unwrap_or_default();
+        let learners = membership.nodes().filter(|(id, _)| !voters.contains(id));
         let stopped = metrics.running_state.is_err();
         let acked = |id: &u64| {
             let times = metrics.heartbeat.as_ref()?;
@@ -99,9 +136,9 @@ impl ReplicaStatus {
             } else {
                 ReplicaRole::of(metrics.state)
             },
-            voters: membership.voter_ids().map(NodeId).collect(),
-            changing: membership.get_joint_config().len() > 1,
-            learners: membership.learner_ids().map(NodeId).collect(),
+            voters: voters.iter().copied().map(NodeId).collect(),
+            changing: sets.any(|set| *set != voters),
+            learners: learners.map(|(id, _)| NodeId(*id)).collect(),
             nodes: membership
                 .nodes()
                 .map(|(id, info)| PeerNode::new(*id, info))

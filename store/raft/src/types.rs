@@ -145,6 +145,11 @@ pub(crate) fn term_of(id: &LogId) -> u64 {
     id.leader_id.term
 }
 
+/// The leader or candidate that a vote is for.
+pub(crate) fn node_of(vote: &Vote) -> u64 {
+    *openraft::vote::RaftLeaderId::node_id(&vote.leader_id)
+}
+
 pub(crate) fn index_of(id: &Option<LogId>) -> Option<u64> {
     id.as_ref().map(|id| id.index)
 }

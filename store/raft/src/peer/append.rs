@@ -1,8 +1,8 @@
 //! Sends appends and heartbeats to a peer.
 //!
 //! Consensus opens a new "stream" for every heartbeat and after every error. Here they all share one gRPC
-//! stream, whose answers carry the sequence number of their request. If an answer takes too long, the stream
-//! and its connection are closed, since consensus has no timeout of its own.
+//! stream, whose answers carry the sequence number of their request. Consensus limits neither the bytes in flight
+//! nor the wait for an answer. Here a stream and its connection are closed when answers stop, not when they are late.
 //!
 //! Consensus takes an answer as valid for every request up to the log id in it, and assumes that the peer
 //! followed this leader when the last of them was *sent*. But a request without entries ends where the previous
@@ -10,10 +10,11 @@
 //! leader could then confirm a read with an answer from before the pause. [`Session::next_matched`] therefore
 //! delays such an answer until the later request has its own.
 
-use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::VecDeque, pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt as _, stream};
 use holdfast_proto::peer::v1 as wire;
+use prost::Message as _;
 use tokio::{
     sync::mpsc,
     time::{Instant, Sleep, sleep_until, timeout},
@@ -23,25 +24,29 @@ use tonic::Streaming;
 
 use crate::{
     options::{PeerNode, Purpose},
-    peer::{channels::Channels, log_loss::LogLossDetector},
+    peer::{
+        channels::{ANSWER_TIMEOUT, Channels, answer_timeout},
+        log_check::LogCheck,
+        shortcut::Shortcut,
+    },
     record::{entry_to_wire, log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire},
     types::{
         AppendEntriesRequest, LogId, NetworkError, RpcError, StreamAppendError, StreamAppendResult,
-        Unreachable, Vote,
+        Unreachable, log_id, term_of,
     },
 };
 
 /// Most requests without an answer.
 const WINDOW: usize = 64;
+/// No more requests are sent while those without an answer have this size, bytes.
+const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 
 /// The stream to one peer for one purpose.
 pub(crate) struct AppendLink {
     channels: Arc<Channels>,
-    log_loss: LogLossDetector,
+    log_check: Arc<LogCheck>,
     peer: PeerNode,
     purpose: Purpose,
-    /// Longest wait for an answer.
-    timeout: Duration,
     sequence: u64,
     stream: Option<OpenStream>,
 }
@@ -49,14 +54,31 @@ pub(crate) struct AppendLink {
 struct OpenStream {
     requests: mpsc::Sender<wire::AppendRequest>,
     answers: Streaming<wire::AppendResponse>,
-    /// Sequence numbers without an answer, and when they were sent. Includes those of earlier sessions.
-    unanswered: VecDeque<(u64, Instant)>,
+    /// Sequence numbers without an answer, and the sizes of their requests. Includes those of earlier sessions.
+    unanswered: VecDeque<(u64, usize)>,
+    /// When the last answer arrived, or the first request after it was sent.
+    progress_at: Instant,
+    /// For the first request, so that a peer learns of lost entries before it receives them again.
+    summary: Option<wire::LogSummary>,
+    shortcut: Shortcut,
+}
+
+impl OpenStream {
+    /// When the next answer has to be here.
+    fn due(&self) -> Option<Instant> {
+        let (_, bytes) = self.unanswered.front()?;
+        Some(self.progress_at + answer_timeout(*bytes))
+    }
+
+    fn has_room(&self) -> bool {
+        let bytes: usize = self.unanswered.iter().map(|(_, bytes)| bytes).sum();
+        self.unanswered.len() < WINDOW && bytes < WINDOW_BYTES
+    }
 }
 
 /// A request of a session without an answer.
 struct Sent {
     sequence: u64,
-    vote: Vote,
     /// The entry before the request's entries.
     previous: Option<LogId>,
     /// The last of its entries, or `previous` if it has none.
@@ -77,17 +99,15 @@ struct Session<'a, S> {
 impl AppendLink {
     pub(crate) fn new(
         channels: Arc<Channels>,
-        log_loss: LogLossDetector,
+        log_check: Arc<LogCheck>,
         peer: PeerNode,
         purpose: Purpose,
-        timeout: Duration,
     ) -> Self {
         Self {
             channels,
-            log_loss,
+            log_check,
             peer,
             purpose,
-            timeout,
             sequence: 0,
             stream: None,
         }
@@ -96,26 +116,31 @@ impl AppendLink {
     /// Sends the requests of `input`, and yields their answers in order.
     pub(crate) async fn run<'a, S>(
         &'a mut self,
-        input: S,
+        mut input: S,
     ) -> Result<impl Stream<Item = Result<StreamAppendResult, RpcError>> + Send + 'a, RpcError>
     where
         S: Stream<Item = AppendEntriesRequest> + Send + Unpin + 'a,
     {
-        self.close_if_stalled();
-        let mut input = input;
-        let mut first = None;
-        if self.stream.is_none() {
-            // Consensus limits its attempts by delaying the first request. Without waiting for it, a peer that
-            // refuses connections would be contacted thousands of times a second.
-            first = input.next().await;
+        // Consensus limits its attempts by delaying the first request. Without waiting for it, a peer that
+        // refuses connections would be contacted thousands of times a second.
+        let mut first = input.next().await;
+        self.check_history()?;
+        let due = self.stream.as_ref().and_then(OpenStream::due);
+        if due.is_some_and(|due| due < Instant::now()) {
+            self.close(true);
+        }
+        if self.stream.is_none() && first.is_some() {
             self.stream = Some(self.connect().await?);
         }
+        let known = self.stream.as_mut().zip(first.as_mut());
+        let known = known.and_then(|(open, request)| open.shortcut.apply(request));
+        let first = first.filter(|_| known.is_none());
         let session = Session {
-            timeout: Box::pin(sleep_until(Instant::now() + self.timeout)),
+            timeout: Box::pin(sleep_until(Instant::now() + ANSWER_TIMEOUT)),
             link: self,
-            input: Some(stream::iter(first).chain(input)),
+            input: first.map(|first| stream::iter([first]).chain(input)),
             sent: VecDeque::new(),
-            matched: VecDeque::new(),
+            matched: known.map(Some).into_iter().collect(),
             is_over: false,
         };
         Ok(stream::unfold(session, |mut session| async move {
@@ -131,11 +156,14 @@ impl AppendLink {
             .map_err(|error| unreachable(error.to_string()))?;
         let (requests, outgoing) = mpsc::channel(WINDOW);
         let opening = client.append(ReceiverStream::new(outgoing));
-        match timeout(self.timeout, opening).await {
+        match timeout(ANSWER_TIMEOUT, opening).await {
             Ok(Ok(response)) => Ok(OpenStream {
                 requests,
                 answers: response.into_inner(),
                 unanswered: VecDeque::new(),
+                progress_at: Instant::now(),
+                summary: Some(self.log_check.summary(self.peer.id.0)),
+                shortcut: Shortcut::default(),
             }),
             Ok(Err(status)) => Err(unreachable(format!(
                 "node {} at {}: {}",
@@ -147,20 +175,16 @@ impl AppendLink {
                 self.channels.forget(&self.peer, self.purpose);
                 Err(unreachable(format!(
                     "node {} at {} did not accept a stream within {:?}",
-                    self.peer.id, self.peer.address, self.timeout
+                    self.peer.id, self.peer.address, ANSWER_TIMEOUT
                 )))
             }
         }
     }
 
-    fn close_if_stalled(&mut self) {
-        let oldest = self
-            .stream
-            .as_ref()
-            .and_then(|open| open.unanswered.front());
-        if oldest.is_some_and(|(_, at)| at.elapsed() > self.timeout) {
-            self.close(true);
-        }
+    /// Refuses a peer with another history.
+    pub(crate) fn check_history(&self) -> Result<(), RpcError> {
+        let checked = self.log_check.forks.check(self.peer.id.0);
+        checked.map_err(|why| unreachable(why.to_owned()))
     }
 
     /// Closes the stream, and its connection if that hangs.
@@ -198,7 +222,7 @@ where
             let Some(open) = self.link.stream.as_mut() else {
                 return Some(Err(broken("the stream is closed")));
             };
-            let may_send = open.unanswered.len() < WINDOW && self.input.is_some();
+            let may_send = open.has_room() && self.input.is_some();
             tokio::select! {
                 request = next_of(self.input.as_mut()), if may_send => match request {
                     Some(request) => {
@@ -218,8 +242,7 @@ where
                     }
                 }
                 () = &mut self.timeout, if !open.unanswered.is_empty() => {
-                    let due = open.unanswered.front().map(|(_, at)| *at + self.link.timeout);
-                    match due {
+                    match open.due() {
                         Some(due) if due > Instant::now() => self.timeout.as_mut().reset(due),
                         _ => {
                             self.link.close(true);
@@ -247,25 +270,27 @@ where
         let last = request.entries.last().map(|entry| entry.log_id);
         self.sent.push_back(Sent {
             sequence,
-            vote: request.vote,
             previous: request.prev_log_id,
             last: last.or(request.prev_log_id),
         });
+        let Some(open) = self.link.stream.as_mut() else {
+            return Err(broken("the stream is closed"));
+        };
         let message = wire::AppendRequest {
             sequence,
             vote: Some(vote_to_wire(&request.vote)),
             previous: request.prev_log_id.as_ref().map(log_id_to_wire),
             entries: request.entries.iter().map(entry_to_wire).collect(),
             leader_commit: request.leader_commit.as_ref().map(log_id_to_wire),
+            log: open.summary.take(),
         };
-        let Some(open) = self.link.stream.as_mut() else {
-            return Err(broken("the stream is closed"));
-        };
-        let now = Instant::now();
         if open.unanswered.is_empty() {
-            self.timeout.as_mut().reset(now + self.link.timeout);
+            open.progress_at = Instant::now();
+            self.timeout
+                .as_mut()
+                .reset(open.progress_at + ANSWER_TIMEOUT);
         }
-        open.unanswered.push_back((sequence, now));
+        open.unanswered.push_back((sequence, message.encoded_len()));
         // The window limits the queue, too, so this fails only if the stream has ended.
         if open.requests.try_send(message).is_err() {
             self.link.close(false);
@@ -290,6 +315,7 @@ where
             }
         };
         if let Some(open) = self.link.stream.as_mut() {
+            open.progress_at = Instant::now();
             while open
                 .unanswered
                 .front()
@@ -309,42 +335,42 @@ where
         let Some(sent) = self.sent.pop_front() else {
             return Ok(None);
         };
-        self.outcome_of(&sent, answer.outcome).map(Some)
+        self.outcome_of(&sent, answer).map(Some)
     }
 
     fn outcome_of(
         &mut self,
         sent: &Sent,
-        outcome: Option<wire::append_response::Outcome>,
+        answer: wire::AppendResponse,
     ) -> Result<StreamAppendResult, RpcError> {
         use wire::append_response::Outcome;
 
-        let peer = self.link.peer.id.0;
-        match outcome {
+        self.link.check_history()?;
+        match answer.outcome {
             Some(Outcome::Matched(matched)) => {
                 let id = if matched.partial {
                     matched.id.as_ref().map(log_id_from_wire)
                 } else {
                     sent.last
                 };
-                self.link.log_loss.acknowledged(peer, &sent.vote, id);
+                if let Some(open) = self.link.stream.as_mut() {
+                    let committed = answer.committed.as_ref().map(log_id_from_wire);
+                    open.shortcut.answered(id, committed);
+                }
                 Ok(Ok(id))
             }
             Some(Outcome::Conflict(_)) => {
                 // The peer ends the stream after a conflict.
                 self.link.close(false);
-                let conflict = sent.previous;
-                if self.link.log_loss.is_loss(peer, &sent.vote, conflict) {
-                    let why = format!(
-                        "node {peer} has lost acknowledged log entries and must not continue under \
-                         this id; remove the member and join it anew"
-                    );
-                    tracing::error!(peer, "{why}");
-                    return Err(unreachable(why));
-                }
-                sent.previous
-                    .map(|previous| Err(StreamAppendError::Conflict(previous)))
-                    .ok_or_else(|| broken("the peer reported a conflict with an empty log"))
+                let Some(previous) = sent.previous else {
+                    return Err(broken("the peer reported a conflict with an empty log"));
+                };
+                // Consensus uses only the index: it searches below it.
+                let index = previous.index.min(answer.next_index.unwrap_or(u64::MAX));
+                Ok(Err(StreamAppendError::Conflict(log_id(
+                    term_of(&previous),
+                    index,
+                ))))
             }
             Some(Outcome::HigherVote(vote)) => {
                 self.link.close(false);

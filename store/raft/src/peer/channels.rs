@@ -3,34 +3,44 @@
 //! They are opened before they are needed, since a handshake during an election, or before the first entry of a
 //! new leader, would prolong the time without writes.
 
-use std::{collections::HashMap, error::Error, io, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, VecDeque},
+    error::Error,
+    io,
+    sync::Arc,
+    time::Duration,
+};
 
-use futures::future::join_all;
-use holdfast_proto::{limits::MESSAGE_BYTES, peer::v1::raft_client::RaftClient};
+use holdfast_proto::{
+    NodeId,
+    limits::{MESSAGE_BYTES, REQUEST_BYTES},
+    peer::v1::{PingRequest, PingResponse, raft_client::RaftClient},
+};
 use parking_lot::Mutex;
-use tokio::time::timeout;
-use tonic::transport::Channel;
+use tokio::time::{Instant, timeout};
+use tonic::{Status, transport::Channel};
 
 use crate::options::{Dial, DialError, PeerNode, Purpose};
 
 pub(crate) type Client = RaftClient<Channel>;
 
-/// Longest wait for the answer of a peer.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
+/// After this time without the answer to a small request, the connection is replaced. It covers a handshake or several
+/// syncs. No failover waits for it.
+pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The transfer of a byte at 1 Mbit/s.
+const TIME_PER_BYTE: Duration = Duration::from_micros(8);
+const ROUND_TRIP_SAMPLES: usize = 5;
 
-/// Whether a peer's process is running.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reachability {
-    Reachable,
-    /// Its machine refuses connections.
-    Refused,
-    Unknown,
+/// Like [`ANSWER_TIMEOUT`], for a request that has to wait for the transfer of `bytes`.
+pub(crate) fn answer_timeout(bytes: usize) -> Duration {
+    ANSWER_TIMEOUT + TIME_PER_BYTE * bytes.min(REQUEST_BYTES) as u32
 }
 
 /// The channels of a replica, one for each peer and purpose.
 pub(crate) struct Channels {
     dial: Arc<dyn Dial>,
     open: Mutex<HashMap<(u64, Purpose), (String, Channel)>>,
+    round_trips: Mutex<HashMap<NodeId, VecDeque<Duration>>>,
 }
 
 impl Channels {
@@ -38,6 +48,7 @@ impl Channels {
         Self {
             dial,
             open: Mutex::default(),
+            round_trips: Mutex::default(),
         }
     }
 
@@ -69,37 +80,50 @@ impl Channels {
         self.dial.forget(peer, purpose);
     }
 
-    /// Opens the channels for heartbeats and appends to these peers.
-    pub(crate) async fn open_all(&self, peers: &[PeerNode]) {
-        let wanted = peers
-            .iter()
-            .flat_map(|peer| [Purpose::Heartbeat, Purpose::Append].map(|purpose| (peer, purpose)));
-        join_all(wanted.map(|(peer, purpose)| self.contact(peer, purpose))).await;
-    }
-
-    /// Contacts the peer, over a new connection if the old one is broken.
-    pub(crate) async fn check(&self, peer: &PeerNode) -> Reachability {
-        self.contact(peer, Purpose::Heartbeat).await
-    }
-
-    async fn contact(&self, peer: &PeerNode, purpose: Purpose) -> Reachability {
-        let Ok(mut client) = self.client(peer, purpose) else {
-            return Reachability::Unknown;
-        };
-        // An empty request opens the connection and costs one round trip.
-        match timeout(OPEN_TIMEOUT, client.read_index(futures::stream::empty())).await {
-            Ok(Ok(_)) => Reachability::Reachable,
-            Ok(Err(status)) if is_refusal(&status) => Reachability::Refused,
-            Ok(Err(_)) => Reachability::Unknown,
-            Err(_) => {
-                self.forget(peer, purpose);
-                Reachability::Unknown
-            }
+    /// Opens the channel for appends. Pings keep the one for heartbeats open.
+    pub(crate) async fn open(&self, peer: &PeerNode) {
+        if let Ok(mut client) = self.client(peer, Purpose::Append) {
+            // A timeout proves nothing, since the request may wait behind entries.
+            drop(timeout(ANSWER_TIMEOUT, client.ping(PingRequest::default())).await);
         }
+    }
+
+    /// Pings a peer, over a new connection if the old one is broken.
+    pub(crate) async fn ping(
+        &self,
+        peer: &PeerNode,
+        request: PingRequest,
+    ) -> Result<PingResponse, Status> {
+        let client = self.client(peer, Purpose::Heartbeat);
+        let mut client = client.map_err(|error| Status::unavailable(error.to_string()))?;
+        let began = Instant::now();
+        let Ok(answer) = timeout(ANSWER_TIMEOUT, client.ping(request)).await else {
+            self.forget(peer, Purpose::Heartbeat);
+            self.forget(peer, Purpose::Append);
+            return Err(Status::deadline_exceeded("no answer in time"));
+        };
+        let answer = answer?.into_inner();
+        let mut round_trips = self.round_trips.lock();
+        let samples = round_trips.entry(peer.id).or_default();
+        samples.push_front(began.elapsed());
+        samples.truncate(ROUND_TRIP_SAMPLES);
+        Ok(answer)
+    }
+
+    /// The shortest of the last round trips to each peer. The others may include handshakes and pauses.
+    pub(crate) fn round_trips(&self) -> Vec<(NodeId, Duration)> {
+        let round_trips = self.round_trips.lock();
+        let complete = round_trips
+            .iter()
+            .filter(|(_, samples)| samples.len() == ROUND_TRIP_SAMPLES);
+        complete
+            .filter_map(|(id, samples)| Some((*id, *samples.iter().min()?)))
+            .collect()
     }
 }
 
-fn is_refusal(status: &tonic::Status) -> bool {
+/// Whether the peer's machine refuses connections, which means that the peer's process has ended.
+pub(crate) fn is_refusal(status: &Status) -> bool {
     let mut cause: Option<&(dyn Error + 'static)> = Some(status);
     while let Some(error) = cause {
         let here = error.downcast_ref::<io::Error>();
@@ -113,7 +137,6 @@ fn is_refusal(status: &tonic::Status) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_proto::NodeId;
     use tonic::transport::Endpoint;
 
     use super::*;

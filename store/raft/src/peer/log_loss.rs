@@ -1,71 +1,103 @@
-//! Detects a peer that has lost its log and continues under its old id.
+//! Detects that this node has lost entries that it acknowledged, as after a return to a snapshot of its machine.
 //!
-//! Such a peer may have voted and acknowledged entries that it no longer knows. It reports a conflict about an
-//! entry that it has acknowledged to the same leader, which never happens with an intact log. Consensus must not
-//! see this answer: a debug build would panic, a release build would probe forever. It is reported as
-//! "unreachable" instead, and logged for the operator.
+//! The node cannot know that by itself. The leader records which committed entries each member has acknowledged, and all
+//! members exchange that list, so it outlives the leader. A node whose log is shorter than listed records that on disk.
+//! From then on it votes only for candidates that have those entries, and the leader sends them again.
 
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc};
 
+use holdfast_disk::{LossRecord, OpenError};
 use parking_lot::Mutex;
 
-use crate::types::{LogId, Vote};
+use crate::{
+    clock::Clock,
+    record::{log_id_at, position},
+    types::{LogId, RaftMetrics},
+};
 
-/// Up to which entry each peer has acknowledged the log, and to which leader.
-#[derive(Clone, Default)]
-pub(crate) struct LogLossDetector(Arc<Mutex<HashMap<u64, Acknowledged>>>);
-
-type Acknowledged = (Vote, Option<LogId>);
-
-impl LogLossDetector {
-    /// `peer` has acknowledged the log up to `matched`.
-    pub(crate) fn acknowledged(&self, peer: u64, vote: &Vote, matched: Option<LogId>) {
-        let mut peers = self.0.lock();
-        let known = peers.entry(peer).or_insert((*vote, None));
-        if known.0 == *vote {
-            known.1 = known.1.max(matched);
-        } else {
-            *known = (*vote, matched);
-        }
-    }
-
-    /// Whether a conflict at this entry means that `peer` has lost its log.
-    pub(crate) fn is_loss(&self, peer: u64, vote: &Vote, conflict: Option<LogId>) -> bool {
-        let peers = self.0.lock();
-        peers.get(&peer).is_some_and(|(known, matched)| {
-            known == vote && conflict.is_some() && conflict <= *matched
-        })
-    }
+pub(crate) struct LogLossDetector {
+    dir: PathBuf,
+    clock: Arc<Clock>,
+    /// For each member, the last committed entry that was on its disk. An intact log never loses it.
+    acknowledged: Mutex<BTreeMap<u64, LogId>>,
+    record: Mutex<Option<LossRecord>>,
+    /// Held while the record is written.
+    writing: Mutex<()>,
 }
 
-#[cfg(test)]
-mod tests {
-    use openraft::vote::RaftLeaderId as _;
+impl LogLossDetector {
+    pub(crate) fn open(dir: PathBuf, clock: Arc<Clock>) -> Result<Self, OpenError> {
+        Ok(Self {
+            record: Mutex::new(LossRecord::read(&dir)?),
+            dir,
+            clock,
+            acknowledged: Mutex::default(),
+            writing: Mutex::default(),
+        })
+    }
 
-    use super::*;
-    use crate::types::{LeaderId, log_id};
+    /// The last loss, also if it is repaired.
+    pub(crate) fn record(&self) -> Option<LossRecord> {
+        *self.record.lock()
+    }
 
-    fn vote(term: u64) -> Vote {
-        Vote {
-            leader_id: LeaderId::new(term, 1),
-            committed: true,
+    /// A candidate needs this entry to get this node's vote.
+    pub(crate) fn required(&self) -> Option<LogId> {
+        self.record().map(|record| log_id_at(&record.required))
+    }
+
+    pub(crate) fn acknowledged(&self) -> BTreeMap<u64, LogId> {
+        self.acknowledged.lock().clone()
+    }
+
+    /// Records the progress of the members, on the leader.
+    pub(crate) fn observe(&self, metrics: &RaftMetrics) {
+        let matched = metrics.replication.iter().flatten();
+        self.merge(
+            matched.filter_map(|(id, last)| Some((*id, (*last).min(metrics.local_committed)?))),
+        );
+    }
+
+    pub(crate) fn merge(&self, acknowledged: impl Iterator<Item = (u64, LogId)>) {
+        let mut known = self.acknowledged.lock();
+        for (member, last) in acknowledged {
+            let entry = known.entry(member).or_insert(last);
+            *entry = last.max(*entry);
         }
     }
 
-    #[test]
-    fn a_conflict_about_an_acknowledged_entry_is_a_log_loss() {
-        let detector = LogLossDetector::default();
-        detector.acknowledged(2, &vote(5), Some(log_id(5, 100)));
-        assert!(detector.is_loss(2, &vote(5), Some(log_id(5, 100))));
-        assert!(detector.is_loss(2, &vote(5), Some(log_id(3, 7))));
+    /// Checks the log of this node, `id`. `last` is called after the list was read. Returns when a loss is on disk.
+    pub(crate) async fn check(self: &Arc<Self>, id: u64, last: impl FnOnce() -> Option<LogId>) {
+        let known = self.acknowledged();
+        let Some(&own) = known.get(&id) else {
+            return;
+        };
+        {
+            let mut record = self.record.lock();
+            let recorded = record.map(|record| log_id_at(&record.required));
+            if Some(own) <= last().max(recorded) {
+                return;
+            }
+            // The list may be a moment old, so the newest entry of any member is safer.
+            let required = known.into_values().fold(own, Ord::max);
+            *record = Some(LossRecord {
+                required: position(&required),
+                noticed_at_ms: self.clock.wall_ms(),
+            });
+        }
+        tracing::warn!(
+            acknowledged = own.index,
+            "this node has lost acknowledged log entries, probably by returning to a snapshot of its machine; \
+             it votes only for nodes that have them, and receives them again"
+        );
+        let this = self.clone();
+        drop(tokio::task::spawn_blocking(move || this.write()).await);
     }
 
-    #[test]
-    fn other_conflicts_are_not_a_log_loss() {
-        let detector = LogLossDetector::default();
-        detector.acknowledged(2, &vote(5), Some(log_id(5, 100)));
-        assert!(!detector.is_loss(2, &vote(5), Some(log_id(5, 101))));
-        assert!(!detector.is_loss(3, &vote(5), Some(log_id(5, 1))));
-        assert!(!detector.is_loss(2, &vote(6), Some(log_id(5, 100))));
+    fn write(&self) {
+        let _writing = self.writing.lock();
+        if let Some(Err(error)) = self.record().map(|record| record.write(&self.dir)) {
+            tracing::error!(%error, "could not record the loss; do not restart this node before it has caught up");
+        }
     }
 }

@@ -2,7 +2,11 @@
 
 pub(crate) mod append;
 pub(crate) mod channels;
+pub(crate) mod forks;
+pub(crate) mod log_check;
 pub(crate) mod log_loss;
+mod receive_append;
 pub(crate) mod receive_snapshot;
 pub(crate) mod send_snapshot;
 pub(crate) mod service;
+mod shortcut;

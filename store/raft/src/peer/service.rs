@@ -1,28 +1,21 @@
 //! Answers the requests of peers. The server authorizes the callers.
 
-use std::{collections::VecDeque, pin::Pin, sync::Arc};
+use std::{pin::Pin, sync::Arc};
 
 use futures::{Stream, StreamExt as _, stream};
-use holdfast_disk::Admission;
 use holdfast_proto::{NodeId, peer::v1 as wire};
-use parking_lot::Mutex;
 use prost::Message as _;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     barrier::Barrier,
-    failure_detector::{FailureDetector, StreamGuard},
-    peer::receive_snapshot,
+    election::Elections,
+    failure_detector::FailureDetector,
+    peer::{log_check::LogCheck, receive_append, receive_snapshot},
     propose::{Local, Outcome},
-    record::{
-        RecordError, entry_from_wire, log_id_from_wire, log_id_to_wire, vote_from_wire,
-        vote_to_wire,
-    },
-    types::{
-        AppendEntriesRequest, Fatal, Raft, StreamAppendError, StreamAppendResult,
-        TransferLeaderRequest, VoteRequest, VoteResponse,
-    },
+    record::{RecordError, log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire},
+    types::{LogId, Raft, TransferLeaderRequest, VoteRequest, VoteResponse, node_of},
 };
 
 /// `holdfast.peer.v1.Raft`.
@@ -33,6 +26,26 @@ pub(crate) struct PeerService {
     pub(crate) barrier: Barrier,
     pub(crate) store: holdfast_disk::Store,
     pub(crate) detector: FailureDetector,
+    pub(crate) elections: Elections,
+    pub(crate) log_check: Arc<LogCheck>,
+    pub(crate) failure: watch::Receiver<Option<String>>,
+}
+
+impl PeerService {
+    /// Waits until this node takes part in consensus.
+    async fn started(&self) -> Result<(), Status> {
+        if let Some(why) = self.failure.borrow().as_ref() {
+            return Err(stopped(why));
+        }
+        self.log_check.started().await;
+        Ok(())
+    }
+
+    async fn may_support(&self, candidate: u64, last: Option<LogId>) -> Result<(), Status> {
+        self.started().await?;
+        let checked = self.elections.may_support(candidate, last);
+        checked.map_err(Status::failed_precondition)
+    }
 }
 
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -47,19 +60,9 @@ impl wire::raft_server::Raft for PeerService {
         &self,
         request: Request<Streaming<wire::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let pending = Arc::new(PendingAppends::default());
-        let messages = Messages {
-            stream: request.into_inner(),
-            _guard: self.detector.guard_stream(),
-        };
-        let requests = requests(messages, self.local.clone(), pending.clone());
-        let answers = self.raft.stream_append(requests);
-        let answered = pending.clone();
-        let answers = answers.map(move |answer| Ok(append_answer(answered.next(), answer)));
-        // A request that was not passed to consensus is the last one of the stream.
-        let refused = stream::once(async move { pending.refused.lock().take() })
-            .filter_map(|refused| async move { refused.map(Ok) });
-        Ok(Response::new(Box::pin(answers.chain(refused))))
+        self.started().await?;
+        let answers = receive_append::receive(self, request.into_inner());
+        Ok(Response::new(Box::pin(answers.map(Ok))))
     }
 
     async fn vote(
@@ -67,6 +70,8 @@ impl wire::raft_server::Raft for PeerService {
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteResponse>, Status> {
         let request = vote_request(request.into_inner())?;
+        self.may_support(node_of(&request.vote), request.last_log_id)
+            .await?;
         let answer = self.raft.vote(request).await.map_err(stopped)?;
         Ok(Response::new(vote_response(&answer)))
     }
@@ -76,14 +81,36 @@ impl wire::raft_server::Raft for PeerService {
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteResponse>, Status> {
         let request = vote_request(request.into_inner())?;
-        let answer = self.raft.pre_vote(request).await.map_err(stopped)?;
+        self.may_support(node_of(&request.vote), request.last_log_id)
+            .await?;
+        let answer = self.elections.pre_vote(&request);
         Ok(Response::new(vote_response(&answer)))
+    }
+
+    async fn ping(
+        &self,
+        request: Request<wire::PingRequest>,
+    ) -> Result<Response<wire::PingResponse>, Status> {
+        let has_stopped = self.failure.borrow().is_some();
+        let mut log = None;
+        if let Some(theirs) = request.into_inner().log.filter(|_| !has_stopped) {
+            let peer = theirs.from;
+            self.log_check.compare(theirs).await;
+            log = Some(self.log_check.summary(peer));
+        }
+        let evidence = self.detector.suspicion.evidence();
+        Ok(Response::new(wire::PingResponse {
+            vote: evidence.vote.as_ref().map(vote_to_wire),
+            suspects: evidence.is_suspected || has_stopped,
+            log,
+        }))
     }
 
     async fn install_snapshot(
         &self,
         request: Request<Streaming<wire::SnapshotChunk>>,
     ) -> Result<Response<wire::SnapshotResponse>, Status> {
+        self.started().await?;
         let answer =
             receive_snapshot::receive(&self.raft, &self.store, request.into_inner()).await?;
         Ok(Response::new(answer))
@@ -94,6 +121,8 @@ impl wire::raft_server::Raft for PeerService {
         request: Request<wire::TransferLeaderRequest>,
     ) -> Result<Response<wire::TransferLeaderResponse>, Status> {
         let request = request.into_inner();
+        self.may_support(*self.raft.node_id(), self.log_check.last())
+            .await?;
         let request = TransferLeaderRequest::new(
             vote_from_wire(request.from).map_err(|error| malformed(&error))?,
             request.to,
@@ -115,13 +144,10 @@ impl wire::raft_server::Raft for PeerService {
     ) -> Result<Response<wire::LeaderEndedResponse>, Status> {
         let vote = request.into_inner().vote;
         let vote = vote_from_wire(vote).map_err(|error| malformed(&error))?;
-        let ended = self.detector.confirms(vote).await;
-        let last = self
-            .raft
-            .with_raft_state(|state| state.log_ids.last().copied());
-        let last = last.await.map_err(stopped)?;
+        let last = self.log_check.last();
+        let evidence = self.detector.suspicion.evidence();
         Ok(Response::new(wire::LeaderEndedResponse {
-            ended,
+            ended: evidence.is_suspected && evidence.vote == Some(vote),
             last: last.as_ref().map(log_id_to_wire),
         }))
     }
@@ -194,106 +220,12 @@ fn batches(
 const MAX_REPLIES: usize = 512;
 const MAX_REPLY_BYTES: usize = 2 * 1024 * 1024;
 
-/// Appends of a stream that have no answer yet.
-#[derive(Default)]
-struct PendingAppends {
-    /// Sequence numbers that were passed to consensus, with the space for their entries.
-    sequences: Mutex<VecDeque<(u64, Option<Admission>)>>,
-    /// The answer to the request that could not be.
-    refused: Mutex<Option<wire::AppendResponse>>,
-}
-
-impl PendingAppends {
-    fn next(&self) -> u64 {
-        let next = self.sequences.lock().pop_front();
-        next.map_or(0, |(sequence, _)| sequence)
-    }
-
-    fn refuse(&self, sequence: u64, why: String) {
-        *self.refused.lock() = Some(wire::AppendResponse {
-            sequence,
-            outcome: Some(wire::append_response::Outcome::Failed(why)),
-        });
-    }
-}
-
-/// The messages of a leader.
-struct Messages {
-    stream: Streaming<wire::AppendRequest>,
-    _guard: StreamGuard,
-}
-
-/// The requests of a stream, up to the first that cannot be passed to consensus.
-fn requests(
-    messages: Messages,
-    local: Local,
-    pending: Arc<PendingAppends>,
-) -> impl Stream<Item = AppendEntriesRequest> + Send + 'static {
-    stream::unfold(
-        (messages, local, pending),
-        |(mut messages, local, pending)| async move {
-            let message = messages.stream.message().await.ok()??;
-            let sequence = message.sequence;
-            // A failed append would stop the node.
-            let has_entries = !message.entries.is_empty();
-            let admitted = has_entries.then(|| local.admit(message.encoded_len()));
-            let admission = match admitted.transpose() {
-                Ok(admission) => admission,
-                Err(full) => {
-                    pending.refuse(sequence, full.to_string());
-                    return None;
-                }
-            };
-            match append_request(message) {
-                Ok(request) => {
-                    pending.sequences.lock().push_back((sequence, admission));
-                    Some((request, (messages, local, pending)))
-                }
-                Err(error) => {
-                    pending.refuse(sequence, error.to_string());
-                    None
-                }
-            }
-        },
-    )
-}
-
-fn append_request(message: wire::AppendRequest) -> Result<AppendEntriesRequest, RecordError> {
-    Ok(AppendEntriesRequest {
-        vote: vote_from_wire(message.vote)?,
-        prev_log_id: message.previous.as_ref().map(log_id_from_wire),
-        entries: message
-            .entries
-            .into_iter()
-            .map(entry_from_wire)
-            .collect::<Result<_, _>>()?,
-        leader_commit: message.leader_commit.as_ref().map(log_id_from_wire),
-    })
-}
-
-fn append_answer(sequence: u64, answer: Result<StreamAppendResult, Fatal>) -> wire::AppendResponse {
-    use wire::append_response::Outcome as Answer;
-
-    let outcome = match answer {
-        Ok(Ok(id)) => Answer::Matched(wire::AppendMatched {
-            id: id.as_ref().map(log_id_to_wire),
-            partial: true,
-        }),
-        Ok(Err(StreamAppendError::Conflict(_))) => Answer::Conflict(true),
-        Ok(Err(StreamAppendError::HigherVote(vote))) => Answer::HigherVote(vote_to_wire(&vote)),
-        Err(fatal) => Answer::Failed(fatal.to_string()),
-    };
-    wire::AppendResponse {
-        sequence,
-        outcome: Some(outcome),
-    }
-}
-
 fn vote_request(request: wire::VoteRequest) -> Result<VoteRequest, Status> {
     Ok(VoteRequest {
         vote: vote_from_wire(request.vote).map_err(|error| malformed(&error))?,
         last_log_id: request.last.as_ref().map(log_id_from_wire),
-        leadership_transfer: request.leader_transfer,
+        // Every candidate has a quorum of pre-votes or the consent of the leader, so the lease does not matter.
+        leadership_transfer: true,
     })
 }
 

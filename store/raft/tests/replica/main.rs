@@ -7,6 +7,7 @@ mod cluster;
 mod common;
 mod failing_disk;
 mod openraft_pitfalls;
+mod reverted;
 #[path = "../../../disk/tests/crash/shim.rs"]
 #[allow(dead_code, reason = "the disk's own suite also records")]
 mod shim;

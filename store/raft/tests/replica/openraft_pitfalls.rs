@@ -162,3 +162,46 @@ async fn a_snapshot_restores_membership_and_applied_index() {
     assert!(has(cluster.node(node), "last"));
     cluster.stop().await;
 }
+
+/// A new leader searches the end of each follower's log by bisection, with a round trip and entries for each step.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_leader_finds_the_end_of_a_long_log_without_sending_much_of_it() {
+    const VALUE_BYTES: usize = 8 * 1024;
+    let cluster = Cluster::of(2).await;
+    let old = cluster.leader().await;
+    let puts = (0..500).map(|_| {
+        cluster
+            .node(old)
+            .propose(put_of("k", VALUE_BYTES, None), soon())
+    });
+    futures::future::try_join_all(puts).await.unwrap();
+    write(cluster.node(old), "before").await;
+    cluster.all_hold("before").await;
+    let before = cluster.network.bytes();
+    cluster
+        .node(old)
+        .transfer_leader(None, soon())
+        .await
+        .unwrap();
+    write(cluster.node(old), "after").await;
+    // A step has eight entries: the first, and the last with the new leader's own entry.
+    let sent = (cluster.network.bytes() - before) / VALUE_BYTES;
+    assert!(sent < 24, "{sent} entries");
+    cluster.stop().await;
+}
+
+/// A leader accepts no writes from the start of a transfer, even if that fails.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transfer_to_a_node_that_is_down_does_not_start() {
+    let mut cluster = Cluster::of(3).await;
+    let leader = cluster.leader().await;
+    let (down, term) = (leader % 3 + 1, cluster.node(leader).status().term);
+    cluster.kill(down).await;
+    let transfer = cluster
+        .node(leader)
+        .transfer_leader(Some(NodeId(down)), soon());
+    assert!(transfer.await.is_err());
+    write(cluster.node(leader), "after").await;
+    assert_eq!(cluster.node(leader).status().term, term);
+    cluster.stop().await;
+}

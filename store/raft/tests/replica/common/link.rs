@@ -38,6 +38,7 @@ type Wires = HashMap<(u64, u64, Traffic), watch::Sender<Link>>;
 #[derive(Clone, Default)]
 pub(crate) struct Network {
     wires: Arc<Mutex<Wires>>,
+    bytes: Arc<Mutex<usize>>,
     listeners: Arc<Mutex<HashMap<u64, mpsc::UnboundedSender<io::Result<DuplexStream>>>>>,
 }
 
@@ -71,6 +72,11 @@ impl Network {
             self.set(id, *other, link);
             self.set(*other, id, link);
         }
+    }
+
+    /// Bytes sent over all links.
+    pub(crate) fn bytes(&self) -> usize {
+        *self.bytes.lock()
     }
 
     /// Creates connections from a node.
@@ -113,8 +119,8 @@ impl Network {
         tokio::spawn(async move {
             // The connection ends when either direction does.
             tokio::select! {
-                () = pump(near_read, far_write, there.subscribe()) => {}
-                () = pump(far_read, near_write, back.subscribe()) => {}
+                () = pump(near_read, far_write, there.subscribe(), &self.bytes) => {}
+                () = pump(far_read, near_write, back.subscribe(), &self.bytes) => {}
             }
         });
         Ok(client)
@@ -125,6 +131,7 @@ async fn pump(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
     mut link: watch::Receiver<Link>,
+    bytes: &Mutex<usize>,
 ) {
     let mut chunk = vec![0; 64 * 1024];
     loop {
@@ -135,6 +142,7 @@ async fn pump(
         if read == 0 {
             return;
         }
+        *bytes.lock() += read;
         let now = match link.wait_for(|link| *link != Link::Hung).await {
             Ok(now) => *now,
             Err(_) => return,

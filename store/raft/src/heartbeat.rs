@@ -1,0 +1,71 @@
+//! The periodic work of a leader: sends heartbeats, and gives up the leadership if its log is not usable.
+//!
+//! Consensus uses its heartbeat interval also as the deadline of the answers. That interval is therefore long, and this
+//! task requests the heartbeats in between.
+
+use std::{sync::Arc, time::Duration};
+
+use holdfast_disk::{Log, Store};
+use openraft::async_runtime::watch::WatchReceiver as _;
+use tokio::time::sleep;
+
+use crate::{
+    barrier::is_quorum, membership::successor, peer::log_check::LogCheck, status::ReplicaStatus,
+    types::Raft,
+};
+
+/// A node does not lead or vote while a write to its log has lasted this long.
+pub(crate) const DISK_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) struct Heartbeats {
+    pub(crate) raft: Raft,
+    pub(crate) store: Store,
+    pub(crate) log: Log,
+    pub(crate) log_check: Arc<LogCheck>,
+    pub(crate) interval: Duration,
+}
+
+impl Heartbeats {
+    /// Runs until consensus stops.
+    pub(crate) async fn run(self) {
+        let mut server = self.raft.server_metrics();
+        let mut has_resigned = false;
+        loop {
+            while !server.borrow_and_update().state.is_leader() {
+                has_resigned = false;
+                if server.changed().await.is_err() {
+                    return;
+                }
+            }
+            if !has_resigned && self.raft.trigger().heartbeat().await.is_err() {
+                return;
+            }
+            let metrics = self.raft.metrics();
+            self.log_check.loss.observe(&metrics.borrow_watched());
+            has_resigned = has_resigned || self.resign().await;
+            sleep(self.interval).await;
+        }
+    }
+
+    /// Transfers the leadership if necessary and possible. Returns whether it did.
+    async fn resign(&self) -> bool {
+        let why = if self.log.pending_sync() >= DISK_TIMEOUT {
+            "its disk does not respond"
+        } else if self.log_check.last() < self.log_check.loss.required() {
+            "its log has lost entries"
+        } else {
+            return false;
+        };
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let status = ReplicaStatus::of(&metrics);
+        // If the other disks hang as well, an election would not help.
+        let responsive = status.peers.iter().filter(|peer| peer.is_responsive());
+        let responsive: Vec<u64> = responsive.map(|peer| peer.id.0).collect();
+        let can_elect = is_quorum(metrics.membership_config.membership(), &responsive);
+        let Some(to) = successor(&self.store, &status).filter(|_| can_elect) else {
+            return false;
+        };
+        tracing::warn!(%to, "this node gives up the leadership: {why}");
+        self.raft.trigger().transfer_leader(to.0).await.is_ok()
+    }
+}
