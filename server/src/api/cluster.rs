@@ -102,22 +102,31 @@ impl Cluster for ClusterService {
         &self,
         request: Request<v1::MemberListRequest>,
     ) -> Result<Response<v1::MemberListResponse>, Status> {
-        self.context
-            .barrier(deadline::of(request.metadata()))
-            .await?;
+        let deadline = deadline::of(request.metadata());
+        self.context.barrier(deadline).await?;
         let permit = Caller::of(&request).permit_now(&self.context);
         let (members, mut removed, mut revision, as_of_ms) = self.context.read(|state| {
             let as_of_ms = state.clock().as_millis();
             (members(state), removed(state), state.revision(), as_of_ms)
         });
+        // A voter leaves the list only when the others no longer need it.
+        let replica = loop {
+            let replica = self.context.replica.status();
+            if !removed
+                .iter()
+                .any(|member| replica.voters.contains(&NodeId(member.id)))
+            {
+                break replica;
+            }
+            let pending = "the removal of a member is not complete; retry, or check `kvctl status`";
+            deadline::pause(deadline, Reason::NoQuorum.status(pending)).await?;
+        };
         if permit.is_empty() {
             (removed, revision) = (Vec::new(), 0);
         }
-        let replica = self.context.replica.status();
-        let members = members.into_iter().map(|member| match member.role() {
-            v1::Role::Witness => member,
-            _ => status::as_it_votes(member, &replica),
-        });
+        let members = members
+            .into_iter()
+            .map(|member| status::as_it_votes(member, &replica));
         Ok(Response::new(v1::MemberListResponse {
             header: self.context.header(revision),
             members: members.collect(),
@@ -246,8 +255,15 @@ impl Cluster for ClusterService {
 
 /// Asks the leader to transfer leadership, for 0 to the most up-to-date voter. Returns the new leader.
 async fn transfer(context: &NodeContext, to: NodeId, deadline: Instant) -> Result<NodeId, Status> {
+    let before = context.leadership().leader;
     let ask = |leader| -> BoxFuture<'_, _> {
         Box::pin(async move {
+            // The request is repeated when the leader changes, which is its own effect.
+            if let Some((before, now)) = before.zip(context.leadership().leader)
+                && before != now
+            {
+                return Ok(now);
+            }
             match leader {
                 Leader::Here => transfer_here(context, to, deadline).await,
                 Leader::There(mut peer) => {

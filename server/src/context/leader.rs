@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use holdfast_proto::peer::v1::node_client::NodeClient;
+use holdfast_raft::Leadership;
 use tonic::{Code, Status, transport::Channel};
 
 use crate::{
@@ -40,7 +41,15 @@ pub(crate) async fn at_leader<'a, R>(
             None => None,
         };
         if let Some(leader) = leader {
-            match ask(leader).await {
+            // A frozen leader never answers.
+            let is_replaced =
+                |now: &Leadership| now.leader.is_some() && now.leader != leadership.leader;
+            let answer = tokio::select! {
+                biased;
+                answer = ask(leader) => answer,
+                true = async { leaderships.wait_for(is_replaced).await.is_ok() } => continue,
+            };
+            match answer {
                 Err(status) if status.code() == Code::Unavailable => {}
                 answer => return answer,
             }
@@ -63,5 +72,5 @@ pub(crate) fn not_leader() -> Status {
 }
 
 /// Limits a transfer of leadership.
-pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const TRANSFER_TIMEOUT: Duration = Duration::from_secs(4);
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);

@@ -9,6 +9,7 @@ pub(crate) mod deadline;
 pub(crate) mod fence;
 pub(crate) mod findings;
 pub(crate) mod leader;
+pub(crate) mod outage;
 pub(crate) mod peers;
 pub(crate) mod renewals;
 pub(crate) mod session;
@@ -33,8 +34,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, transport::Channel};
 
 use self::{
-    ca_keys::CaKeys, clocks::Clocks, fence::Fence, findings::Findings, peers::Peers,
-    renewals::Renewals, session::Session, stalls::Stalls, traffic::Traffic,
+    ca_keys::CaKeys, clocks::Clocks, fence::Fence, findings::Findings, outage::Outage,
+    peers::Peers, renewals::Renewals, session::Session, stalls::Stalls, traffic::Traffic,
 };
 use crate::{
     audit::Audit,
@@ -76,6 +77,7 @@ pub(crate) struct NodeContext {
     pub(crate) etcd: Arc<str>,
     /// Whether a majority of the voters responds.
     pub(crate) quorum: watch::Sender<bool>,
+    pub(crate) outage: Outage,
     /// [`Replica::membership_index`], as of a moment ago.
     pub(crate) members_version: AtomicU64,
     /// Peers that do not catch up, on the leader.
@@ -266,6 +268,13 @@ impl NodeContext {
             .nodes
             .into_iter()
             .find(|node| node.id == id)
+    }
+
+    /// Adds the measured round trips of a handshake and a request to a timeout, but at most one second.
+    pub(crate) fn peer_timeout(&self, id: NodeId, timeout: Duration) -> Duration {
+        let mut round_trips = self.replica.health().round_trips.into_iter();
+        let round_trip = round_trips.find_map(|(peer, time)| (peer == id).then_some(time));
+        timeout + (3 * round_trip.unwrap_or_default()).min(Duration::from_secs(1))
     }
 
     /// Waits until `found` returns a value for the state. Calls it again after each change. Fails when

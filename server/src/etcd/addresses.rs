@@ -14,7 +14,7 @@ use holdfast_proto::{NodeId, v1};
 use holdfast_raft::PeerNode;
 use parking_lot::Mutex;
 
-use crate::context::{NodeContext, peers::request_within};
+use crate::context::NodeContext;
 
 /// A cache of the members' URLs.
 #[derive(Default)]
@@ -42,9 +42,12 @@ impl Addresses {
                 .collect()
         };
         let answers = join_all(stale.into_iter().map(|peer| async move {
-            let url = tokio::time::timeout(REQUEST_TIMEOUT, request_url(context, peer))
-                .await
-                .ok()??;
+            let url = tokio::time::timeout(
+                context.peer_timeout(peer.id, REQUEST_TIMEOUT),
+                request_url(context, peer),
+            )
+            .await
+            .ok()??;
             Some((peer.id, url))
         }))
         .await;
@@ -82,7 +85,7 @@ impl Known {
 
 async fn request_url(context: &NodeContext, peer: &PeerNode) -> Option<Arc<str>> {
     let mut client = context.peers.client(peer).ok()?;
-    let request = request_within(v1::StatusRequest { local: true }, REQUEST_TIMEOUT);
+    let request = v1::StatusRequest { local: true };
     let status = client.status(request).await.ok()?.into_inner();
     let own = status.members.into_iter().next()?;
     Some(own.etcd.into())
@@ -90,7 +93,7 @@ async fn request_url(context: &NodeContext, peer: &PeerNode) -> Option<Arc<str>>
 
 /// How long a response is used without asking again.
 const CACHE_TTL: Duration = Duration::from_secs(5);
-const REQUEST_TIMEOUT: Duration = Duration::from_millis(300);
+const REQUEST_TIMEOUT: Duration = Duration::from_millis(700);
 
 #[cfg(test)]
 mod tests {

@@ -316,6 +316,6 @@ pub(super) const NEEDS_LEADER: &str = "hasleader";
 const NOT_SERVED: &str =
     "this part of the etcd v3 API is not supported; docs/etcd.md lists what is";
 /// Longer than a transfer of leadership takes, and far shorter than clients' timeouts.
-const LEADER_TIMEOUT: Duration = Duration::from_millis(500);
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limits how long a node confirms that it has the newest policy before it refuses a request.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -142,7 +142,7 @@ impl EtcdApi {
     }
 }
 
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

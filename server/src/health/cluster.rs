@@ -1,8 +1,9 @@
-//! Findings about the cluster's CA, emergency overrides and recovery shares.
+//! Findings about the cluster's members, CA, emergency overrides and recovery shares.
 
 use holdfast_client::Severity::Warning;
-use holdfast_core::State;
+use holdfast_core::{Role, State};
 use holdfast_proto::Timestamp;
+use holdfast_raft::ReplicaStatus;
 
 use super::{DAY_MS, expiry::days};
 use crate::context::findings::Finding;
@@ -13,6 +14,28 @@ pub(super) fn problems(state: &State, now: Timestamp) -> Vec<Finding> {
         .into_iter()
         .chain(overrides(state, now))
         .collect()
+}
+
+/// Reports joins and removals that are not complete. Until then, the failure of another node may stop writes.
+pub(super) fn membership(state: &State, replica: &ReplicaStatus) -> Vec<Finding> {
+    let changes = state.members().filter_map(|member| {
+        let what = match (member.removed, replica.voters.contains(&member.id)) {
+            (true, true) => "is being removed, and still counts as a voter",
+            (false, false) if member.role != Role::Learner => {
+                "does not vote yet; it first has to receive the data"
+            }
+            _ => return None,
+        };
+        let name = member.name.as_str();
+        Some(Finding::new(
+            "membership-changing",
+            Warning,
+            name,
+            format!("{name} {what}"),
+            "kvctl status --wait healthy",
+        ))
+    });
+    changes.collect()
 }
 
 /// Reports recovery shares that may have been lost unnoticed.

@@ -8,6 +8,7 @@ mod cluster;
 pub(crate) mod expiry;
 mod fleet;
 mod nodes;
+pub(crate) mod replication;
 pub(crate) mod status;
 
 use std::{
@@ -36,8 +37,9 @@ pub(crate) async fn check(
     let checking = tokio::task::spawn_blocking(move || {
         let state = context.replica.store().view();
         let now = status::now(&context, &state);
-        let mut findings = status::problems(&status, &state, now);
+        let mut findings = status::problems(&context.replica.status(), &status, &state, now);
         findings.extend(nodes::risks(&status));
+        findings.extend(replication::risks(&status, now));
         findings.extend(backups::findings(&status, now));
         findings.extend(
             state

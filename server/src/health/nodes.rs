@@ -28,6 +28,7 @@ pub(super) fn problems(status: &v1::StatusResponse) -> Vec<Finding> {
         findings.extend(reported(&member.name, row));
         findings.extend(lagging(member, row, &status.heard));
     }
+    findings.extend(super::replication::problems(status, &findings));
     findings.extend(at_risk);
     findings
 }
@@ -52,7 +53,9 @@ pub(super) fn risks(status: &v1::StatusResponse) -> Vec<Finding> {
     findings
 }
 
-fn rows(status: &v1::StatusResponse) -> impl Iterator<Item = (&v1::Member, &v1::MemberStatus)> {
+pub(super) fn rows(
+    status: &v1::StatusResponse,
+) -> impl Iterator<Item = (&v1::Member, &v1::MemberStatus)> {
     let rows = status.members.iter();
     rows.filter_map(|row| Some((row.member.as_ref()?, row)))
 }
@@ -236,12 +239,12 @@ fn versions(status: &v1::StatusResponse) -> Option<Finding> {
 }
 
 /// A command with a comment that says where to run it.
-fn on(nodes: &str, command: &str) -> String {
+pub(super) fn on(nodes: &str, command: &str) -> String {
     format!("{command} # on {nodes}")
 }
 
 const RESTART: &str = "systemctl restart holdfast";
-const LOG: &str = "journalctl -u holdfast -e";
+pub(super) const LOG: &str = "journalctl -u holdfast -e";
 const SPACE: &str = "df -h";
 /// Report a member that has made no progress for this time, although it is behind.
 const MAX_STALL_SECONDS: u64 = 10;

@@ -29,6 +29,7 @@ pub(crate) fn local(context: &NodeContext) -> v1::StatusResponse {
             .is_none()
             .then(|| nodes::NO_LEADER.to_owned()),
     );
+    problems.extend(context.outage.problem());
     problems.extend(context.audit.problem());
     problems.extend(descriptions(cluster::problems(
         &state,
@@ -61,10 +62,7 @@ pub(crate) fn local(context: &NodeContext) -> v1::StatusResponse {
 
 /// Returns the status of this node and, requested in parallel, of its peers.
 pub(crate) async fn gather(context: &NodeContext) -> v1::StatusResponse {
-    let mut answer = local(context);
-    let replica = context.replica.status();
     let members = context.read(members);
-    let own = answer.members.pop();
     let asked: FuturesUnordered<_> = members
         .into_iter()
         .filter(|member| member.id != context.id.0)
@@ -73,8 +71,10 @@ pub(crate) async fn gather(context: &NodeContext) -> v1::StatusResponse {
             (member, status)
         })
         .collect();
-    let mut rows: Vec<v1::MemberStatus> = own.into_iter().collect();
     let mut answers = asked.collect::<Vec<_>>().await;
+    // Afterwards, since a silent peer takes a while.
+    let (mut answer, replica) = (local(context), context.replica.status());
+    let mut rows = std::mem::take(&mut answer.members);
     answers.sort_by_key(|(member, _)| member.id);
     for (member, status) in answers {
         if let Some(status) = &status
@@ -99,15 +99,21 @@ pub(crate) async fn gather(context: &NodeContext) -> v1::StatusResponse {
     }
     rows.sort_by_key(|row| row.member.as_ref().map_or(0, |member| member.id));
     answer.members = rows;
-    let problems = context.read(|state| problems(&answer, state, now(context, state)));
+    let problems = context.read(|state| problems(&replica, &answer, state, now(context, state)));
     answer.problems = descriptions(problems).collect();
     answer
 }
 
 /// The findings that the status lists as problems, most severe first. Scripts wait for their end before they restart the
 /// next node.
-pub(super) fn problems(status: &v1::StatusResponse, state: &State, now: Timestamp) -> Vec<Finding> {
+pub(super) fn problems(
+    replica: &ReplicaStatus,
+    status: &v1::StatusResponse,
+    state: &State,
+    now: Timestamp,
+) -> Vec<Finding> {
     let mut problems = nodes::problems(status);
+    problems.extend(cluster::membership(state, replica));
     problems.extend(cluster::problems(state, now));
     problems.sort_by_key(|problem| Reverse(problem.severity));
     problems
@@ -231,7 +237,22 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
         (bytes(disk.f_blocks), bytes(disk.f_bavail))
     });
+    let health = replica.health();
+    let round_trips = health
+        .round_trips
+        .iter()
+        .map(|(member, time)| v1::RoundTrip {
+            member: member.0,
+            time_ms: time.as_millis() as u64,
+        });
     v1::NodeReport {
+        request_problem: context.outage.problem().unwrap_or_default(),
+        pending_sync_ms: health.pending_sync.as_millis() as u64,
+        failovers: health.failovers as u64,
+        round_trips: round_trips.collect(),
+        reverted_at_ms: health.reverted_at_ms.unwrap_or(0),
+        lacks_entries: health.lacks_entries,
+        forked_from: health.forked_from.iter().map(|member| member.0).collect(),
         clock_problem: context.clocks.problem().unwrap_or_default(),
         audit_problem: context.audit.problem().unwrap_or_default(),
         history_problem: history_problem(&replica.store().history_status()).unwrap_or_default(),
@@ -292,8 +313,9 @@ async fn ask(context: &NodeContext, member: &v1::Member) -> Option<v1::StatusRes
         address: member.address.clone(),
     };
     let mut client = context.peers.client(&peer).ok()?;
-    let request = request_within(v1::StatusRequest { local: true }, STATUS_TIMEOUT);
-    let answer = tokio::time::timeout(STATUS_TIMEOUT, client.status(request)).await;
+    let timeout = context.peer_timeout(peer.id, STATUS_TIMEOUT);
+    let request = request_within(v1::StatusRequest { local: true }, timeout);
+    let answer = tokio::time::timeout(timeout, client.status(request)).await;
     Some(answer.ok()?.ok()?.into_inner())
 }
 
@@ -342,5 +364,5 @@ fn limits_of(state: &State) -> Vec<v1::Limit> {
     ]
 }
 
-/// A peer that needs longer counts as unreachable.
-const STATUS_TIMEOUT: Duration = Duration::from_millis(700);
+/// A peer that needs longer, apart from round trips, counts as unreachable.
+const STATUS_TIMEOUT: Duration = Duration::from_millis(1_200);

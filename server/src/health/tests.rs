@@ -38,7 +38,14 @@ fn ids(voters: u64, changed: usize, change: fn(&mut v1::MemberStatus)) -> Vec<&'
     let mut status = healthy(voters);
     status.members.iter_mut().take(changed).for_each(change);
     let backups = backups::findings(&status, Timestamp::from_millis(NOW_MS));
-    let all = [nodes::problems(&status), nodes::risks(&status), backups].concat();
+    let replication = replication::risks(&status, Timestamp::from_millis(NOW_MS));
+    let all = [
+        nodes::problems(&status),
+        nodes::risks(&status),
+        replication,
+        backups,
+    ]
+    .concat();
     let mut ids: Vec<_> = all.iter().map(|finding| finding.id).collect();
     ids.dedup();
     ids
@@ -83,6 +90,45 @@ fn each_problem_of_a_node_has_its_own_id() {
         report(row).clock_problem.push('x');
     });
     assert_eq!(clock, ["clock-wrong"]);
+}
+
+#[test]
+fn failing_requests_are_critical_although_all_nodes_answer() {
+    for (failing, id) in [
+        (0..1, "not-committing"),
+        (1..3, "not-committing"),
+        (1..2, "node-not-serving"),
+    ] {
+        let mut status = healthy(3);
+        for row in &mut status.members[failing] {
+            report(row).request_problem.push('x');
+        }
+        let found = nodes::problems(&status);
+        let found: Vec<_> = found.iter().map(|one| (one.id, one.severity)).collect();
+        assert_eq!(found, [(id, Severity::Critical)]);
+    }
+}
+
+#[test]
+fn observations_of_a_replica_are_reported_from_their_thresholds() {
+    let one = |change| ids(3, 1, change);
+    assert!(one(|row| report(row).failovers = 4).is_empty());
+    assert_eq!(one(|row| report(row).failovers = 5), ["elections-frequent"]);
+    assert!(one(|row| report(row).pending_sync_ms = 4_999).is_empty());
+    assert_eq!(
+        one(|row| report(row).pending_sync_ms = 5_000),
+        ["disk-stalled"]
+    );
+    assert_eq!(
+        one(|row| report(row).reverted_at_ms = NOW_MS),
+        ["node-reverted"]
+    );
+    assert!(one(|row| report(row).reverted_at_ms = NOW_MS - DAY_MS).is_empty());
+    assert_eq!(
+        one(|row| report(row).forked_from = vec![2]),
+        ["history-forked"]
+    );
+    assert!(one(|row| report(row).forked_from = vec![9]).is_empty());
 }
 
 #[test]

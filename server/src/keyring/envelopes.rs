@@ -14,7 +14,7 @@ use super::Keys;
 use crate::status::{self, Reason, invalid};
 
 /// How long a node may need to open a new epoch. Later it sends its callers to other nodes.
-pub(crate) const OPENS_SOON: Duration = Duration::from_secs(1);
+pub(crate) const OPENS_SOON: Duration = Duration::from_secs(2);
 
 /// Creates the put that stores `plaintext` as the next version of a key.
 pub(crate) fn seal(

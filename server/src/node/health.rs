@@ -2,7 +2,9 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::{context::NodeContext, etcd::Probes};
+use holdfast_core::Role;
+
+use crate::{context::NodeContext, etcd::Probes, health::replication::STALLED_SYNC_MS};
 
 /// The health of a node.
 #[derive(Clone)]
@@ -54,12 +56,12 @@ impl Health {
         if self.context.closing.is_cancelled() {
             return Err("the node is stopping".to_owned());
         }
-        let (id, is_member) = (self.context.id, |id| {
-            self.context
-                .read(|state| state.member(id).is_some_and(|member| !member.removed))
-        });
-        if !is_member(id) {
+        let (id, replica) = (self.context.id, &self.context.replica);
+        let Some(role) = self.context.own_role() else {
             return Err("the node does not know yet that it is a member".to_owned());
+        };
+        if replica.health().pending_sync.as_millis() >= STALLED_SYNC_MS.into() {
+            return Err("a write to the node's disk has not returned".to_owned());
         }
         match self.context.leadership() {
             leadership if leadership.leader == Some(id) && !leadership.is_self_ready => {
@@ -67,6 +69,9 @@ impl Health {
             }
             leadership if leadership.leader.is_none() => Err("no leader is known".to_owned()),
             _ if !self.has_quorum() => Err("no majority of the voters responds".to_owned()),
+            _ if role != Role::Learner && !replica.status().voters.contains(&id) => {
+                Err("the node does not vote yet; it first has to receive the data".to_owned())
+            }
             _ => Ok(()),
         }
     }

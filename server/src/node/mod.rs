@@ -35,7 +35,8 @@ use crate::{
     backup::Backups,
     context::{
         NodeContext, ca_keys::CaKeys, clocks::Clocks, fence::Fence, findings::Findings,
-        peers::Peers, renewals::Renewals, session::Session, stalls::Stalls, traffic::Traffic,
+        outage::Outage, peers::Peers, renewals::Renewals, session::Session, stalls::Stalls,
+        traffic::Traffic,
     },
     dir::{DirError, NodeDir, commands::Commands, configuration::NodeConfiguration},
     etcd,
@@ -183,6 +184,7 @@ impl Node {
                 .map_or_else(String::new, |(_, address)| configuration.etcd_url(*address))
                 .into(),
             quorum: watch::Sender::new(false),
+            outage: Outage::default(),
             members_version: AtomicU64::new(0),
             stalls: Stalls::default(),
             findings: Findings::default(),
@@ -314,7 +316,7 @@ impl Node {
         connection::channel(self.local.clone(), caller)
     }
 
-    /// Waits until the node is ready: it is a member, and there is a leader with a majority of the voters.
+    /// Waits until the node is ready: its join is complete, and there is a leader with a majority of the voters.
     pub async fn ready(&self) {
         while self.health().ready().is_err() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -420,14 +422,10 @@ impl Node {
 }
 
 fn timing(configuration: &NodeConfiguration) -> Timing {
-    let timing = Timing {
+    Timing {
         heartbeat_ms: configuration.timing.heartbeat_ms,
         election_min_ms: configuration.timing.election_min_ms,
         election_max_ms: configuration.timing.election_max_ms,
-    };
-    match configuration.witness {
-        true => timing.last_to_campaign(),
-        false => timing,
     }
 }
 
@@ -443,7 +441,7 @@ async fn bind(address: &str) -> Result<(TcpListener, SocketAddr), StartError> {
 
 const MAX_PENDING_LOCAL_CONNECTIONS: usize = 16;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-const TRANSFER_TIMEOUT: Duration = Duration::from_millis(1_500);
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Limit for pending requests at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Limit for closing connections after the last response.

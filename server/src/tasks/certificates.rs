@@ -132,4 +132,4 @@ fn generation_in_use(context: &NodeContext) -> u64 {
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60 * 60);
 const RENEWAL_RETRY: Duration = Duration::from_secs(5);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

@@ -81,7 +81,7 @@ fn judge(mut ahead_ms: Vec<i64>, voters: usize, votes: bool) -> Verdict {
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[cfg(test)]
 mod tests {

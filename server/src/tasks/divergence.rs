@@ -114,7 +114,7 @@ async fn raise(context: &NodeContext, dir: &NodeDir, index: u64) {
 /// The store keeps the hash of every index that is a multiple of this.
 const MILESTONE: u64 = 256;
 const INTERVAL: Duration = Duration::from_secs(5);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 const ATTEMPTS: usize = 5;
 const PAUSE: Duration = Duration::from_millis(100);
 

@@ -134,5 +134,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A longer time between two ticks means that the process was paused.
 const MAX_TICK_GAP: Duration = Duration::from_secs(1);
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// These writes also show that an idle cluster could commit.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_EXPIRIES: usize = 256;

@@ -4,6 +4,7 @@
 //! change at a time, so the next leader completes what the previous one started.
 
 use std::{
+    cmp::Reverse,
     sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
@@ -141,7 +142,7 @@ fn next_step(wanted: &[DesiredMember], now: &ReplicaStatus) -> Option<Step> {
         return Some(Step::Finish);
     }
     let is_member = |id: &NodeId| now.voters.contains(id) || now.learners.contains(id);
-    let mut steps = wanted.iter().filter_map(|member| {
+    let steps = wanted.iter().filter_map(|member| {
         let id = member.node.id;
         match (member.removed, is_member(&id)) {
             (true, true) if id == now.id => Some(Step::TransferLeader),
@@ -149,7 +150,7 @@ fn next_step(wanted: &[DesiredMember], now: &ReplicaStatus) -> Option<Step> {
             (true, false) => None,
             (false, false) => Some(Step::Add(member.node.clone())),
             (false, true) if member.votes && !now.voters.contains(&id) => {
-                has_caught_up(id, now).then_some(Step::Promote(id))
+                matched(id, now).map(|_| Step::Promote(id))
             }
             (false, true) => {
                 let known = now.nodes.iter().find(|node| node.id == id);
@@ -158,7 +159,11 @@ fn next_step(wanted: &[DesiredMember], now: &ReplicaStatus) -> Option<Step> {
             }
         }
     });
-    steps.next()
+    // A promotion waits for its learner to catch up, so it comes last, and the most advanced learner first.
+    steps.min_by_key(|step| match step {
+        Step::Promote(id) => Some(Reverse(matched(*id, now))),
+        _ => None,
+    })
 }
 
 /// Fences this node after its removal, which it learns from its own state or from a peer's refusal.
@@ -168,21 +173,16 @@ pub(crate) fn note_removal(context: &NodeContext) {
     }
 }
 
-/// A learner is promoted only when it has nearly caught up, so that it does not delay commits.
-fn has_caught_up(id: NodeId, now: &ReplicaStatus) -> bool {
-    let last = now.last_log.unwrap_or(0);
-    now.peers
-        .iter()
-        .find(|peer| peer.id == id)
-        .and_then(|peer| peer.matched)
-        .is_some_and(|matched| matched + MAX_LAG >= last)
+/// How much of the log a member has, if it answers.
+fn matched(id: NodeId, now: &ReplicaStatus) -> Option<u64> {
+    let peer = now.peers.iter().find(|peer| peer.id == id)?;
+    peer.matched.filter(|_| peer.is_responsive())
 }
 
 const REMOVED: &str = "this node was removed from the cluster and serves no requests; to add it \
                        again, empty its folder and join it with a new token";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const WAIT_INTERVAL: Duration = Duration::from_millis(20);
-const MAX_LAG: u64 = 256;
 
 #[cfg(test)]
 mod tests {
@@ -229,22 +229,36 @@ mod tests {
     }
 
     #[test]
-    fn a_new_member_is_promoted_after_catching_up() {
+    fn a_new_member_is_promoted_once_it_answers() {
         let wanted = [member(1, true, false), member(2, true, false)];
         let alone = status(&[1], &[], &[]);
         assert_eq!(
             next_step(&wanted, &alone),
             Some(Step::Add(wanted[1].node.clone()))
         );
-        let lagging = status(&[1], &[2], &[(2, 10)]);
-        assert_eq!(next_step(&wanted, &lagging), None);
-        let caught_up = status(&[1], &[2], &[(2, 990)]);
+        let silent = status(&[1], &[2], &[]);
+        assert_eq!(next_step(&wanted, &silent), None);
+        let answering = status(&[1], &[2], &[(2, 990)]);
         assert_eq!(
-            next_step(&wanted, &caught_up),
+            next_step(&wanted, &answering),
             Some(Step::Promote(NodeId(2)))
         );
         let done = status(&[1, 2], &[], &[(2, 990)]);
         assert_eq!(next_step(&wanted, &done), None);
+    }
+
+    #[test]
+    fn a_slow_learner_blocks_no_other_change() {
+        let wanted = [1, 2, 3, 4].map(|id| member(id, true, false));
+        let now = status(&[1], &[2, 3], &[(2, 10), (3, 990)]);
+        assert_eq!(
+            next_step(&wanted, &now),
+            Some(Step::Add(wanted[3].node.clone()))
+        );
+        assert_eq!(
+            next_step(&wanted[..3], &now),
+            Some(Step::Promote(NodeId(3)))
+        );
     }
 
     #[test]

@@ -1,35 +1,63 @@
-//! Confirms that a majority of the voters responds, and observes which members do not catch up.
+//! Confirms that the cluster serves this node's reads and writes, and observes which members do not catch up.
 //!
-//! Consensus reports the leader of the last election. That one, or the majority that elected it, may have ended.
+//! Nodes that answer and a known leader prove neither: the leader or its majority may have ended, and disks may hang.
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
+use holdfast_proto::log::v1::{Tick, command::Body};
+use tokio::time::sleep;
+
 use crate::context::NodeContext;
 
-/// Keeps [`NodeContext::quorum`] up to date until the node stops.
+/// Keeps [`NodeContext::quorum`] and [`NodeContext::outage`] up to date until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
+    let probing = async { tokio::join!(probe_reads(&context), probe_writes(&context)) };
+    context.closing.run_until_cancelled(probing).await;
+}
+
+async fn probe_reads(context: &NodeContext) {
     loop {
+        context.outage.reads.attempt();
         let deadline = Instant::now() + TIMEOUT;
-        let has_quorum = tokio::select! {
-            confirmed = context.replica.barrier(deadline.into()) => confirmed.is_ok(),
-            () = context.closing.cancelled() => return,
-        };
+        let has_quorum = context.replica.barrier(deadline.into()).await.is_ok();
+        if has_quorum {
+            context.outage.reads.succeeded();
+        }
         let changed = |known: &mut bool| std::mem::replace(known, has_quorum) != has_quorum;
         context.quorum.send_if_modified(changed);
         let status = context.replica.status();
         context.stalls.observe(&status, Instant::now());
-        let pause = if has_quorum { INTERVAL } else { RETRY_DELAY };
-        tokio::select! {
-            () = tokio::time::sleep(pause) => {}
-            () = context.closing.cancelled() => return,
+        sleep(if has_quorum { INTERVAL } else { RETRY_DELAY }).await;
+    }
+}
+
+/// Other writes are the evidence; an idle leader makes some, too. Only after one has failed or hangs does this write
+/// itself, until it succeeds.
+async fn probe_writes(context: &NodeContext) {
+    let (mut applied, mut failed) = (0, 0);
+    loop {
+        sleep(INTERVAL / 2).await;
+        let now = context.replica.health();
+        let unapplied = now.proposals.saturating_sub(now.applied_proposals);
+        failed = unapplied.min(failed);
+        if std::mem::replace(&mut applied, now.applied_proposals) != applied {
+            context.outage.writes.succeeded();
+        } else if unapplied > failed {
+            context.outage.writes.attempt();
+            let (body, deadline) = (Body::Tick(Tick {}), Instant::now() + TIMEOUT);
+            let probe = context.propose_own(context.author(), String::new(), body, deadline);
+            if probe.await.is_ok() {
+                context.outage.writes.succeeded();
+                failed = unapplied;
+            }
         }
     }
 }
 
-/// Longer than an election takes.
+/// Longer than an election usually takes.
 const TIMEOUT: Duration = Duration::from_secs(3);
 const INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(100);

@@ -45,9 +45,6 @@ async fn three_replicas_survive_the_dropped_leader_which_starts_again() {
     let second = next(folder.path(), "n2", &leader.client()).await;
     let third = next(folder.path(), "n3", &leader.client()).await;
     leader.client().put("shop/greeting", "hello").await.unwrap();
-    while leader.replica().status().voters.len() < 3 {
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 
     let address = leader.address();
     drop(leader);

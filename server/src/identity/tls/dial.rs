@@ -65,7 +65,7 @@ impl Dial for PeerDialer {
             .map_err(|error| failed(format!("{error}")))?;
         let (addresses, listed) = (self.addresses.clone(), peer.clone());
         let find = move || addresses.of(&listed.name, &listed.address);
-        let channel = connect_to_any(&peer.address, find, self.tls.client_config(&name));
+        let channel = connect_to_any(&peer.address, find, self.tls.client_config(&name), purpose);
         let channel = channel.map_err(failed)?;
         let cached = Cached {
             name: peer.name.clone(),
@@ -84,7 +84,7 @@ impl Dial for PeerDialer {
 /// A channel over TLS that connects on first use and reconnects after errors.
 pub(crate) fn connect(address: &str, config: Arc<ClientConfig>) -> Result<Channel, String> {
     let only: Vec<Arc<str>> = vec![address.into()];
-    connect_to_any(address, move || only.clone(), config)
+    connect_to_any(address, move || only.clone(), config, Purpose::Heartbeat)
 }
 
 /// Like [`connect`], at whichever of the addresses that `find` returns for each connection.
@@ -92,13 +92,18 @@ fn connect_to_any(
     address: &str,
     find: impl Fn() -> Vec<Arc<str>> + Send + Sync + 'static,
     config: Arc<ClientConfig>,
+    purpose: Purpose,
 ) -> Result<Channel, String> {
+    let ping_timeout = match purpose {
+        Purpose::Heartbeat => CONNECT_TIMEOUT,
+        Purpose::Append | Purpose::Snapshot => BULK_PING_TIMEOUT,
+    };
     // `http`, because the connector below adds TLS.
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| error.to_string())?
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)
-        .keep_alive_timeout(KEEP_ALIVE)
+        .keep_alive_timeout(ping_timeout)
         .keep_alive_while_idle(true);
     let connector = TlsConnector::from(config);
     Ok(
@@ -140,5 +145,7 @@ async fn open(
 }
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A ping waits behind the data of a whole flow-control window, which is 1 MiB.
+const BULK_PING_TIMEOUT: Duration = Duration::from_secs(15);
 const KEEP_ALIVE: Duration = Duration::from_secs(2);

@@ -133,4 +133,4 @@ async fn request_certificate(
     Err(why)
 }
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
