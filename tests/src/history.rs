@@ -258,6 +258,16 @@ impl History {
         Ok(Self { lines, changes })
     }
 
+    /// Panics if a read or write did not succeed.
+    #[track_caller]
+    pub fn assert_no_request_failed(&self) {
+        let mut failed = self.operations();
+        failed.retain(|it| it.call.is_of_the_keyspace() && !matches!(it.outcome, Outcome::Ok(_)));
+        if let Some(first) = failed.first() {
+            panic!("{} requests failed, first {first:?}", failed.len());
+        }
+    }
+
     /// Every call with its outcome.
     pub fn operations(&self) -> Vec<Operation> {
         let mut operations: Vec<Operation> = Vec::new();

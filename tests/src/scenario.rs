@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use holdfast_client::Client;
+use rand::{SeedableRng as _, rngs::StdRng};
 
 use crate::{
     harness::{Cluster, ClusterOptions},
@@ -22,6 +23,8 @@ pub struct Scene {
     pub load: Load,
     /// A client for the test itself.
     pub client: Client,
+    /// For choices that the seed repeats.
+    pub random: StdRng,
 }
 
 impl Scene {
@@ -131,6 +134,7 @@ async fn run_once(
     let cluster = Cluster::start_with(options)
         .await
         .expect("the cluster starts");
+    cluster.check_outages();
     let started = async {
         let recorder = Recorder::create(&cluster.folder().join("history.jsonl"))?;
         let load = LoadOptions { seed, ..load };
@@ -146,6 +150,7 @@ async fn run_once(
         cluster,
         load,
         client,
+        random: StdRng::seed_from_u64(seed),
     };
     let ran = async {
         scene

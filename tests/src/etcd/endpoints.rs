@@ -39,11 +39,15 @@ impl Endpoints {
 
     /// A new connection to one node, for calls that the client library does not support.
     pub async fn channel(&self, node: usize) -> anyhow::Result<Channel> {
+        Ok(self.endpoint(node)?.connect().await?)
+    }
+
+    pub(crate) fn endpoint(&self, node: usize) -> anyhow::Result<Endpoint> {
         let mut endpoint = Endpoint::from_shared(self.urls[node].clone())?.connect_timeout(CONNECT);
         if let Some(tls) = self.tls() {
             endpoint = endpoint.tls_config(tls)?;
         }
-        Ok(endpoint.connect().await?)
+        Ok(endpoint)
     }
 
     fn tls(&self) -> Option<TlsOptions> {

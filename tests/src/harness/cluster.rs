@@ -1,6 +1,7 @@
 //! A cluster of `kvd` processes.
 
 mod disaster;
+mod faults;
 mod moving;
 mod status;
 
@@ -8,14 +9,19 @@ use std::{
     fs,
     path::{Path, PathBuf},
     process::Command,
+    sync::OnceLock,
     time::Duration,
 };
 
 use anyhow::{Context as _, bail, ensure};
 use holdfast_client::{Client, ClientOptions, Context, Role};
-use rustix::process::Signal;
 
-use super::{Fabric, Folder, Process, binaries, netns::Namespaces, ports, wait};
+use super::{
+    Fabric, Folder, Process, Syncs, binaries,
+    netns::Namespaces,
+    outage::{self, OutageCheck, Verdict},
+    ports, wait,
+};
 use crate::etcd::Endpoints;
 
 /// How to start a cluster.
@@ -27,6 +33,10 @@ pub struct ClusterOptions {
     pub witnesses: usize,
     /// The network between them.
     pub network: Network,
+    /// Whether [`Cluster::syncs`] can delay syncs. Not in namespaces.
+    pub slow_syncs: bool,
+    /// Whether the first fault starts the check that [outages](outage) are reported.
+    pub checks_outages: bool,
     /// Whether each node serves the etcd API.
     pub etcd: bool,
     /// Settings of `node.toml`, as name and TOML value.
@@ -54,12 +64,24 @@ pub enum Network {
     Namespaces,
 }
 
+impl ClusterOptions {
+    /// The defaults, with [`Network::Fabric`].
+    pub fn proxied() -> Self {
+        Self {
+            network: Network::Fabric,
+            ..Self::default()
+        }
+    }
+}
+
 impl Default for ClusterOptions {
     fn default() -> Self {
         Self {
             nodes: 3,
             witnesses: 0,
             network: Network::Loopback,
+            slow_syncs: false,
+            checks_outages: true,
             etcd: false,
             settings: Vec::new(),
             environment: Vec::new(),
@@ -77,6 +99,8 @@ pub struct Cluster {
     options: ClusterOptions,
     fabric: Option<Fabric>,
     namespaces: Option<Namespaces>,
+    syncs: Option<Syncs>,
+    outage_check: OnceLock<OutageCheck>,
     // Dropped last: the folder is removed when the processes are gone.
     folder: Folder,
 }
@@ -109,15 +133,6 @@ impl Cluster {
         .await
     }
 
-    /// Three nodes on loopback, with their data below `parent`.
-    pub async fn start_in(parent: PathBuf) -> anyhow::Result<Self> {
-        Self::start_with(ClusterOptions {
-            parent: Some(parent),
-            ..ClusterOptions::default()
-        })
-        .await
-    }
-
     /// Starts the nodes one after the other and waits until all serve.
     pub async fn start_with(options: ClusterOptions) -> anyhow::Result<Self> {
         let folder = match &options.parent {
@@ -130,11 +145,17 @@ impl Cluster {
         let namespaces = (options.network == Network::Namespaces)
             .then(|| Namespaces::create(options.nodes + options.witnesses))
             .transpose()?;
+        let syncs = options
+            .slow_syncs
+            .then(|| Syncs::create(folder.path()))
+            .transpose()?;
         let mut cluster = Self {
             nodes: Vec::new(),
             options,
             fabric,
             namespaces,
+            syncs,
+            outage_check: OnceLock::new(),
             folder,
         };
         let roles = std::iter::repeat_n(Role::Voter, cluster.options.nodes).chain(
@@ -186,6 +207,14 @@ impl Cluster {
         &self.nodes[node].advertise
     }
 
+    /// The address of a node without its proxy.
+    fn direct_address(&self, node: usize) -> &str {
+        match self.fabric {
+            Some(_) => &self.nodes[node].listen,
+            None => self.address(node),
+        }
+    }
+
     /// The address of metrics and health checks of a node.
     pub fn http(&self, node: usize) -> &str {
         &self.nodes[node].http
@@ -207,18 +236,6 @@ impl Cluster {
     /// The log of a node.
     pub fn log(&self, node: usize) -> PathBuf {
         self.folder.join(format!("{}.log", self.nodes[node].name))
-    }
-
-    /// The proxies of [`Network::Fabric`].
-    pub fn fabric(&self) -> &Fabric {
-        self.fabric.as_ref().expect("the cluster has a fabric")
-    }
-
-    /// The namespaces of [`Network::Namespaces`].
-    pub fn namespaces(&self) -> &Namespaces {
-        self.namespaces
-            .as_ref()
-            .expect("the cluster has namespaces")
     }
 
     /// The process of a running node.
@@ -257,6 +274,11 @@ impl Cluster {
         Ok(Client::connect(&self.context()?).await?)
     }
 
+    /// A new client that uses only one node, without its proxy.
+    pub fn client_of(&self, node: usize) -> anyhow::Result<Client> {
+        outage::client_of(&self.context()?, self.direct_address(node))
+    }
+
     /// A new client with a request timeout.
     pub async fn client_waiting(&self, request_timeout: Duration) -> anyhow::Result<Client> {
         let options = ClientOptions {
@@ -264,46 +286,6 @@ impl Cluster {
             ..ClientOptions::default()
         };
         Ok(Client::with_options(&self.context()?, options).await?)
-    }
-
-    /// Sends SIGKILL to a node.
-    pub fn kill(&mut self, node: usize) {
-        self.process(node).kill();
-        self.nodes[node].process = None;
-    }
-
-    /// Sends SIGKILL to all running nodes at once.
-    pub fn kill_all(&mut self) {
-        for node in self.running() {
-            self.process(node).signal(Signal::KILL);
-        }
-        for node in self.running() {
-            self.kill(node);
-        }
-    }
-
-    /// Stops a node with SIGTERM and waits for its end.
-    pub fn stop(&mut self, node: usize) -> anyhow::Result<()> {
-        let process = self.process(node);
-        process.signal(Signal::TERM);
-        let status = process.wait(STOP)?;
-        ensure!(
-            status.success(),
-            "{} ended with {status}",
-            self.nodes[node].name
-        );
-        self.nodes[node].process = None;
-        Ok(())
-    }
-
-    /// Stops a node with SIGSTOP. Its connections stay open.
-    pub fn freeze(&mut self, node: usize) {
-        self.process(node).signal(Signal::STOP);
-    }
-
-    /// Resumes a frozen node.
-    pub fn thaw(&mut self, node: usize) {
-        self.process(node).signal(Signal::CONT);
     }
 
     /// Sets an environment variable of one node, from its next start on.
@@ -322,6 +304,7 @@ impl Cluster {
             fabric.identify(process.pid(), place);
         }
         node.process = Some(process);
+        self.update_outage_check();
         Ok(())
     }
 
@@ -334,6 +317,15 @@ impl Cluster {
     pub async fn add_node_as(&mut self, role: Role) -> anyhow::Result<usize> {
         let place = self.nodes.len();
         self.add(place, role).await?;
+        Ok(place)
+    }
+
+    /// Starts a new voter, and does not wait for it.
+    pub async fn start_joining(&mut self) -> anyhow::Result<usize> {
+        let place = self.nodes.len();
+        self.create(place, Role::Voter).await?;
+        self.configure(place)?;
+        self.run(place)?;
         Ok(place)
     }
 
@@ -352,23 +344,6 @@ impl Cluster {
         self.options.program = None;
     }
 
-    /// Heals the network, and resumes or starts all nodes.
-    pub fn repair(&mut self) -> anyhow::Result<()> {
-        if let Some(fabric) = &self.fabric {
-            fabric.heal();
-        }
-        if let Some(namespaces) = &self.namespaces {
-            namespaces.heal()?;
-        }
-        for node in 0..self.nodes.len() {
-            match &mut self.nodes[node].process {
-                Some(process) => process.signal(Signal::CONT),
-                None => self.run(node)?,
-            }
-        }
-        Ok(())
-    }
-
     /// The indices of running nodes.
     pub fn running(&self) -> Vec<usize> {
         (0..self.nodes.len())
@@ -377,6 +352,12 @@ impl Cluster {
     }
 
     async fn add(&mut self, place: usize, role: Role) -> anyhow::Result<()> {
+        self.create(place, role).await?;
+        self.begin(place, role).await
+    }
+
+    /// Creates the folder of a node with `kvd init` or `kvd join`.
+    async fn create(&mut self, place: usize, role: Role) -> anyhow::Result<()> {
         let numbers = self
             .nodes
             .iter()
@@ -438,11 +419,10 @@ impl Cluster {
         if let Some(protector) = self.options.key_protectors.get(place) {
             command.args(["--key-protector", protector]);
         }
-        if self.options.etcd {
+        if self.options.etcd && role != Role::Witness {
             command.args(["--etcd-listen", &node.etcd[0]]);
         }
-        succeed(&mut command)?;
-        self.begin(place, role).await
+        succeed(&mut command).map(drop)
     }
 
     /// Starts a new node and waits until it serves in this role.
@@ -466,8 +446,9 @@ impl Cluster {
     fn configure(&self, place: usize) -> anyhow::Result<()> {
         let path = self.nodes[place].dir.join("node.toml");
         let mut table: toml::Table = toml::from_str(&fs::read_to_string(&path)?)?;
-        let timing = ("timing", DEBUG_TIMING.to_owned());
-        let defaults = cfg!(debug_assertions).then_some(&timing);
+        let timing = ("timing", EARLIER_TIMING.to_owned());
+        let is_earlier = cfg!(debug_assertions) && self.options.program.is_some();
+        let defaults = is_earlier.then_some(&timing);
         for (setting, value) in defaults.into_iter().chain(&self.options.settings) {
             let value: toml::Value = toml::from_str::<toml::Table>(&format!("value = {value}"))?
                 .remove("value")
@@ -479,9 +460,10 @@ impl Cluster {
 
     fn kvd(&self, place: usize) -> Command {
         let program = self.program();
-        let mut command = match &self.namespaces {
-            Some(namespaces) => namespaces.command(place, &program),
-            None => Command::new(program),
+        let mut command = match (&self.namespaces, &self.syncs) {
+            (Some(namespaces), _) => namespaces.command(place, &program),
+            (None, Some(syncs)) => syncs.command(place, program),
+            (None, None) => Command::new(program),
         };
         let everywhere = self.options.environment.iter();
         let here = self.nodes[place].environment.iter();
@@ -492,6 +474,8 @@ impl Cluster {
 
 impl Drop for Cluster {
     fn drop(&mut self) {
+        let verdict = self.outage_verdict();
+        self.options.checks_outages = false;
         // Instrumented programs write their profile at a regular exit.
         if std::env::var_os("LLVM_PROFILE_FILE").is_some() {
             for node in self.running() {
@@ -501,6 +485,14 @@ impl Drop for Cluster {
         }
         // At once, so that no election starts.
         self.kill_all();
+        if let Verdict::Unreported(answers) = verdict {
+            eprintln!("requests had failed for 10 s, but {answers}");
+            let seed = self.options.seed;
+            assert!(
+                std::thread::panicking(),
+                "an outage was not reported (seed {seed})"
+            );
+        }
     }
 }
 
@@ -520,8 +512,8 @@ pub fn succeed(command: &mut Command) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Debug builds on a busy machine cannot keep the default election timeout.
-const DEBUG_TIMING: &str = "{ heartbeat_ms = 50, election_min_ms = 1000, election_max_ms = 3000 }";
+/// Debug builds of earlier releases cannot keep their default election timeout on a busy machine.
+const EARLIER_TIMING: &str =
+    "{ heartbeat_ms = 50, election_min_ms = 1000, election_max_ms = 3000 }";
 /// Long enough for debug builds on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(30);
-const STOP: Duration = Duration::from_secs(20);

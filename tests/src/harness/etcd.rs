@@ -13,7 +13,7 @@ use anyhow::{Context as _, anyhow, ensure};
 use holdfast_client::Context;
 use rustix::process::Signal;
 
-use super::{Folder, Process, binaries, cluster::succeed, ports, wait};
+use super::{Fabric, Folder, Process, Syncs, binaries, cluster::succeed, ports, wait};
 use crate::etcd::Endpoints;
 
 /// How to start etcd.
@@ -23,6 +23,10 @@ pub struct EtcdOptions {
     pub nodes: usize,
     /// Mutual TLS for clients and between members, or plaintext.
     pub tls: bool,
+    /// Whether members reach each other through a [`Fabric`].
+    pub proxied: bool,
+    /// Whether [`Etcd::syncs`] can delay syncs.
+    pub slow_syncs: bool,
     /// Additional arguments, like `--max-txn-ops=512`.
     pub arguments: Vec<String>,
     /// The parent of its folder; by default that of temporary files.
@@ -34,6 +38,8 @@ impl Default for EtcdOptions {
         Self {
             nodes: 3,
             tls: true,
+            proxied: false,
+            slow_syncs: false,
             arguments: Vec::new(),
             parent: None,
         }
@@ -45,6 +51,8 @@ pub struct Etcd {
     nodes: Vec<Node>,
     options: EtcdOptions,
     certificates: Option<Certificates>,
+    fabric: Option<Fabric>,
+    syncs: Option<Syncs>,
     // Dropped last: the folder is removed when the processes are gone.
     folder: Folder,
 }
@@ -54,6 +62,7 @@ struct Node {
     dir: PathBuf,
     client_port: u16,
     peer_port: u16,
+    advertised_peer_port: u16,
     process: Option<Process>,
 }
 
@@ -78,23 +87,37 @@ impl Etcd {
         };
         let node = |place: usize| {
             let name = format!("e{}", place + 1);
-            let [client_port, peer_port] = ports::free();
+            let [client_port, peer_port, proxy_port] = ports::free();
             Node {
                 dir: folder.join(&name),
                 name,
                 client_port,
                 peer_port,
+                advertised_peer_port: if options.proxied {
+                    proxy_port
+                } else {
+                    peer_port
+                },
                 process: None,
             }
         };
         let nodes = (0..options.nodes).map(node).collect();
         let mut etcd = Self {
             nodes,
+            fabric: options.proxied.then(|| Fabric::new(0)).transpose()?,
+            syncs: options
+                .slow_syncs
+                .then(|| Syncs::create(folder.path()))
+                .transpose()?,
             options,
             certificates,
             folder,
         };
         for place in 0..etcd.len() {
+            if let Some(fabric) = &etcd.fabric {
+                let node = &etcd.nodes[place];
+                fabric.serve(place, node.advertised_peer_port, node.peer_port)?;
+            }
             etcd.run(place)?;
         }
         etcd.wait_until_converged().await?;
@@ -142,6 +165,16 @@ impl Etcd {
         }
     }
 
+    /// The proxies of [`EtcdOptions::proxied`].
+    pub fn fabric(&self) -> &Fabric {
+        self.fabric.as_ref().expect("etcd has a fabric")
+    }
+
+    /// The disks of [`EtcdOptions::slow_syncs`].
+    pub fn syncs(&self) -> &Syncs {
+        self.syncs.as_ref().expect("etcd has slow syncs")
+    }
+
     /// The process of a running member.
     pub fn process(&mut self, node: usize) -> &mut Process {
         self.nodes[node].process.as_mut().expect("the member runs")
@@ -176,7 +209,10 @@ impl Etcd {
         let mut command = self.command(place)?;
         let node = &mut self.nodes[place];
         ensure!(node.process.is_none(), "{} is running", node.name);
-        node.process = Some(Process::spawn(&mut command, &log)?);
+        let process = node.process.insert(Process::spawn(&mut command, &log)?);
+        if let Some(fabric) = &self.fabric {
+            fabric.identify(process.pid(), place);
+        }
         Ok(())
     }
 
@@ -221,7 +257,7 @@ impl Etcd {
     }
 
     fn peer_url(&self, node: usize) -> String {
-        self.url(self.nodes[node].peer_port)
+        self.url(self.nodes[node].advertised_peer_port)
     }
 
     fn url(&self, port: u16) -> String {
@@ -234,14 +270,17 @@ impl Etcd {
         let members: Vec<String> = (0..self.len())
             .map(|other| format!("{}={}", self.nodes[other].name, self.peer_url(other)))
             .collect();
-        let mut command = Command::new(Self::program()?);
+        let mut command = match &self.syncs {
+            Some(syncs) => syncs.command(place, Self::program()?),
+            None => Command::new(Self::program()?),
+        };
         command
             .args(["--name", &node.name])
             .arg("--data-dir")
             .arg(&node.dir)
             .args(["--listen-client-urls", &self.client_url(place)])
             .args(["--advertise-client-urls", &self.client_url(place)])
-            .args(["--listen-peer-urls", &self.peer_url(place)])
+            .args(["--listen-peer-urls", &self.url(node.peer_port)])
             .args(["--initial-advertise-peer-urls", &self.peer_url(place)])
             .args(["--initial-cluster", &members.join(",")])
             .args(["--log-level", "warn"]);

@@ -3,7 +3,8 @@
 //! Nodes advertise the addresses of their proxies, so peers and clients connect through them. A proxy
 //! finds out which node connects by the [owner] of the socket, so each direction between two nodes can be
 //! controlled. Data of a cut direction is held back and delivered after healing, as TCP does after an
-//! outage. Packet loss is simulated by the delay of a retransmission, and sometimes by a reset.
+//! outage. Packet loss is simulated by the delay of a retransmission, and sometimes by a reset. The
+//! connections of a direction take turns at its bandwidth; what does not fit waits in the socket of its sender.
 
 use std::{
     collections::HashMap,
@@ -17,7 +18,7 @@ use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{
-        TcpListener, TcpStream,
+        TcpListener, TcpSocket, TcpStream,
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
     runtime::Runtime,
@@ -46,6 +47,26 @@ pub struct Link {
     /// How many chunks of a thousand are delayed by a retransmission (200 ms). One in ten of those resets the
     /// connection instead.
     pub loss_per_mille: u32,
+    /// The bandwidth, shared by all connections.
+    pub bits_per_second: Option<u64>,
+}
+
+impl Link {
+    /// One direction of a link with this round trip.
+    pub fn round_trip_ms(milliseconds: u64) -> Self {
+        Self {
+            delay: Duration::from_millis(milliseconds) / 2,
+            ..Self::default()
+        }
+    }
+
+    /// One direction with this bandwidth.
+    pub fn megabits_per_second(megabits: u64) -> Self {
+        Self {
+            bits_per_second: Some(megabits * 1_000_000),
+            ..Self::default()
+        }
+    }
 }
 
 /// The proxies of a cluster.
@@ -61,6 +82,13 @@ struct Rules {
     pids: Mutex<HashMap<u32, usize>>,
     sockets: owner::Sockets,
     chance: Mutex<StdRng>,
+    traffic: Mutex<HashMap<(End, End), Traffic>>,
+}
+
+/// What one direction has carried.
+struct Traffic {
+    bytes: u64,
+    busy_until: Instant,
 }
 
 impl Fabric {
@@ -77,6 +105,7 @@ impl Fabric {
             pids: Mutex::default(),
             sockets: owner::Sockets::default(),
             chance: Mutex::new(StdRng::seed_from_u64(seed)),
+            traffic: Mutex::default(),
         };
         Ok(Self {
             rules: Arc::new(rules),
@@ -110,6 +139,31 @@ impl Fabric {
         self.rules.links.send_modify(|links| {
             links.insert((from, to), link);
         });
+    }
+
+    /// Sets both directions between `node` and each of `others`.
+    pub fn set_between(&self, node: usize, others: impl IntoIterator<Item = usize>, link: Link) {
+        for other in others.into_iter().filter(|other| *other != node) {
+            self.set(End::Node(node), End::Node(other), link);
+            self.set(End::Node(other), End::Node(node), link);
+        }
+    }
+
+    /// Sets all directions between the first `nodes` nodes.
+    pub fn set_all(&self, nodes: usize, link: Link) {
+        for node in 0..nodes {
+            self.set_between(node, 0..node, link);
+        }
+    }
+
+    /// The bytes that other nodes have sent to `node` so far.
+    pub fn bytes_to(&self, node: usize) -> u64 {
+        let traffic = self.rules.traffic.lock();
+        traffic
+            .iter()
+            .filter(|((from, to), _)| *from != End::Outside && *to == End::Node(node))
+            .map(|(_, traffic)| traffic.bytes)
+            .sum()
     }
 
     /// Cuts both directions between `node` and each of `others`.
@@ -153,10 +207,18 @@ impl Drop for Fabric {
 
 /// Binds a listener to `runtime`, also when called from another one.
 fn bind(runtime: &Runtime, port: u16) -> anyhow::Result<TcpListener> {
-    let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
-    listener.set_nonblocking(true)?;
     let _inside = runtime.enter();
-    Ok(TcpListener::from_std(listener)?)
+    let socket = socket()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    Ok(socket.listen(1_024)?)
+}
+
+/// The default receive buffer grows to megabytes, which would be a long queue before a slow link.
+fn socket() -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_recv_buffer_size(RECEIVE_BUFFER_BYTES)?;
+    Ok(socket)
 }
 
 async fn forward(
@@ -184,7 +246,10 @@ async fn forward(
         _ = resets.changed() => return,
         passed = links.wait_for(passes) => if passed.is_err() { return },
     }
-    let Ok(target) = TcpStream::connect((Ipv4Addr::LOCALHOST, inner)).await else {
+    let handshake = rules.link(from, to).delay + rules.link(to, from).delay;
+    wait_until(Instant::from_std(accepted) + handshake).await;
+    let connecting = async { socket()?.connect((Ipv4Addr::LOCALHOST, inner).into()).await };
+    let Ok(target) = connecting.await else {
         return;
     };
     let _ = (stream.set_nodelay(true), target.set_nodelay(true));
@@ -215,19 +280,19 @@ async fn pump(
             if length == 0 {
                 return Ok(());
             }
-            let due = Instant::now() + rules.delay(from, to)?;
+            let sent = rules.transmit(from, to, length);
+            let due = sent + rules.delay(from, to)?;
             queue
                 .send((due, buffer[..length].to_vec()))
                 .await
                 .map_err(|_| Reset)?;
+            wait_until(sent - LINK_QUEUE).await;
         }
     };
     let write = async move {
         let mut links = rules.links.subscribe();
         while let Some((due, chunk)) = queued.recv().await {
-            if due > Instant::now() {
-                sleep_until(due).await;
-            }
+            wait_until(due).await;
             links
                 .wait_for(|links| !is_cut(links, from, to))
                 .await
@@ -243,12 +308,37 @@ async fn pump(
     tokio::try_join!(read, write).map(|_| ())
 }
 
+/// Unlike a timer, takes no time if `due` has passed.
+async fn wait_until(due: Instant) {
+    if due > Instant::now() {
+        sleep_until(due).await;
+    }
+}
+
 impl Rules {
+    fn link(&self, from: End, to: End) -> Link {
+        let links = self.links.borrow();
+        links.get(&(from, to)).copied().unwrap_or_default()
+    }
+
+    /// Counts a chunk, and returns when the bandwidth has let it through.
+    fn transmit(&self, from: End, to: End, bytes: usize) -> Instant {
+        let (now, bytes) = (Instant::now(), bytes as u64);
+        let bandwidth = self.link(from, to).bits_per_second;
+        let nanoseconds = bandwidth.map_or(0, |bits| bytes * 8_000_000_000 / bits);
+        let mut traffic = self.traffic.lock();
+        let traffic = traffic.entry((from, to)).or_insert(Traffic {
+            bytes: 0,
+            busy_until: now,
+        });
+        traffic.bytes += bytes;
+        traffic.busy_until = traffic.busy_until.max(now) + Duration::from_nanos(nanoseconds);
+        traffic.busy_until
+    }
+
     /// The delay of the next chunk, or a reset.
     fn delay(&self, from: End, to: End) -> Result<Duration, Reset> {
-        let Some(link) = self.links.borrow().get(&(from, to)).copied() else {
-            return Ok(Duration::ZERO);
-        };
+        let link = self.link(from, to);
         if link.loss_per_mille == 0 {
             return Ok(link.delay);
         }
@@ -270,8 +360,12 @@ fn is_cut(links: &HashMap<(End, End), Link>, from: End, to: End) -> bool {
     links.get(&(from, to)).is_some_and(|link| link.cut)
 }
 
-const CHUNK_BYTES: usize = 32 * 1024;
-const QUEUE_CHUNKS: usize = 64;
+const CHUNK_BYTES: usize = 16 * 1024;
+/// Enough that a delay does not limit the rate of small messages.
+const QUEUE_CHUNKS: usize = 512;
+/// How much data may wait for the bandwidth before the proxy stops reading.
+const LINK_QUEUE: Duration = Duration::from_millis(20);
+const RECEIVE_BUFFER_BYTES: u32 = 128 * 1024;
 /// The minimum retransmission timeout of Linux.
 const RETRANSMISSION: Duration = Duration::from_millis(200);
 

@@ -3,6 +3,7 @@
 //! [`Cluster`] runs `kvd` processes, with SIGKILL, SIGSTOP and restart. Their network is plain loopback, a
 //! [`Fabric`] of proxies that can be cut, delayed and degraded without root, or network
 //! [namespaces](netns), which need root. [`Etcd`] runs etcd, to compare with, and [`Agent`] runs `kvagent`.
+//! [`Syncs`] makes disks slow, and [`vm`] pauses and reverts nodes. A cluster must report each [`outage`].
 //! The [`reaper`] kills all processes of a test that ends, and a [`Folder`] stays when its test fails.
 
 pub mod agent;
@@ -13,13 +14,15 @@ pub mod fabric;
 pub mod folder;
 pub mod http;
 pub mod netns;
+pub mod outage;
 pub mod ports;
 pub mod process;
 pub mod program;
 pub mod reaper;
 pub mod small_disk;
-pub mod stall;
+pub mod syncs;
 pub mod tools;
+pub mod vm;
 pub mod wait;
 
 pub use agent::Agent;
@@ -28,3 +31,4 @@ pub use etcd::{Etcd, EtcdOptions};
 pub use fabric::Fabric;
 pub use folder::Folder;
 pub use process::Process;
+pub use syncs::Syncs;

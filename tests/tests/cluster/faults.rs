@@ -2,7 +2,7 @@
 
 use holdfast_tests::{
     harness::ClusterOptions,
-    history::{History, Outcome},
+    history::History,
     load::LoadOptions,
     scenario::{self, Scene},
 };
@@ -93,18 +93,7 @@ async fn a_rolling_restart_fails_no_request() {
         Ok(())
     })
     .await;
-    let failed: Vec<_> = history
-        .operations()
-        .into_iter()
-        .filter(|operation| operation.call.is_of_the_keyspace())
-        .filter(|operation| !matches!(operation.outcome, Outcome::Ok(_)))
-        .collect();
-    assert!(
-        failed.is_empty(),
-        "{} requests failed, first {:?}",
-        failed.len(),
-        failed[0]
-    );
+    history.assert_no_request_failed();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

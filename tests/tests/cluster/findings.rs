@@ -5,7 +5,7 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::{Client, Finding, Report, ReportItem, Subject};
+use holdfast_client::{Client, Finding, Report, ReportItem, Severity, Subject};
 use holdfast_tests::harness::{
     Cluster,
     http::page,
@@ -17,13 +17,20 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// They depend on the machine that runs the tests.
 const OF_THE_MACHINE: &str = "disk-slow,disk-nearly-full";
 
-async fn find(client: &Client, id: &str) -> Option<Finding> {
+pub(crate) async fn find(client: &Client, id: &str) -> Option<Finding> {
     let findings = client.cluster().health().await.unwrap().findings;
     findings.into_iter().find(|finding| finding.id == id)
 }
 
 pub(crate) async fn until_found(client: &Client, id: &str) -> Finding {
     wait::until(id, TIMEOUT, || find(client, id)).await.unwrap()
+}
+
+pub(crate) async fn until_found_as(client: &Client, id: &str, severity: Severity) -> Finding {
+    let found = || async { find(client, id).await.filter(|it| it.severity == severity) };
+    wait::until(format!("{id} as {severity}"), TIMEOUT, found)
+        .await
+        .unwrap()
 }
 
 pub(crate) async fn until_gone(client: &Client, id: &str) {
@@ -49,7 +56,7 @@ pub(crate) async fn identity(cluster: &Cluster, name: &str, rule: Option<&str>) 
         .into()
 }
 
-async fn until_check(context: &Path, code: i32, start: &str) -> String {
+pub(crate) async fn until_check(context: &Path, code: i32, start: &str) -> String {
     let checked = wait::until(start, TIMEOUT, || async {
         let ran = kvctl(
             context,
@@ -61,7 +68,7 @@ async fn until_check(context: &Path, code: i32, start: &str) -> String {
     checked.await.unwrap()
 }
 
-async fn until_metric(cluster: &Cluster, line: &str, is_there: bool) -> String {
+pub(crate) async fn until_metric(cluster: &Cluster, line: &str, is_there: bool) -> String {
     let metrics = wait::until(line, TIMEOUT, || async {
         let metrics = page(cluster.http(0), "/metrics").await.ok()?;
         (metrics.contains(line) == is_there).then_some(metrics)

@@ -4,7 +4,7 @@ use std::{os::unix::net::UnixDatagram, time::Duration};
 
 use holdfast_tests::harness::{Cluster, http::page, wait};
 
-async fn until_page_contains(address: &str, path: &str, wanted: &str) {
+pub(crate) async fn until_page_contains(address: &str, path: &str, wanted: &str) {
     let what = format!("{wanted:?} in {path}");
     wait::until(what, Duration::from_secs(30), || async {
         let page = page(address, path).await.ok()?;

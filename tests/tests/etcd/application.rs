@@ -26,10 +26,7 @@ impl Store {
         let plaintext = transport == Transport::Plaintext;
         let options = ClusterOptions {
             etcd: true,
-            settings: vec![
-                ("etcd_plaintext", plaintext.to_string()),
-                ("timing", TIMING.to_owned()),
-            ],
+            settings: vec![("etcd_plaintext", plaintext.to_string())],
             ..ClusterOptions::default()
         };
         let cluster = Cluster::start_with(options).await.unwrap();
@@ -121,5 +118,3 @@ pub(crate) fn has_modules(modules: &str) -> bool {
 
 /// Long enough for a lease to expire or a database to start on a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
-/// With the usual heartbeat of 50 ms, replication stalls when the applications keep all cores busy.
-const TIMING: &str = "{ heartbeat_ms = 400, election_min_ms = 2000, election_max_ms = 4000 }";

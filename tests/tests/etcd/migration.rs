@@ -178,7 +178,7 @@ fn single_member() -> EtcdOptions {
         nodes: 1,
         tls: false,
         arguments: vec!["--max-txn-ops=10000".to_owned()],
-        parent: None,
+        ..EtcdOptions::default()
     }
 }
 

@@ -318,7 +318,7 @@ async fn newer_formats_and_truncated_files_are_named() {
     refuses_to_run(&dir)
         .await
         .fails(1, &["format is 2", "newer"]);
-    fs::write(&path, &settings[..settings.len() / 2]).unwrap();
+    fs::write(&path, &settings[..=settings.find(" = \"").unwrap()]).unwrap();
     refuses_to_run(&dir).await.fails(1, &["node.toml"]);
     fs::write(&path, settings.replace("listen =", "lisen =")).unwrap();
     refuses_to_run(&dir).await.fails(1, &["lisen"]);

@@ -1,10 +1,7 @@
-//! Unneeded elections: the term must not change while a disk stalls, a snapshot is written, or a thousand clients
-//! write.
-
-use std::time::Duration;
+//! Unneeded elections: the term must not change while a snapshot is written or a thousand clients write.
 
 use holdfast_client::Client;
-use holdfast_tests::harness::{Cluster, stall::StallingDisk};
+use holdfast_tests::harness::Cluster;
 
 use crate::{
     fill,
@@ -15,46 +12,8 @@ use crate::{
 /// Counts the terms that passed in each case.
 pub(crate) async fn measure(report: &mut Report, seconds: u64) -> anyhow::Result<()> {
     report.title("Elections without a cause");
-    disk_stalls(report).await?;
     archives(report, seconds).await?;
     thousand_clients(report, seconds).await
-}
-
-async fn disk_stalls(report: &mut Report) -> anyhow::Result<()> {
-    let disk = match StallingDisk::create(512) {
-        Ok(disk) => disk,
-        Err(why) => {
-            println!("  skipped: a disk that stalls for 200 ms: {why}");
-            return Ok(());
-        }
-    };
-    let cluster = Cluster::start_in(disk.path()).await?;
-    let client = cluster.client().await?;
-    let before = term(&client).await?;
-    let writing = run(
-        &cluster,
-        16,
-        12,
-        Request::Put {
-            keys: 1_000,
-            bytes: 256,
-        },
-    );
-    let stalling = async {
-        for _ in 0..STALLS {
-            tokio::time::sleep(Duration::from_millis(500)).await;
-            disk.stall(Duration::from_millis(200))?;
-        }
-        anyhow::Ok(())
-    };
-    let (figures, stalled) = tokio::join!(writing, stalling);
-    stalled?;
-    figures?;
-    let elections = term(&client).await? - before;
-    let name = format!("all disks stall 200 ms, {STALLS} times");
-    report.add("elections", name, elections as f64, "", Target::AtMost(0.0));
-    drop(cluster);
-    Ok(())
 }
 
 async fn archives(report: &mut Report, seconds: u64) -> anyhow::Result<()> {
@@ -113,5 +72,3 @@ async fn thousand_clients(report: &mut Report, seconds: u64) -> anyhow::Result<(
 async fn term(client: &Client) -> anyhow::Result<u64> {
     Ok(client.cluster().status().await?.term)
 }
-
-const STALLS: usize = 15;

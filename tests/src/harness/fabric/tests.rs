@@ -89,6 +89,25 @@ fn a_delay_is_added_to_each_direction() {
 }
 
 #[test]
+fn connections_share_the_bandwidth_and_their_bytes_are_counted() {
+    let (fabric, first) = echo();
+    let second = TcpStream::connect(first.peer_addr().unwrap()).unwrap();
+    fabric.set(End::Node(0), End::Node(1), Link::megabits_per_second(1));
+    let (began, mut bytes) = (Instant::now(), [0; 12_500]);
+    for mut stream in [&first, &second] {
+        stream.write_all(&bytes).unwrap();
+    }
+    for mut stream in [&first, &second] {
+        stream
+            .set_read_timeout(Some(Duration::from_secs(10)))
+            .unwrap();
+        stream.read_exact(&mut bytes).unwrap();
+    }
+    assert!(began.elapsed() >= Duration::from_millis(200));
+    assert_eq!(fabric.bytes_to(1), 25_000);
+}
+
+#[test]
 fn a_reset_closes_connections_and_allows_new_ones() {
     let (fabric, mut stream) = echo();
     round(&mut stream).unwrap();

@@ -1,0 +1,74 @@
+//! Whatever says that a join or a removal is complete means that the leader may now fail.
+//!
+//! Slow links lengthen the time in which a change of the membership has begun but is not committed.
+
+use std::time::Duration;
+
+use holdfast_tests::harness::{Cluster, ClusterOptions, fabric::Link, program::kvctl};
+
+use crate::{bandwidth::until_listed_as_voter, quorum::until_page_contains};
+
+/// Kills the leader as soon as `change`, which gets its index, has returned.
+async fn the_leader_fails_after(nodes: usize, change: impl AsyncFnOnce(&mut Cluster, usize)) {
+    let mut cluster = Cluster::start_with(ClusterOptions {
+        nodes,
+        ..ClusterOptions::proxied()
+    })
+    .await
+    .unwrap();
+    let client = cluster
+        .client_waiting(Duration::from_secs(30))
+        .await
+        .unwrap();
+    let leader = cluster.leader(&client).await.unwrap();
+    cluster
+        .fabric()
+        .set_all(nodes + 1, Link::round_trip_ms(200));
+    change(&mut cluster, leader).await;
+    // Its last messages are lost, and the others have a fast link.
+    cluster.fabric().heal();
+    cluster.fabric().isolate(leader, 0..cluster.len());
+    cluster.kill(leader);
+    client.put("key", "value").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_is_complete_when_the_node_is_ready() {
+    the_leader_fails_after(2, async |cluster, _| {
+        let joiner = cluster.start_joining().await.unwrap();
+        until_page_contains(cluster.http(joiner), "/readyz", "200 OK").await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_is_complete_when_any_node_lists_the_voter() {
+    the_leader_fails_after(2, async |cluster, _| {
+        let joiner = cluster.start_joining().await.unwrap();
+        let clients = [0, 1, joiner].map(|node| cluster.client_of(node).unwrap());
+        let listed = |client| Box::pin(until_listed_as_voter(client, cluster.name(joiner)));
+        futures::future::select_all(clients.iter().map(listed)).await;
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_join_is_complete_when_the_cluster_is_healthy() {
+    the_leader_fails_after(2, async |cluster, _| {
+        cluster.start_joining().await.unwrap();
+        let healthy = ["status", "--wait", "healthy", "--timeout", "50s"];
+        kvctl(&cluster.context_file(), &healthy).await.success();
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_is_complete_when_it_returns() {
+    the_leader_fails_after(4, async |cluster, leader| {
+        let (client, removed) = (cluster.client_of(leader).unwrap(), (leader + 1) % 4);
+        let id = cluster.id(&client, removed).await.unwrap();
+        client.cluster().remove(id).await.unwrap();
+        cluster.kill(removed);
+    })
+    .await;
+}

@@ -1,0 +1,143 @@
+//! A follower returns from a VM snapshot, without entries that it has acknowledged.
+
+use std::time::Duration;
+
+use holdfast_client::{Client, KeyRange, RangeOptions, Severity};
+use holdfast_tests::harness::{Cluster, ClusterOptions, fabric::Link, vm::VmSnapshot};
+
+use crate::{bandwidth::fill, findings::until_found_as};
+
+/// A cluster with a snapshot of `follower`.
+struct Setup {
+    cluster: Cluster,
+    client: Client,
+    snapshot: VmSnapshot,
+    leader: usize,
+    follower: usize,
+    third: usize,
+    written: usize,
+}
+
+impl Setup {
+    async fn start() -> Self {
+        let mut cluster = Cluster::start_with(ClusterOptions::proxied())
+            .await
+            .unwrap();
+        let client = cluster.client().await.unwrap();
+        let leader = cluster.leader(&client).await.unwrap();
+        let (follower, third) = ((leader + 1) % 3, (leader + 2) % 3);
+        let snapshot = cluster.vm_snapshot(follower).await.unwrap();
+        Self {
+            cluster,
+            client,
+            snapshot,
+            leader,
+            follower,
+            third,
+            written: 0,
+        }
+    }
+
+    async fn write(&mut self, values: usize) {
+        fill(&self.client, self.written..self.written + values).await;
+        self.written += values;
+    }
+
+    fn kill_and_revert(&mut self) {
+        self.cluster.kill(self.follower);
+        self.snapshot.revert().unwrap();
+    }
+
+    /// The finding is a warning until the follower is repaired, and then a notice.
+    async fn until_reported(&self, severity: Severity) {
+        for node in self.cluster.running() {
+            let client = self.cluster.client_of(node).unwrap();
+            let finding = until_found_as(&client, "node-reverted", severity).await;
+            assert_eq!(finding.subject, self.cluster.name(self.follower));
+        }
+    }
+
+    /// The number of keys, by a linearizable read.
+    async fn count(&self, node: usize, seconds: u64) -> Option<usize> {
+        let client = self.cluster.client_of(node).unwrap();
+        let client = client.with_timeout(Duration::from_secs(seconds));
+        let options = RangeOptions {
+            keys_only: true,
+            ..RangeOptions::default()
+        };
+        let page = client.range_all(KeyRange::all(), options).await.ok()?;
+        Some(page.entries.len())
+    }
+
+    async fn assert_nothing_is_lost(&self) {
+        for node in self.cluster.running() {
+            assert_eq!(
+                self.count(node, 30).await,
+                Some(self.written),
+                "node {node}"
+            );
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_is_repaired_and_then_keeps_the_writes_without_the_leader() {
+    let mut setup = Setup::start().await;
+    setup.cluster.kill(setup.third);
+    setup.write(10).await;
+    setup.kill_and_revert();
+    setup.cluster.run(setup.follower).unwrap();
+    setup.assert_nothing_is_lost().await;
+    setup.until_reported(Severity::Notice).await;
+
+    setup.cluster.kill(setup.leader);
+    setup.cluster.run(setup.third).unwrap();
+    setup.assert_nothing_is_lost().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_does_not_vote_before_it_has_caught_up_even_after_a_restart() {
+    let mut setup = Setup::start().await;
+    // The third node gets the longer log, so the follower would vote for it.
+    setup.write(30).await;
+    setup.cluster.wait_until_converged().await.unwrap();
+    setup.cluster.kill(setup.third);
+    setup.write(10).await;
+    setup.kill_and_revert();
+    let narrow = Link::megabits_per_second(1);
+    setup.cluster.fabric().set_all(3, narrow);
+    setup.cluster.run(setup.follower).unwrap();
+    setup.until_reported(Severity::Warning).await;
+
+    setup.cluster.kill(setup.leader);
+    setup.cluster.fabric().reset();
+    setup.cluster.fabric().heal();
+    setup.cluster.run(setup.third).unwrap();
+    assert_eq!(setup.count(setup.third, 6).await, None);
+    setup.cluster.kill(setup.follower);
+    setup.cluster.run(setup.follower).unwrap();
+    assert_eq!(setup.count(setup.third, 6).await, None, "after its restart");
+
+    setup.cluster.run(setup.leader).unwrap();
+    setup.assert_nothing_is_lost().await;
+    setup.until_reported(Severity::Notice).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn it_is_noticed_although_the_leader_changed_while_it_was_down() {
+    let mut setup = Setup::start().await;
+    let next = setup.cluster.id(&setup.client, setup.third).await.unwrap();
+    setup.write(10).await;
+    setup.cluster.wait_until_converged().await.unwrap();
+    setup.kill_and_revert();
+    setup
+        .client
+        .cluster()
+        .transfer_leader(Some(next))
+        .await
+        .unwrap();
+    setup.write(1).await;
+    setup.cluster.run(setup.follower).unwrap();
+    setup.assert_nothing_is_lost().await;
+    setup.until_reported(Severity::Notice).await;
+}
