@@ -6,7 +6,10 @@ use std::time::Duration;
 
 use holdfast_tests::harness::{Cluster, ClusterOptions, fabric::Link, program::kvctl};
 
-use crate::{bandwidth::until_listed_as_voter, quorum::until_page_contains};
+use crate::{
+    bandwidth::{fill, until_listed_as_voter},
+    quorum::until_page_contains,
+};
 
 /// Kills the leader as soon as `change`, which gets its index, has returned.
 async fn the_leader_fails_after(nodes: usize, change: impl AsyncFnOnce(&mut Cluster, usize)) {
@@ -55,6 +58,13 @@ async fn a_join_is_complete_when_any_node_lists_the_voter() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_join_is_complete_when_the_cluster_is_healthy() {
     the_leader_fails_after(2, async |cluster, _| {
+        // With data to copy, the join outlasts the start of kvctl and its polling interval.
+        fill(&cluster.client_of(0).unwrap(), 0..5).await;
+        let narrow = Link {
+            bits_per_second: Some(1_000_000),
+            ..Link::round_trip_ms(200)
+        };
+        cluster.fabric().set_between(2, 0..2, narrow);
         cluster.start_joining().await.unwrap();
         let healthy = ["status", "--wait", "healthy", "--timeout", "50s"];
         kvctl(&cluster.context_file(), &healthy).await.success();
