@@ -26,7 +26,7 @@ use crate::{
 /// Medians and 99th percentiles, in microseconds.
 pub(crate) fn measure(report: &mut Report, pair: &Pair) -> anyhow::Result<()> {
     report.floor_title();
-    let synced = synced_appends(pair.folder(Side::Holdfast))?;
+    let synced = synced_appends(pair.ours.folder())?;
     report.floor("fdatasync of an append of 300 B", synced);
     let round_trips = round_trips(
         &pair.endpoints(Side::Holdfast)?,

@@ -43,7 +43,7 @@ pub(crate) async fn measure(
     load::fill(&pair, KEYS, 256).await?;
     let (mut memory, mut disk) = (Samples::default(), Samples::default());
     for side in Side::in_round(0) {
-        pair.wait_until_converged(side).await?;
+        pair.side(side).wait_until_converged().await?;
         memory.push(side, resident_megabytes(&pair.pids(side))?);
         let mut most: f64 = 0.0;
         for dir in pair.dirs(side) {
@@ -82,7 +82,7 @@ pub(crate) async fn measure(
 
     let mut program = Samples::default();
     for side in Side::in_round(0) {
-        let bytes = std::fs::metadata(pair.program(side)?)?.len();
+        let bytes = std::fs::metadata(pair.side(side).program()?)?.len();
         program.push(side, bytes as f64 / 1e6);
     }
     report.add("footprint", "program file", "MB", program, Target::None);
@@ -114,15 +114,15 @@ async fn idle(
 /// Seconds from starting all members until a put is acknowledged.
 async fn serves_again(pair: &mut Pair, side: Side) -> anyhow::Result<f64> {
     let client = pair.endpoints(side)?.client().await?;
-    pair.kill_all(side);
+    pair.side_mut(side).kill_all();
     let began = Instant::now();
     for member in 0..MEMBERS {
-        pair.run(side, member)?;
+        pair.side_mut(side).run(member)?;
     }
     let put = || attempt(client.clone());
     wait::until("a put", Duration::from_secs(60), put).await?;
     let seconds = began.elapsed().as_secs_f64();
-    pair.wait_until_converged(side).await?;
+    pair.side(side).wait_until_converged().await?;
     Ok(seconds)
 }
 

@@ -19,6 +19,7 @@
 //!   one client.
 //! * **Fan-out**: the time from sending a put until each of 100 watchers has it.
 //! * **Failover**: the longest time without an acknowledged put after SIGKILL of the leader.
+//! * **Conditions**: failed requests, new terms and failovers with slow links, disks and machines, as Markdown.
 //! * **Footprint**: memory and processor time of an idle member, memory and disk with 100,000 keys, the time of a
 //!   restart, and the size of the program.
 //!
@@ -35,14 +36,17 @@
 
 mod ceiling;
 mod chart;
+mod conditions;
 mod failover;
 mod fanout;
 mod floor;
 mod footprint;
 mod joined;
 mod load;
+mod members;
 mod pair;
 mod process;
+mod recovery;
 mod report;
 mod samples;
 mod tls;
@@ -82,7 +86,7 @@ struct Arguments {
     /// Load only this side, for profiling. There are no ratios then.
     #[arg(long)]
     only: Option<Side>,
-    /// Instead of kvd, measure servers that respond without doing anything. Not for failover and footprint.
+    /// Instead of kvd, measure servers that respond without doing anything. Not for failover, conditions and footprint.
     #[arg(long, conflicts_with = "svg")]
     ceiling: bool,
     /// Instead of etcd, compare with this other kvd. There are no targets then.
@@ -114,6 +118,8 @@ enum Subject {
     Fanout,
     /// The gap between acknowledged puts when the leader is killed.
     Failover,
+    /// Slow links, disks and machines, as a Markdown table, in about six minutes. --short leaves it out of `all`.
+    Conditions,
     /// Memory, disk, restarts and the size of the program.
     Footprint,
     /// Everything.
@@ -159,7 +165,7 @@ fn main() -> anyhow::Result<()> {
     if let Some(path) = &arguments.svg {
         std::fs::write(path, chart::draw(&report)?)?;
     }
-    if judges {
+    if judges && arguments.what != [Subject::Conditions] {
         println!("\n{} targets missed", report.missed());
     }
     Ok(())
@@ -178,9 +184,14 @@ fn absolute(program: &Path) -> anyhow::Result<PathBuf> {
 
 async fn measure(arguments: &Arguments, report: &mut Report) -> anyhow::Result<()> {
     let asked = |subject| arguments.what.contains(&subject);
-    let of_kvd = |subject| matches!(subject, Subject::Failover | Subject::Footprint);
+    let of_kvd = |subject| {
+        matches!(
+            subject,
+            Subject::Failover | Subject::Conditions | Subject::Footprint
+        )
+    };
     if arguments.ceiling && arguments.what.iter().copied().any(of_kvd) {
-        anyhow::bail!("--ceiling has no failover and no footprint: its members do nothing");
+        anyhow::bail!("--ceiling has no failover, conditions or footprint: its members do nothing");
     }
     let wants = |subject| {
         let all = asked(Subject::All) && !(arguments.ceiling && of_kvd(subject));
@@ -234,6 +245,9 @@ async fn measure(arguments: &Arguments, report: &mut Report) -> anyhow::Result<(
     }
     if wants(Subject::Footprint) {
         footprint::measure(report, with(false), rounds).await?;
+    }
+    if asked(Subject::Conditions) || (wants(Subject::Conditions) && !arguments.short) {
+        conditions::measure(report.sides, with(false)).await?;
     }
     Ok(())
 }

@@ -59,7 +59,7 @@ struct Floor {
 pub(crate) struct Report {
     pub(crate) machine: String,
     /// The names of the two sides. Ratios are of the second to the first.
-    sides: [&'static str; 2],
+    pub(crate) sides: [&'static str; 2],
     /// Whether ratios have targets.
     #[serde(skip)]
     judges: bool,
