@@ -90,9 +90,7 @@ async fn a_distant_voter_is_tolerated_and_reported() {
             .cluster
             .fabric()
             .set_between(distant, 0..3, Link::round_trip_ms(250));
-        let text = until_found_as(&scene.client, "link-slow", Severity::Notice)
-            .await
-            .description;
+        let text = until_found(&scene.client, "link-slow").await.description;
         let mut numbers = text.split(' ').filter_map(|word| word.parse::<u32>().ok());
         ensure!(
             numbers.any(|milliseconds| milliseconds >= 100),
@@ -159,7 +157,7 @@ async fn eight_busy_processes_per_core_are_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn very_slow_links_and_frequent_elections_are_reported() {
+async fn slow_links_and_frequent_elections_are_reported() {
     let mut cluster = Cluster::start_with(ClusterOptions::proxied())
         .await
         .unwrap();
@@ -181,6 +179,8 @@ async fn very_slow_links_and_frequent_elections_are_reported() {
     }
     until_found(&client, "elections-frequent").await;
 
+    cluster.fabric().set_all(3, Link::round_trip_ms(120));
+    until_found_as(&client, "link-slow", Severity::Notice).await;
     cluster.fabric().set_all(3, Link::round_trip_ms(400));
     until_found_as(&client, "link-slow", Severity::Warning).await;
 }
