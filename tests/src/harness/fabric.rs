@@ -26,6 +26,8 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+use super::process::is_running;
+
 pub mod owner;
 
 /// One end of a connection.
@@ -229,11 +231,19 @@ async fn forward(
     peer: SocketAddr,
     accepted: std::time::Instant,
 ) {
-    let pid = {
-        let pids: Vec<u32> = rules.pids.lock().keys().copied().collect();
-        let own = stream.local_addr().map_or(0, |own| own.port());
-        rules.sockets.owner((peer.port(), own), accepted, &pids)
-    };
+    // Peers and clients keep connecting to a killed node, and finding their process is slow.
+    if rules.refuses_everyone(node) {
+        return;
+    }
+    let (shared, own) = (
+        rules.clone(),
+        stream.local_addr().map_or(0, |own| own.port()),
+    );
+    let finding = tokio::task::spawn_blocking(move || {
+        let pids: Vec<u32> = shared.pids.lock().keys().copied().collect();
+        shared.sockets.owner((peer.port(), own), accepted, &pids)
+    });
+    let Ok(pid) = finding.await else { return };
     let from = pid
         .and_then(|pid| rules.pids.lock().get(&pid).copied())
         .map_or(End::Outside, End::Node);
@@ -316,6 +326,13 @@ async fn wait_until(due: Instant) {
 }
 
 impl Rules {
+    /// Whether the process of `node` has ended, and no link hides or delays that.
+    fn refuses_everyone(&self, node: usize) -> bool {
+        let is_prompt = |link: &Link| !link.cut && link.delay.is_zero();
+        let has_ended = |(pid, known): (&u32, &usize)| *known == node && !is_running(*pid);
+        self.links.borrow().values().all(is_prompt) && self.pids.lock().iter().any(has_ended)
+    }
+
     fn link(&self, from: End, to: End) -> Link {
         let links = self.links.borrow();
         links.get(&(from, to)).copied().unwrap_or_default()
