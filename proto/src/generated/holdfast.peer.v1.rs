@@ -328,6 +328,35 @@ pub struct NodeAddress {
     pub address: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlertLedger {
+    #[prost(string, tag = "1")]
+    pub receiver: ::prost::alloc::string::String,
+    /// empty: the store has everything
+    #[prost(string, tag = "2")]
+    pub json: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckInstanceRequest {
+    /// as in holdfast.v1.NodeReport
+    #[prost(uint64, tag = "1")]
+    pub instance: u64,
+    /// HOST:PORT, for messages
+    #[prost(string, tag = "2")]
+    pub listen: ::prost::alloc::string::String,
+    /// the caller takes no part in consensus yet
+    #[prost(bool, tag = "3")]
+    pub starting: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckInstanceResponse {
+    /// address of the other process; empty: none responds
+    #[prost(string, tag = "1")]
+    pub other: ::prost::alloc::string::String,
+    /// the caller has to stop
+    #[prost(bool, tag = "2")]
+    pub refused: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembershipRequest {
     #[prost(enumeration = "change_membership_request::Change", tag = "1")]
     pub change: i32,
@@ -1825,6 +1854,53 @@ pub mod node_client {
                 .insert(GrpcMethod::new("holdfast.peer.v1.Node", "TestAlert"));
             self.inner.unary(req, path, codec).await
         }
+        /// Exchanges what a receiver of alerts has been told, as far as the store does not have it.
+        pub async fn exchange_ledger(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlertLedger>,
+        ) -> std::result::Result<tonic::Response<super::AlertLedger>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.peer.v1.Node/ExchangeLedger",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.peer.v1.Node", "ExchangeLedger"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Looks for another process that runs as the calling member.
+        pub async fn check_instance(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckInstanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckInstanceResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.peer.v1.Node/CheckInstance",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.peer.v1.Node", "CheckInstance"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1979,6 +2055,19 @@ pub mod node_server {
             request: tonic::Request<super::super::super::v1::TestAlertRequest>,
         ) -> std::result::Result<
             tonic::Response<super::super::super::v1::TestDelivery>,
+            tonic::Status,
+        >;
+        /// Exchanges what a receiver of alerts has been told, as far as the store does not have it.
+        async fn exchange_ledger(
+            &self,
+            request: tonic::Request<super::AlertLedger>,
+        ) -> std::result::Result<tonic::Response<super::AlertLedger>, tonic::Status>;
+        /// Looks for another process that runs as the calling member.
+        async fn check_instance(
+            &self,
+            request: tonic::Request<super::CheckInstanceRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CheckInstanceResponse>,
             tonic::Status,
         >;
     }
@@ -2779,6 +2868,94 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TestAlertSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.peer.v1.Node/ExchangeLedger" => {
+                    #[allow(non_camel_case_types)]
+                    struct ExchangeLedgerSvc<T: Node>(pub Arc<T>);
+                    impl<T: Node> tonic::server::UnaryService<super::AlertLedger>
+                    for ExchangeLedgerSvc<T> {
+                        type Response = super::AlertLedger;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AlertLedger>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Node>::exchange_ledger(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ExchangeLedgerSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.peer.v1.Node/CheckInstance" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckInstanceSvc<T: Node>(pub Arc<T>);
+                    impl<
+                        T: Node,
+                    > tonic::server::UnaryService<super::CheckInstanceRequest>
+                    for CheckInstanceSvc<T> {
+                        type Response = super::CheckInstanceResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckInstanceRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Node>::check_instance(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckInstanceSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

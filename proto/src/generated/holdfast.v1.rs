@@ -3664,6 +3664,17 @@ pub struct NodeReport {
     /// members that have committed other entries
     #[prost(uint64, repeated, tag = "18")]
     pub forked_from: ::prost::alloc::vec::Vec<u64>,
+    /// random, new at each start; 0: an older version
+    #[prost(uint64, tag = "30")]
+    pub instance: u64,
+    /// its last linearizable read failed
+    #[prost(bool, tag = "31")]
+    pub lacks_quorum: bool,
+    /// members that it has seen failing repeatedly
+    #[prost(uint64, repeated, tag = "32")]
+    pub flapping: ::prost::alloc::vec::Vec<u64>,
+    #[prost(message, repeated, tag = "33")]
+    pub clones: ::prost::alloc::vec::Vec<RefusedClone>,
 }
 /// The shortest of the last round trips to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3672,6 +3683,16 @@ pub struct RoundTrip {
     pub member: u64,
     #[prost(uint64, tag = "2")]
     pub time_ms: u64,
+}
+/// A second process that recently tried to run as a member.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefusedClone {
+    /// of the member
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// where the process is, for people
+    #[prost(string, tag = "2")]
+    pub location: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StatusRequest {
@@ -10088,12 +10109,15 @@ pub struct ReceiverStatus {
     /// the rule in use, as JSON
     #[prost(string, tag = "4")]
     pub rule: ::prost::alloc::string::String,
-    /// cluster time of the leader's last notification; 0: none
+    /// cluster time of the last notification; 0: none
     #[prost(uint64, tag = "5")]
     pub delivered_at_ms: u64,
     /// description; empty: none
     #[prost(string, tag = "6")]
     pub problem: ::prost::alloc::string::String,
+    /// cluster time; 0: not silenced
+    #[prost(uint64, tag = "7")]
+    pub silenced_until_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TestAlertRequest {

@@ -5,6 +5,10 @@ mod email;
 #[cfg(feature = "alerts")]
 mod formats;
 #[cfg(feature = "alerts")]
+mod proxy;
+#[cfg(feature = "alerts")]
+mod trust;
+#[cfg(feature = "alerts")]
 mod webhook;
 
 use std::time::Duration;
@@ -14,12 +18,31 @@ use holdfast_client::{ReceiverKind, ReceiverName};
 use super::{notification::Notification, stored};
 use crate::{context::NodeContext, dir::commands::Commands};
 
+/// Why a notification did not reach everybody.
+#[derive(Debug, Default)]
+pub(super) struct Undelivered {
+    pub(super) why: String,
+    /// The pause that the receiver asked for.
+    pub(super) retry_after: Option<Duration>,
+    /// Some recipients have it, so it is not repeated.
+    pub(super) is_partial: bool,
+}
+
+impl<T: Into<String>> From<T> for Undelivered {
+    fn from(why: T) -> Self {
+        Self {
+            why: why.into(),
+            ..Self::default()
+        }
+    }
+}
+
 /// Makes one attempt.
 pub(super) async fn send(
     context: &NodeContext,
     name: &ReceiverName,
     notification: &Notification,
-) -> Result<(), String> {
+) -> Result<(), Undelivered> {
     let receiver = stored::receiver(&context.keys, &context.replica.store().view(), name)?;
     let sending = async move {
         match receiver.kind {
@@ -30,20 +53,19 @@ pub(super) async fn send(
                     .run(&receiver.target, ("HOLDFAST_ALERT", &title), &input)
                     .await
                     .map(drop)
+                    .map_err(Undelivered::from)
             }
             #[cfg(feature = "alerts")]
             ReceiverKind::Email => email::send(&receiver, notification).await,
             #[cfg(feature = "alerts")]
-            kind => webhook::post(receiver, formats::json(kind, notification)).await,
+            kind => webhook::post(&receiver, formats::json(kind, notification)).await,
             #[cfg(not(feature = "alerts"))]
-            _ => Err("this node runs only commands; build it with the feature `alerts`".to_owned()),
+            _ => Err("this node runs only commands; build it with the feature `alerts`".into()),
         }
     };
     let result = tokio::time::timeout(TIMEOUT, sending).await;
     result.unwrap_or_else(|_| {
-        Err(format!(
-            "no answer within {TIMEOUT:?}; check the receiver and the firewall"
-        ))
+        Err(format!("no answer within {TIMEOUT:?}; check the receiver and the firewall").into())
     })
 }
 

@@ -1,16 +1,22 @@
-//! Decides which node sends what, and records it.
+//! Sends what is due, and records it.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use futures::StreamExt as _;
-use holdfast_client::{AlertRule, ReceiverName};
-use holdfast_proto::v1;
+use holdfast_client::{AlertRule, ReceiverKind, ReceiverName};
+use holdfast_proto::{NodeId, Revision, v1};
+use holdfast_raft::PeerNode;
 
 use super::{
     delivery,
     ledger::{Absences, Ledger},
-    notification::{Alert, Notification},
-    stored,
+    notification::{Alert, Change, Notification},
+    sender,
+    stored::{self, Outcome},
+    unrecorded,
 };
 use crate::context::{NodeContext, findings::Finding};
 
@@ -23,11 +29,9 @@ pub(crate) struct Dispatcher {
 /// What this node remembers about one receiver.
 #[derive(Default)]
 struct Route {
-    /// For the replicated ledger.
     absences: Absences,
-    /// For findings that stop writes.
-    outages: Ledger,
-    outage_absences: Absences,
+    /// When it last tried to store an unrecorded ledger.
+    tried_at: Option<Instant>,
 }
 
 /// One check of one receiver.
@@ -36,6 +40,7 @@ struct Round<'a> {
     name: &'a ReceiverName,
     rule: AlertRule,
     findings: &'a [Finding],
+    peers: &'a [PeerNode],
 }
 
 impl Dispatcher {
@@ -49,6 +54,7 @@ impl Dispatcher {
         if context.fence.reason().is_some() {
             return;
         }
+        context.read(|state| context.ledgers.forget_recorded(state));
         let names = context.read(stored::names).into_iter();
         self.routes = names
             .map(|name| {
@@ -57,7 +63,8 @@ impl Dispatcher {
                     .unwrap_or((name, Route::default()))
             })
             .collect();
-        let is_first = first_reachable(status) == Some(context.id.0);
+        let is_sender = sender::choose(status, findings) == Some(context.id);
+        let peers = &peers_to_share_with(context, status);
         let routes = futures::stream::iter(&mut self.routes);
         let rounds = routes.for_each_concurrent(MAX_DELIVERIES, |(name, route)| async move {
             let rule = context
@@ -68,65 +75,99 @@ impl Dispatcher {
                 name,
                 rule,
                 findings,
+                peers,
             };
-            round.report_outages(route, is_first).await;
-            round.report_as_leader(&mut route.absences).await;
+            round.run(route, is_sender).await;
         });
         rounds.await;
     }
 }
 
 impl Round<'_> {
-    async fn report_outages(&self, route: &mut Route, is_first: bool) {
-        let is_own = |finding: &Finding| match finding.id {
-            "disk-full" => finding.subject == self.context.name.as_str(),
-            _ => is_first && stops_writes(finding),
-        };
-        let alerts = route.outages.due(
-            &self.rule,
-            self.findings,
-            is_own,
-            &mut route.outage_absences,
-            self.now_ms(),
-        );
-        if !alerts.is_empty() {
-            self.send(alerts, &mut route.outages).await;
+    async fn run(&self, route: &mut Route, is_sender: bool) {
+        if !is_sender {
+            route.absences.clear();
+        }
+        let has_sent = is_sender && self.send_due(&mut route.absences).await;
+        let may_retry = route
+            .tried_at
+            .is_none_or(|at| at.elapsed() >= STORE_INTERVAL);
+        if has_sent || (may_retry && self.context.ledgers.contains(self.name)) {
+            // Peers first, since the write may hang.
+            self.share().await;
+            let (ledger, read_at) = self.ledger();
+            stored::replace_ledger(self.context, self.name, read_at, &ledger).await;
+            route.tried_at = Some(Instant::now());
         }
     }
 
-    async fn report_as_leader(&self, absences: &mut Absences) {
+    /// Returns whether it made an attempt.
+    async fn send_due(&self, absences: &mut Absences) -> bool {
         let Self { context, name, .. } = *self;
-        // A witness leads only until another node has caught up.
-        if !context.leadership().is_self_ready || !*context.quorum.borrow() || context.is_witness {
-            return absences.clear();
-        }
-        let (mut ledger, read_at) = context.read(|state| stored::ledger(state, name));
-        let is_own = |finding: &Finding| !stops_writes(finding);
-        let alerts = ledger.due(&self.rule, self.findings, is_own, absences, self.now_ms());
+        let (ledger, read_at) = self.ledger();
+        let alerts = self.due(&ledger, absences);
         if alerts.is_empty() {
-            return;
+            return false;
         }
-        let claim = delivery::TIMEOUT + 2 * stored::PROPOSAL_TIMEOUT;
-        ledger.claimed_until_ms = self.now_ms() + claim.as_millis() as u64;
-        let claimed_at = stored::replace_ledger(context, name, read_at, &ledger).await;
-        if claimed_at.is_some() {
-            self.send(alerts, &mut ledger).await;
-            stored::replace_ledger(context, name, claimed_at, &ledger).await;
-        }
-    }
-
-    async fn send(&self, alerts: Vec<Alert>, ledger: &mut Ledger) {
-        let notification = Notification::new(self.context, alerts, self.rule.repeat);
-        let result = delivery::send(self.context, self.name, &notification).await;
-        match &result {
-            Ok(()) => tracing::info!(receiver = %self.name, "a notification was delivered"),
-            Err(why) => {
-                tracing::warn!(receiver = %self.name, why, "could not deliver a notification")
+        let Some(mut ledger) = self.claim(ledger, read_at).await else {
+            return false;
+        };
+        let notification = Notification::new(context, alerts, self.rule.repeat);
+        let mut result = delivery::send(context, name, &notification).await;
+        match &mut result {
+            Ok(()) => tracing::info!(receiver = %name, "a notification was delivered"),
+            Err(error) => {
+                tracing::warn!(receiver = %name, why = error.why, "could not deliver a notification");
+                error.why = format!("the delivery from {} failed: {}", context.name, error.why);
             }
         }
-        let result =
-            result.map_err(|why| format!("the delivery from {} failed: {why}", self.context.name));
-        ledger.record(&notification.alerts, result, self.now_ms());
+        ledger.record(&notification.alerts, result, context.id, self.now_ms());
+        context.ledgers.add(name, ledger);
+        true
+    }
+
+    fn due(&self, ledger: &Ledger, absences: &mut Absences) -> Vec<Alert> {
+        let Self { context, name, .. } = *self;
+        let (state, now_ms) = (context.replica.store().view(), self.now_ms());
+        let mut alerts = ledger.due(&self.rule, self.findings, context.id, absences, now_ms);
+        if stored::silenced_until_ms(&state, name, now_ms).is_some() {
+            // Alertmanager would announce the end of alerts that are not repeated.
+            let needs_reminders = stored::receiver(&context.keys, &state, name)
+                .is_ok_and(|receiver| receiver.kind == ReceiverKind::Alertmanager);
+            alerts.retain(|alert| needs_reminders && alert.change == Change::Continues);
+        }
+        alerts
+    }
+
+    /// Claims a ledger in the store, or else at the peers. `None` if another node has changed it.
+    async fn claim(&self, known: Ledger, read_at: Option<Revision>) -> Option<Ledger> {
+        self.share().await;
+        if self.ledger().0 != known {
+            return None;
+        }
+        let mut claimed = known.clone();
+        claimed.claim(
+            delivery::TIMEOUT + 2 * stored::PROPOSAL_TIMEOUT,
+            self.now_ms(),
+        );
+        match stored::replace_ledger(self.context, self.name, read_at, &claimed).await {
+            Outcome::Written => Some(claimed),
+            Outcome::Failed if [&known, &claimed].contains(&&self.ledger().0) => {
+                self.context.ledgers.add(self.name, claimed.clone());
+                self.share().await;
+                Some(claimed)
+            }
+            Outcome::Failed | Outcome::Conflict => None,
+        }
+    }
+
+    async fn share(&self) {
+        unrecorded::share(self.context, self.name, self.peers).await;
+    }
+
+    fn ledger(&self) -> (Ledger, Option<Revision>) {
+        self.context
+            .read(|state| self.context.ledgers.merged(state, self.name))
     }
 
     fn now_ms(&self) -> u64 {
@@ -134,23 +175,17 @@ impl Round<'_> {
     }
 }
 
-fn stops_writes(finding: &Finding) -> bool {
-    matches!(finding.id, "no-quorum" | "no-leader" | "disk-full")
-}
-
-/// The node that reports a lost quorum. One with a problem of its own may be fenced, and a witness cannot read credentials.
-fn first_reachable(status: &v1::StatusResponse) -> Option<u64> {
-    let able = status.members.iter().filter(|row| row.report.is_some());
-    let ranks = able.filter_map(|row| {
-        let member = row.member.as_ref()?;
-        Some((
-            member.role() == v1::Role::Witness,
-            !row.problem.is_empty(),
-            member.id,
-        ))
-    });
-    ranks.min().map(|(.., id)| id)
+/// Without a quorum also those that seem down: one that is only slow has chosen itself as the sender.
+fn peers_to_share_with(context: &NodeContext, status: &v1::StatusResponse) -> Vec<PeerNode> {
+    let has_quorum = *context.quorum.borrow();
+    let rows = status
+        .members
+        .iter()
+        .filter(|row| row.reachable || !has_quorum);
+    let nodes = rows.filter_map(|row| context.peer(NodeId(row.member.as_ref()?.id)));
+    nodes.filter(|node| node.id != context.id).collect()
 }
 
 /// At the same time.
 const MAX_DELIVERIES: usize = 16;
+const STORE_INTERVAL: Duration = Duration::from_secs(15);

@@ -2,33 +2,36 @@
 //!
 //! Invariants:
 //!
-//! 1. What a receiver has been told is in its ledger, a replicated key. A new leader continues from it.
-//! 2. The leader claims a ledger before it sends, and records the result afterwards. Two nodes therefore never send the
-//!    same notification at once. If the leader dies in between, the notification is repeated and not lost.
-//! 3. Findings that stop writes cannot be recorded in a key. One reachable node sends them, with a ledger in its memory.
+//! 1. What a receiver has been told is in its ledger, a replicated key. A new sender continues from it.
+//! 2. The sender claims a ledger before it sends, and records the result afterwards. If it dies in between, the
+//!    notification is repeated and not lost.
+//! 3. No notification depends on a write. While writes fail, claims and results are in the memory of the nodes that reach
+//!    each other.
 //! 4. No error contains a URL, a password or the answer of a web server.
 
 mod delivery;
 mod dispatcher;
 mod ledger;
 mod notification;
+mod sender;
 mod stored;
+mod unrecorded;
 
 use holdfast_client::{AlertReceiver, ReceiverName, Severity};
 use holdfast_core::State;
 use holdfast_proto::v1;
 
-pub(crate) use self::dispatcher::Dispatcher;
-use self::{ledger::Ledger, notification::Notification};
+use self::notification::Notification;
+pub(crate) use self::{dispatcher::Dispatcher, unrecorded::UnrecordedLedgers};
 use crate::context::{
     NodeContext,
     findings::{Finding, Visibility},
 };
 
 /// Receivers that get no notifications, or not the intended ones.
-pub(crate) fn findings(state: &State) -> impl Iterator<Item = Finding> {
+pub(crate) fn findings(context: &NodeContext, state: &State) -> impl Iterator<Item = Finding> {
     stored::names(state).into_iter().filter_map(|name| {
-        let description = format!("alerts to {name}: {}", problem(state, &name)?);
+        let description = format!("alerts to {name}: {}", problem(context, state, &name)?);
         let solution = format!("kvctl alert test {name}");
         let finding = Finding::new(
             "alert-failed",
@@ -54,10 +57,12 @@ pub(crate) fn list(context: &NodeContext) -> Vec<v1::ReceiverStatus> {
                 .unwrap_or_default(),
             secret: stored::text(&state, &name.receiver_key()).is_none(),
             rule: stored::rule(&state, &name).unwrap_or_default().to_json(),
-            delivered_at_ms: stored::ledger(&state, &name).0.delivered_at_ms,
+            delivered_at_ms: context.ledgers.merged(&state, &name).0.delivered_at_ms,
+            silenced_until_ms: stored::silenced_until_ms(&state, &name, context.replica.now_ms())
+                .unwrap_or(0),
             problem: receiver
                 .err()
-                .or_else(|| problem(&state, &name))
+                .or_else(|| problem(context, &state, &name))
                 .unwrap_or_default(),
         }
     };
@@ -66,19 +71,19 @@ pub(crate) fn list(context: &NodeContext) -> Vec<v1::ReceiverStatus> {
 
 /// Sends a test notification from this node. On the leader, success ends the pause after a failed delivery.
 pub(crate) async fn test(context: &NodeContext, name: &ReceiverName) -> Result<(), String> {
-    delivery::send(context, name, &Notification::test(context)).await?;
-    let (ledger, revision) = context.read(|state| stored::ledger(state, name));
+    delivery::send(context, name, &Notification::test(context))
+        .await
+        .map_err(|error| error.why)?;
+    let (mut ledger, revision) = context.read(|state| context.ledgers.merged(state, name));
     if context.leadership().is_self_ready && ledger.failure.is_some() {
-        let repaired = Ledger {
-            failure: None,
-            ..ledger
-        };
-        stored::replace_ledger(context, name, revision, &repaired).await;
+        ledger.forget_failure(context.replica.now_ms());
+        stored::replace_ledger(context, name, revision, &ledger).await;
+        context.ledgers.add(name, ledger);
     }
     Ok(())
 }
 
-fn problem(state: &State, name: &ReceiverName) -> Option<String> {
+fn problem(context: &NodeContext, state: &State, name: &ReceiverName) -> Option<String> {
     if let Some(json) = stored::text(state, &name.receiver_key())
         && let Err(why) = AlertReceiver::from_json(json.as_bytes())
     {
@@ -89,5 +94,5 @@ fn problem(state: &State, name: &ReceiverName) -> Option<String> {
             "the default rule applies until `kvctl alert rule {name}` replaces the invalid one: {why}"
         ));
     }
-    Some(stored::ledger(state, name).0.failure?.why)
+    Some(context.ledgers.merged(state, name).0.failure?.why)
 }

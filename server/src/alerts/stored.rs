@@ -14,6 +14,16 @@ use holdfast_proto::{
 use super::ledger::Ledger;
 use crate::{certificates::stored::secret, context::NodeContext, keyring::Keys};
 
+/// The result of writing a ledger.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Written,
+    /// Another node was faster, or the receiver was removed.
+    Conflict,
+    /// The store refused it or did not answer.
+    Failed,
+}
+
 /// The names of all receivers.
 pub(super) fn names(state: &State) -> Vec<ReceiverName> {
     let range = ReceiverName::receivers();
@@ -51,6 +61,17 @@ pub(super) fn rule(state: &State, name: &ReceiverName) -> Result<AlertRule, Aler
     text(state, &name.rule_key()).map_or_else(|| Ok(AlertRule::default()), AlertRule::from_json)
 }
 
+/// When the silence of a receiver ends, if it lasts.
+pub(super) fn silenced_until_ms(state: &State, name: &ReceiverName, now_ms: u64) -> Option<u64> {
+    let entry = state.get(name.silence_key().as_bytes())?;
+    let until_ms = entry
+        .meta
+        .at
+        .as_millis()
+        .checked_add_signed(entry.value.as_i64()?)?;
+    (until_ms > now_ms).then_some(until_ms)
+}
+
 /// A ledger with the revision of its key. A damaged one counts as empty, which repeats notifications and loses none.
 pub(super) fn ledger(state: &State, name: &ReceiverName) -> (Ledger, Option<Revision>) {
     let entry = state.get(name.ledger_key().as_bytes());
@@ -61,15 +82,18 @@ pub(super) fn ledger(state: &State, name: &ReceiverName) -> (Ledger, Option<Revi
     )
 }
 
-/// Writes a ledger if its key is still at `read_at` and the receiver still exists. Returns the new revision if it did.
+/// Writes a ledger if its key is still at `read_at` and the receiver still exists.
 pub(super) async fn replace_ledger(
     context: &NodeContext,
     name: &ReceiverName,
     read_at: Option<Revision>,
     ledger: &Ledger,
-) -> Option<Revision> {
+) -> Outcome {
+    if !*context.quorum.borrow() {
+        return Outcome::Failed;
+    }
     let key = name.ledger_key();
-    let json = serde_json::to_string(ledger).expect("a ledger consists of text and numbers");
+    let json = ledger.pruned().to_json();
     let change = Transaction::new()
         .when(Condition::exists(&name.receiver_key()))
         .when(read_at.map_or_else(
@@ -84,12 +108,14 @@ pub(super) async fn replace_ledger(
     let reply = context
         .propose_own(context.author(), String::new(), body, deadline)
         .await;
-    let reply = reply.inspect_err(|status| {
-        tracing::warn!(receiver = %name, why = status.message(), "could not record a notification");
-    });
-    let reply = reply.ok()?.into_wire();
-    let is_written = matches!(reply.body, Some(reply::Body::Transact(result)) if result.succeeded);
-    Revision::new(reply.revision).filter(|_| is_written)
+    match reply.map(|reply| reply.into_wire().body) {
+        Ok(Some(reply::Body::Transact(result))) if result.succeeded => Outcome::Written,
+        Ok(_) => Outcome::Conflict,
+        Err(status) => {
+            tracing::debug!(receiver = %name, why = status.message(), "could not store a ledger");
+            Outcome::Failed
+        }
+    }
 }
 
 pub(super) const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

@@ -54,6 +54,11 @@ impl Caller {
         Self::new(Some(within(cluster, PLAINTEXT)))
     }
 
+    /// Where its connection comes from.
+    pub(crate) fn address(&self) -> Option<std::net::SocketAddr> {
+        self.0.peer.1
+    }
+
     /// The program that embeds the node.
     pub(crate) fn embedded(cluster: &str) -> Self {
         Self::new(Some(within(cluster, EMBEDDED)))

@@ -11,6 +11,7 @@ pub(crate) mod backup;
 pub(crate) mod ca_rotation;
 pub(crate) mod caller;
 pub(crate) mod certificates;
+mod clones;
 pub(crate) mod cluster;
 mod convert;
 pub(crate) mod fleet;

@@ -16,7 +16,7 @@ use crate::{
         audit::{self as audit, Records},
         backup::{self as backup, Parts},
         caller::Caller,
-        certificates, cluster, lease, monitoring,
+        certificates, clones, cluster, lease, monitoring,
     },
     context::{NodeContext, deadline, leader::not_leader},
     dir::configuration::is_wildcard,
@@ -132,6 +132,24 @@ impl Node for PeerService {
         });
         let known = known.collect();
         Ok(Response::new(peer::ExchangeAddressesResponse { known }))
+    }
+
+    async fn check_instance(
+        &self,
+        request: Request<peer::CheckInstanceRequest>,
+    ) -> Result<Response<peer::CheckInstanceResponse>, Status> {
+        clones::check(&self.context, &Caller::of(&request), request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
+    async fn exchange_ledger(
+        &self,
+        request: Request<peer::AlertLedger>,
+    ) -> Result<Response<peer::AlertLedger>, Status> {
+        let peer::AlertLedger { receiver, json } = request.into_inner();
+        let name = receiver.parse().map_err(invalid)?;
+        Ok(Response::new(self.context.ledgers.exchange(&name, &json)))
     }
 
     async fn test_alert(

@@ -57,8 +57,7 @@ pub fn start_metrics() -> Result<PrometheusHandle, TelemetryError> {
 
 impl LogLevel {
     fn filter(&self) -> EnvFilter {
-        // The HTTP client of alerts would log URLs and credentials.
-        EnvFilter::new(format!("{},ureq=off", self.0))
+        EnvFilter::new(&self.0)
     }
 }
 

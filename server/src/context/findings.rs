@@ -62,6 +62,11 @@ impl Finding {
         Self { visibility, ..self }
     }
 
+    /// Whether it says that the cluster as a whole does not work.
+    pub(crate) fn is_outage(&self) -> bool {
+        matches!(self.id, "no-quorum" | "no-leader" | "not-committing")
+    }
+
     pub(crate) fn is(&self, id: &str, subject: &str) -> bool {
         self.id == id && self.subject == subject
     }

@@ -5,9 +5,12 @@
 
 pub(crate) mod ca_keys;
 pub(crate) mod clocks;
+pub(crate) mod clones;
 pub(crate) mod deadline;
+pub(crate) mod failures;
 pub(crate) mod fence;
 pub(crate) mod findings;
+pub(crate) mod instance;
 pub(crate) mod leader;
 pub(crate) mod outage;
 pub(crate) mod peers;
@@ -34,10 +37,12 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, transport::Channel};
 
 use self::{
-    ca_keys::CaKeys, clocks::Clocks, fence::Fence, findings::Findings, outage::Outage,
-    peers::Peers, renewals::Renewals, session::Session, stalls::Stalls, traffic::Traffic,
+    ca_keys::CaKeys, clocks::Clocks, clones::RefusedClones, failures::Failures, fence::Fence,
+    findings::Findings, instance::Instance, outage::Outage, peers::Peers, renewals::Renewals,
+    session::Session, stalls::Stalls, traffic::Traffic,
 };
 use crate::{
+    alerts::UnrecordedLedgers,
     audit::Audit,
     backup::Backups,
     identity::{
@@ -58,6 +63,10 @@ pub(crate) struct NodeContext {
     pub(crate) peers: Peers,
     /// Where nodes that moved were announced.
     pub(crate) peer_addresses: Arc<PeerAddresses>,
+    pub(crate) instance: Instance,
+    pub(crate) clones: RefusedClones,
+    pub(crate) failures: Failures,
+    pub(crate) ledgers: UnrecordedLedgers,
     pub(crate) session: Session,
     pub(crate) renewals: Renewals,
     pub(crate) fence: Fence,

@@ -10,8 +10,8 @@
 //! context/            the first operator context (where `kvd init` ran)
 //! keyring/            node.key, which opens the keyring of the cluster
 //! backups/            backups made by this node, unless node.toml names another folder
-//! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), and
-//!                     the store's log/, archive/, past/
+//! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), members
+//!                     (their last addresses), cloned (if it was refused as a clone), and the store's log/, archive/, past/
 //! ```
 //!
 //! Not here: the files of the store (`holdfast-disk`), of the audit log and of backups.
@@ -21,6 +21,7 @@
 //! (4) A fenced node does not start again.
 
 mod certificates;
+mod cloned;
 pub(crate) mod commands;
 pub mod configuration;
 mod create;

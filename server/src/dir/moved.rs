@@ -24,7 +24,7 @@ struct PeersFile {
 
 impl NodeDir {
     /// Stores new addresses (`HOST:PORT`) of members by name. This node's own changes its settings: it is advertised, and
-    /// the node listens on it, or on `listen`.
+    /// the node listens on it, or on `listen`. It also lets a folder start again that was refused as a clone.
     pub fn move_to(
         &mut self,
         addresses: &BTreeMap<NodeName, String>,
@@ -33,6 +33,7 @@ impl NodeDir {
         let mut peers = addresses.clone();
         if let Some(own) = peers.remove(&self.configuration.name) {
             self.change_own_address(&own, listen)?;
+            self.forget_cloned()?;
         }
         if peers.is_empty() {
             return Ok(());

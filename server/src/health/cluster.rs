@@ -1,11 +1,11 @@
 //! Findings about the cluster's members, CA, emergency overrides and recovery shares.
 
-use holdfast_client::Severity::Warning;
+use holdfast_client::Severity::{Critical, Warning};
 use holdfast_core::{Role, State};
 use holdfast_proto::Timestamp;
 use holdfast_raft::ReplicaStatus;
 
-use super::{DAY_MS, expiry::days};
+use super::{DAY_MS, capacity, expiry::days};
 use crate::context::findings::Finding;
 
 /// Exceptional states that an operator has to end.
@@ -13,6 +13,7 @@ pub(super) fn problems(state: &State, now: Timestamp) -> Vec<Finding> {
     ca_rotation(state)
         .into_iter()
         .chain(overrides(state, now))
+        .chain(capacity::findings(state).filter(|finding| finding.severity == Critical))
         .collect()
 }
 

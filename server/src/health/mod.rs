@@ -4,10 +4,12 @@
 //! them by itself, so they are available without a quorum. The API, metrics and alerts only present them.
 
 mod backups;
+mod capacity;
 mod cluster;
 pub(crate) mod expiry;
 mod fleet;
 mod nodes;
+mod processes;
 pub(crate) mod replication;
 pub(crate) mod status;
 
@@ -48,7 +50,9 @@ pub(crate) async fn check(
         );
         findings.extend(expiry::findings(&context, &state));
         findings.extend(fleet::findings(&state, now, *context.quorum.borrow()));
-        findings.extend(alerts::findings(&state));
+        findings.extend(processes::findings(&status));
+        findings.extend(capacity::findings(&state));
+        findings.extend(alerts::findings(&context, &state));
         let findings = context.findings.replace(limited(findings), now.as_millis());
         (status, findings)
     });

@@ -14,7 +14,7 @@ mod addresses;
 pub mod dial;
 pub mod listen;
 mod own;
-mod signature;
+pub(crate) mod signature;
 pub mod trust;
 pub mod verify;
 

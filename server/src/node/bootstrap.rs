@@ -1,4 +1,4 @@
-//! The first steps of a node after its start: forms the cluster if it is the first node, and announces its address.
+//! The first steps of a node after its start: forms the cluster if it is the first node.
 
 use std::{
     sync::Arc,
@@ -25,14 +25,9 @@ pub(super) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>, identity: 
         form_cluster(&context, &dir, public_key).await;
     }
     loop {
-        let member = context.read(|state| state.member(context.id).cloned());
-        if let Some(member) = member {
+        if context.read(|state| state.member(context.id).is_some()) {
             if let Err(error) = dir.mark_started() {
                 tracing::warn!(%error, "could not record that the node was ready");
-            }
-            let advertise = &dir.configuration().advertise;
-            if !member.removed && *member.address != **advertise {
-                announce_address(&context, advertise).await;
             }
             return;
         }
@@ -77,31 +72,6 @@ async fn form_cluster(context: &NodeContext, dir: &NodeDir, public_key: Bytes) {
         }
     }
     tracing::info!(cluster = %configuration.cluster_name, "the cluster was formed");
-}
-
-/// Announces a changed address to the cluster.
-async fn announce_address(context: &NodeContext, address: &str) {
-    while !context.closing.is_cancelled() {
-        let body = Body::MemberUpdate(log::MemberUpdate {
-            id: context.id.0,
-            address: address.to_owned(),
-            role: v1::Role::Unspecified.into(),
-        });
-        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-        match context
-            .propose_own(context.author(), String::new(), body, deadline)
-            .await
-        {
-            Ok(_) => {
-                tracing::info!(%address, "announced the node's new address");
-                return;
-            }
-            Err(status) => {
-                tracing::warn!(%status, %address, "could not announce the node's new address yet");
-                tokio::time::sleep(POLL_INTERVAL * 20).await;
-            }
-        }
-    }
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);

@@ -4,6 +4,7 @@
 //! `crate::tasks`.
 
 mod bootstrap;
+mod clones;
 mod connection;
 mod health;
 mod runtime;
@@ -30,13 +31,14 @@ use tonic::transport::Channel;
 pub use self::health::Health;
 use self::{runtime::NodeRuntime, services::Serving};
 use crate::{
+    alerts::UnrecordedLedgers,
     api::{caller::Caller, in_flight::InFlight, serving::Running},
     audit::Audit,
     backup::Backups,
     context::{
-        NodeContext, ca_keys::CaKeys, clocks::Clocks, fence::Fence, findings::Findings,
-        outage::Outage, peers::Peers, renewals::Renewals, session::Session, stalls::Stalls,
-        traffic::Traffic,
+        NodeContext, ca_keys::CaKeys, clocks::Clocks, clones::RefusedClones, failures::Failures,
+        fence::Fence, findings::Findings, instance::Instance, outage::Outage, peers::Peers,
+        renewals::Renewals, session::Session, stalls::Stalls, traffic::Traffic,
     },
     dir::{DirError, NodeDir, commands::Commands, configuration::NodeConfiguration},
     etcd,
@@ -91,6 +93,9 @@ pub enum StartError {
         /// What the system said.
         source: io::Error,
     },
+    /// Another process runs as this member, or did at an earlier start of this folder.
+    #[error("{0}")]
+    Cloned(String),
     /// The replica.
     #[error("the replica did not start")]
     Replica(#[from] holdfast_raft::StartError),
@@ -139,6 +144,8 @@ impl Node {
             true => None,
             false => Some(dir.open_node_key()?),
         });
+        let instance = Instance::new(tls.clone());
+        clones::check(&dir, &instance).await?;
         let (listener, address) = bind(&configuration.listen).await?;
         let etcd = match &configuration.etcd {
             Some(listen) => Some(bind(listen).await?),
@@ -169,6 +176,10 @@ impl Node {
             name: configuration.name.clone(),
             peer_addresses: dial.addresses().clone(),
             peers: Peers::new(dial),
+            instance,
+            clones: RefusedClones::default(),
+            failures: Failures::default(),
+            ledgers: UnrecordedLedgers::default(),
             session: Session::new(),
             renewals: Renewals::default(),
             fence: Fence::down(),
@@ -348,13 +359,14 @@ impl Node {
     }
 
     /// Waits until the replica fails, and returns the reason. Never returns on a fenced node, which stops its replica on
-    /// purpose and keeps running to report why.
+    /// purpose and keeps running to report why, unless it is a clone.
     async fn replica_failed(&self) -> String {
         let mut failure = self.context.replica.failure();
         let failed = failure.wait_for(Option::is_some).await;
         let why = failed.ok().and_then(|why| why.clone());
-        if self.context.fence.reason().is_some() {
-            std::future::pending::<()>().await;
+        if let Some(why) = self.context.fence.reason() {
+            self.context.instance.refused.cancelled().await;
+            return why.to_string();
         }
         why.unwrap_or_else(|| "its replica has stopped".to_owned())
     }

@@ -2,9 +2,13 @@
 
 mod receivers;
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::PathBuf,
+    time::{Duration, Instant, UNIX_EPOCH},
+};
 
-use holdfast_client::{Client, Report, Reporter, Subject};
+use holdfast_client::{Client, Report, Reporter, Severity, Subject};
 use holdfast_tests::harness::{
     Cluster, ClusterOptions,
     program::{ProgramOutput, kvctl},
@@ -72,6 +76,10 @@ impl Log {
             .collect()
     }
 
+    fn count(&self, wanted: &str) -> usize {
+        self.all().iter().filter(|one| *one == wanted).count()
+    }
+
     async fn until(&self, wanted: &str) {
         let sent = wait::until(wanted, TIMEOUT, || async {
             self.all().into_iter().find(|one| one == wanted)
@@ -113,33 +121,150 @@ async fn failovers_cause_no_duplicates() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_survivor_reports_the_loss_of_the_quorum_and_its_return() {
     let mut cluster = Cluster::of(4).await.unwrap();
-    let log = Log::set_up(&cluster, "--only no-quorum --after 4s", "").await;
+    let log = Log::set_up(
+        &cluster,
+        "--only no-quorum,node-down --after 4s --repeat 10s",
+        "",
+    )
+    .await;
     cluster.wait_until_converged().await.unwrap();
     cluster.kill(0);
-    cluster.kill(1);
+    log.until("new node-down n1").await;
+    // A sender that is killed during a delivery causes a duplicate.
+    cluster.stop(1).unwrap();
     log.until("new no-quorum cluster").await;
+    // Alertmanager resolves what is not repeated.
+    let reminders = log.count("reminder node-down n1");
+    wait::until_true("a reminder", TIMEOUT, || {
+        log.count("reminder node-down n1") > reminders
+    })
+    .await
+    .unwrap();
     cluster.repair().unwrap();
     log.until("resolved no-quorum cluster").await;
-    assert_eq!(log.all().len(), 2, "{:?}", log.all());
+    for once in [
+        "new node-down n1",
+        "new no-quorum cluster",
+        "resolved no-quorum cluster",
+    ] {
+        assert_eq!(log.count(once), 1, "{:?}", log.all());
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_is_reported_although_nothing_can_be_recorded() {
-    let Some(disk) = SmallDisk::mount(64) else {
+    let Some(disk) = SmallDisk::mount(192) else {
         return;
     };
     let options = ClusterOptions {
-        nodes: 1,
         parent: Some(disk.path().to_owned()),
         ..ClusterOptions::default()
     };
-    let cluster = Cluster::start_with(options).await.unwrap();
-    let log = Log::set_up(&cluster, "--only disk-full --after 0s", "").await;
+    let mut cluster = Cluster::start_with(options).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let log = Log::set_up(
+        &cluster,
+        "--only disk-full,disk-nearly-full,node-down --after 0s",
+        "",
+    )
+    .await;
+    cluster.wait_until_converged().await.unwrap();
     let filler = disk.fill(2 << 20).unwrap();
-    log.until("new disk-full n1").await;
-    until_found(&cluster.client().await.unwrap(), "disk-nearly-full").await;
+    for name in ["n1", "n2", "n3"] {
+        log.until(&format!("new disk-full {name}")).await;
+        log.until(&format!("new disk-nearly-full {name}")).await;
+    }
+    // The next sender knows what was sent.
+    let leader = cluster.leader(&client).await.unwrap();
+    cluster.stop(leader).unwrap();
+    log.until(&format!("new node-down {}", cluster.name(leader)))
+        .await;
     fs::remove_file(filler).unwrap();
-    log.until("resolved disk-full n1").await;
+    log.until(&format!(
+        "resolved disk-full {}",
+        cluster.name((leader + 1) % 3)
+    ))
+    .await;
+    assert_eq!(log.count("new disk-full n1"), 1, "{:?}", log.all());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_full_store_is_reported_once() {
+    if holdfast_tests::nightly::skips() {
+        return;
+    }
+    let cluster = Cluster::of(1).await.unwrap();
+    let client = cluster.client_waiting(TIMEOUT).await.unwrap();
+    let log = Log::set_up(
+        &cluster,
+        "--only store-nearly-full --after 0s --repeat 10s",
+        "",
+    )
+    .await;
+    alert(&cluster, "silence --for 2h").await.success();
+    let mut keys = (0..).map(|number| format!("filler/{number}"));
+    for bytes in [1 << 20, 1 << 14, 1] {
+        while client
+            .put(keys.next().unwrap(), "x".repeat(bytes))
+            .await
+            .is_ok()
+        {}
+    }
+    assert_eq!(
+        until_found(&client, "store-nearly-full").await.severity,
+        Severity::Critical
+    );
+    alert(&cluster, "silence --end").await.success();
+    log.until("reminder store-nearly-full state").await;
+    assert_eq!(log.count("new store-nearly-full state"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silence_holds_without_a_quorum_and_what_remains_is_sent_at_its_end() {
+    let mut cluster = Cluster::of(2).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let log = Log::set_up(&cluster, "--only no-quorum --after 4s", "").await;
+    for (line, is_silenced) in [
+        ("--for 2h", true),
+        ("--end", false),
+        ("log --for 15s", true),
+    ] {
+        alert(&cluster, &format!("silence {line}")).await.success();
+        assert_eq!(
+            alert(&cluster, "list")
+                .await
+                .success()
+                .contains("silenced until"),
+            is_silenced
+        );
+    }
+    let end = client.alerts().list().await.unwrap()[0]
+        .silenced_until
+        .unwrap();
+    cluster.wait_until_converged().await.unwrap();
+    let leader = cluster.leader(&client).await.unwrap();
+    cluster.kill(leader);
+    log.until("new no-quorum cluster").await;
+    assert!(UNIX_EPOCH.elapsed().unwrap() >= Duration::from_millis(end.as_millis()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_keeps_failing_is_reported_and_does_not_hold_up_scripts() {
+    let mut cluster = Cluster::start().await.unwrap();
+    let log = Log::set_up(&cluster, "--only node-flapping --after 0s", "").await;
+    let begun = Instant::now();
+    while log.all().is_empty() {
+        assert!(begun.elapsed() < TIMEOUT, "no alert");
+        cluster.stop(2).unwrap();
+        cluster.run(2).unwrap();
+        cluster.wait_until_converged().await.unwrap();
+        // Its time to live.
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    assert_eq!(log.all(), ["new node-flapping n3"]);
+    let itself = cluster.context_file_through(2).unwrap();
+    let status = kvctl(&itself, &["status", "--wait", "healthy"]).await;
+    assert!(status.success().contains("node-flapping"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -171,6 +296,7 @@ async fn a_failed_delivery_is_a_finding_and_is_repeated() {
         .await
         .unwrap();
     until_found(&client, "alert-failed").await;
+    alert(&cluster, "silence --for 2h").await.success();
     for name in ["pager", "log"] {
         alert(&cluster, &format!("remove {name}")).await.success();
     }
@@ -215,6 +341,10 @@ async fn invalid_settings_are_refused_with_advice() {
         ),
         ("rule a --only node-dwn", 2, "node-down"),
         ("rule a --repeat 1s", 2, "10s"),
+        ("silence a", 2, "--for"),
+        ("silence a --for 31d", 2, "30d"),
+        ("silence a --for 2h", 1, "no receiver a"),
+        ("silence --end", 1, "kvctl alert set"),
         ("rule a", 1, "no receiver a"),
         ("test a", 1, "no receiver a"),
         ("remove a", 1, "no receiver a"),
@@ -228,6 +358,7 @@ async fn invalid_settings_are_refused_with_advice() {
     for line in [
         &["alert", "list"][..],
         &["alert", "test", "a"],
+        &["alert", "silence", "a", "--for", "2h"],
         &["alert", "set", "a", "command", "x"],
     ] {
         kvctl(&shop, line).await.fails(1, &["may not"]);

@@ -12,6 +12,7 @@ mod blocking;
 mod ca_rotation;
 #[cfg(debug_assertions)]
 mod clocks;
+mod clones;
 mod completion;
 mod conditions;
 mod config;

@@ -302,6 +302,8 @@ async fn members_and_the_status_are_printed_as_documented() {
     assert_eq!(status["problems"], json!([]));
     user.checked("alert set", &["alert", "set", "a", "command", "missing"])
         .await;
+    user.checked("alert silence", &["alert", "silence", "--for", "2h"])
+        .await;
     user.checked("alert list", &["alert", "list"]).await;
 }
 

@@ -49,10 +49,12 @@ pub struct ReceiverStatus {
     pub is_secret: bool,
     /// The rule in use.
     pub rule: AlertRule,
-    /// When the leader last delivered a notification, in cluster time.
+    /// When it last got a notification, in cluster time.
     pub delivered_at: Option<Timestamp>,
     /// Why the last delivery failed, or what is wrong with its settings.
     pub problem: Option<String>,
+    /// When its [silence](AlertsClient::silence) ends, in cluster time.
+    pub silenced_until: Option<Timestamp>,
 }
 
 /// The result of a test notification.
@@ -119,9 +121,31 @@ impl AlertsClient {
         self.change(name, [put]).await
     }
 
+    /// Holds back the notifications of a receiver for 1 s to 30 days from now, instead of any earlier silence. What
+    /// still holds at the end is sent then.
+    pub async fn silence(&self, name: &ReceiverName, length: Duration) -> Result<(), AlertError> {
+        if !(Duration::from_secs(1)..=MAX_SILENCE).contains(&length) {
+            return Err(invalid("a silence must last 1s to 30d"));
+        }
+        let length = Value::Integer(length.as_millis() as i64);
+        self.change(name, [Operation::put(&name.silence_key(), length)])
+            .await
+    }
+
+    /// Ends the silence of a receiver, if it has one.
+    pub async fn end_silence(&self, name: &ReceiverName) -> Result<(), AlertError> {
+        self.change(name, [Operation::delete(&name.silence_key())])
+            .await
+    }
+
     /// Removes a receiver with its rule.
     pub async fn remove(&self, name: &ReceiverName) -> Result<(), AlertError> {
-        let keys = [name.receiver_key(), name.rule_key(), name.ledger_key()];
+        let keys = [
+            name.receiver_key(),
+            name.rule_key(),
+            name.ledger_key(),
+            name.silence_key(),
+        ];
         self.change(name, keys.each_ref().map(Operation::delete))
             .await
     }
@@ -142,6 +166,8 @@ impl AlertsClient {
             rule: serde_json::from_str(&wire.rule).unwrap_or_default(),
             delivered_at: (wire.delivered_at_ms != 0)
                 .then(|| Timestamp::from_millis(wire.delivered_at_ms)),
+            silenced_until: (wire.silenced_until_ms != 0)
+                .then(|| Timestamp::from_millis(wire.silenced_until_ms)),
             problem: Some(wire.problem).filter(|problem| !problem.is_empty()),
         });
         Ok(receivers.collect())
@@ -186,5 +212,6 @@ fn invalid(why: impl Into<String>) -> AlertError {
     AlertError::Invalid(why.into())
 }
 
+const MAX_SILENCE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// Longer than a node waits for a receiver.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);

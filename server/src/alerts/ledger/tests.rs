@@ -6,6 +6,8 @@ struct Receiver {
     ledger: Ledger,
     absences: Absences,
     is_broken: bool,
+    retry_after: Option<Duration>,
+    sender: u64,
 }
 
 impl Receiver {
@@ -15,16 +17,24 @@ impl Receiver {
             .iter()
             .map(|(id, severity)| Finding::new(id, *severity, "n2", "", ""));
         let (findings, now_ms) = (findings.collect::<Vec<_>>(), second * 1_000);
-        let alerts = self
-            .ledger
-            .due(&self.rule, &findings, |_| true, &mut self.absences, now_ms);
+        let alerts = self.ledger.due(
+            &self.rule,
+            &findings,
+            NodeId(self.sender),
+            &mut self.absences,
+            now_ms,
+        );
         if !alerts.is_empty() {
             let result = if self.is_broken {
-                Err(String::new())
+                Err(Undelivered {
+                    retry_after: self.retry_after,
+                    ..Undelivered::default()
+                })
             } else {
                 Ok(())
             };
-            self.ledger.record(&alerts, result, now_ms);
+            self.ledger
+                .record(&alerts, result, NodeId(self.sender), now_ms);
         }
         alerts.iter().map(|alert| alert.change).collect()
     }
@@ -102,4 +112,60 @@ fn the_claim_of_another_node_delays_a_notification_but_does_not_lose_it() {
     receiver.ledger.claimed_until_ms = 90_000;
     assert_eq!(receiver.at(89, &[SLOW]), []);
     assert_eq!(receiver.at(90, &[SLOW]), [Change::Began]);
+}
+
+#[test]
+fn an_outage_resolves_nothing_and_repeats_everything() {
+    let mut receiver = Receiver::default();
+    let outage = [("no-quorum", Severity::Critical)];
+    receiver.at(60, &[SLOW]);
+    assert_eq!(receiver.at(100, &outage), [Change::Began]);
+    assert_eq!(receiver.at(5 * HOUR, &outage), [Change::Continues; 2]);
+}
+
+#[test]
+fn only_a_pause_that_the_receiver_asks_for_binds_other_senders() {
+    for (asked, next) in [
+        (None, 61),
+        (Some(1_800), 1_860),
+        (Some(u64::MAX), HOUR + 60),
+    ] {
+        let mut receiver = Receiver {
+            is_broken: true,
+            retry_after: asked.map(Duration::from_secs),
+            ..Receiver::default()
+        };
+        receiver.at(60, &[SLOW]);
+        receiver.sender = 2;
+        assert_eq!(
+            (61..2 * HOUR).find(|at| !receiver.at(*at, &[SLOW]).is_empty()),
+            Some(next)
+        );
+    }
+}
+
+#[test]
+fn copies_from_both_sides_of_a_partition_merge() {
+    let (mut left, mut right) = (Receiver::default(), Receiver::default());
+    left.at(1_000, &[SLOW]);
+    right.ledger = left.ledger.clone();
+    // With a clock that is behind.
+    left.at(100, &[]);
+    assert_eq!(left.at(160, &[]), [Change::Resolved]);
+    assert_eq!(right.at(1_200, &[SLOW, DOWN]), [Change::Began]);
+    left.ledger.merge(right.ledger.clone());
+    right.ledger.merge(left.ledger.clone());
+    assert_eq!(left.ledger, right.ledger);
+    assert!(matches!(&left.ledger.firing[..], [only] if only.id == DOWN.0));
+}
+
+#[test]
+fn a_ledger_without_versions_is_continued() {
+    let json = r#"{"firing":[{"id":"disk-slow","subject":"n2","severity":"warning","since_ms":0,"sent_at_ms":1}],
+        "delivered_at_ms":1,"claimed_until_ms":0,"failure":{"why":"","attempts":1,"retry_at_ms":2}}"#;
+    let mut receiver = Receiver {
+        ledger: serde_json::from_str(json).unwrap(),
+        ..Receiver::default()
+    };
+    assert_eq!(receiver.at(60, &[SLOW, DOWN]), [Change::Began]);
 }

@@ -130,6 +130,8 @@ pub(crate) const METHODS: &[(&str, Required)] = &[
     ("holdfast.peer.v1.Node/RenewCertificate", Required::Node),
     ("holdfast.peer.v1.Node/Clock", Required::Node),
     ("holdfast.peer.v1.Node/ExchangeAddresses", Required::Node),
+    ("holdfast.peer.v1.Node/ExchangeLedger", Required::Node),
+    ("holdfast.peer.v1.Node/CheckInstance", Required::Node),
     ("holdfast.peer.v1.Node/Status", Required::Node),
     ("holdfast.peer.v1.Node/ChangeMembership", Required::Node),
     ("holdfast.peer.v1.Node/AuditTail", Required::Node),

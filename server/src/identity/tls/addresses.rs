@@ -31,7 +31,7 @@ impl PeerAddresses {
     }
 
     /// Where to look for a peer: at its address in the member list, and wherever it was announced.
-    pub(super) fn of(&self, name: &str, listed: &str) -> Vec<Arc<str>> {
+    pub(crate) fn of(&self, name: &str, listed: &str) -> Vec<Arc<str>> {
         let mut found: Vec<Arc<str>> = vec![listed.into()];
         let all = self.0.lock();
         let announced = all.get(name).into_iter().flatten();

@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use super::provider;
 
 /// Verifies the signature of a handshake.
-pub(super) fn verify(
+pub(crate) fn verify(
     message: &[u8],
     certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
@@ -19,8 +19,8 @@ pub(super) fn verify(
     verify_tls13_signature(message, certificate, signature, algorithms)
 }
 
-/// Like [`verify`], for TLS 1.2, which only the etcd port offers.
-pub(super) fn verify_tls12(
+/// Like [`verify`], for TLS 1.2, which only the etcd port and alerts use.
+pub(crate) fn verify_tls12(
     message: &[u8],
     certificate: &CertificateDer<'_>,
     signature: &DigitallySignedStruct,
@@ -35,7 +35,7 @@ pub(super) fn reject_tls12() -> Result<HandshakeSignatureValid, Error> {
 }
 
 /// The supported signature schemes.
-pub(super) fn schemes() -> Vec<SignatureScheme> {
+pub(crate) fn schemes() -> Vec<SignatureScheme> {
     provider()
         .signature_verification_algorithms
         .supported_schemes()

@@ -23,9 +23,9 @@ async fn until_printed(servers: &Process, wanted: &str) {
         .unwrap_or_else(|error| panic!("{error}: {}", printed()));
 }
 
-async fn start_servers(folder: &Path, ports: [u16; 4]) -> Process {
+async fn start_servers(folder: &Path, ports: [u16; 5]) -> Process {
     let request = "req -x509 -newkey rsa:2048 -nodes -keyout server.key -out server.crt -subj /CN=server \
-                   -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE";
+                   -addext subjectAltName=IP:127.0.0.1,DNS:localhost";
     succeed(
         Command::new("openssl")
             .args(request.split(' '))
@@ -47,9 +47,13 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
     if succeed(Command::new(PYTHON).args(["-c", "import aiosmtpd"])).is_err() {
         return println!("skipped: it needs a mail server; apt-get install python3-aiosmtpd");
     }
+    let ports @ [https, starttls, smtps, plain, http] = ports::free();
+    let proxy = format!("http://ann:hunter%32@127.0.0.1:{http}");
     let environment = vec![
-        ("HOLDFAST_LOG", "info,ureq=trace".to_owned()),
-        ("NO_PROXY", "127.0.0.1".to_owned()),
+        ("HOLDFAST_LOG", "info,hyper=trace".to_owned()),
+        ("https_proxy", proxy.clone()),
+        ("http_proxy", proxy),
+        ("no_proxy", "example.com, 127.0.0.0/8".to_owned()),
     ];
     let options = ClusterOptions {
         nodes: 2,
@@ -61,7 +65,6 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
     recovery::set_up(&cluster.context_file(), &folder.join("shares"))
         .await
         .unwrap();
-    let ports @ [https, starttls, smtps, plain] = ports::free();
     let servers = start_servers(&folder, ports).await;
     let web = format!("https://127.0.0.1:{https}");
     fs::write(folder.join("password"), "\u{feff}hunter2\r\n").unwrap();
@@ -90,6 +93,15 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
             format!("{} --user ann {password}", mail("smtp", starttls)),
             "MAIL smtp@example.com login Holdfast test",
         ),
+        (
+            format!("webhook https://localhost:{https}/c"),
+            &format!("CONNECT localhost:{https} Basic YW5uOmh1bnRlcjI="),
+        ),
+        (
+            format!("webhook http://localhost:{http}/d"),
+            &format!("POST http://localhost:{http}/d"),
+        ),
+        (format!("webhook http://127.0.0.1:{http}/e"), "POST /e"),
         (mail("smtps", smtps), "MAIL smtps@example.com anonymous"),
         (
             mail("smtp+plain", plain),
@@ -114,6 +126,8 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
         ("slack --url-file ~/url".to_owned(), "certificate"),
         (format!("slack --url-file ~/moved {ca}"), "302"),
         (mail("smtp", starttls), "certificate"),
+        (mail("smtps", smtps), "certificate"),
+        (format!("webhook {web}/busy {ca}"), "limits the rate"),
         (
             format!("{} --user ann {password}", mail("smtp", plain)),
             "STARTTLS",
@@ -141,6 +155,40 @@ async fn webhooks_and_mail_arrive_over_tls_and_credentials_stay_secret() {
         .output()
         .unwrap();
     assert_eq!(found.status.code(), Some(1), "{found:?}");
+
+    let partly = format!(
+        "{},gone@example.com,last@example.com",
+        mail("smtp+plain", plain)
+    );
+    for (name, receiver) in [
+        ("partly", partly),
+        ("busy", format!("webhook {web}/busy/rule {ca}")),
+    ] {
+        alert(&cluster, &format!("set {name} {receiver}"))
+            .await
+            .success();
+        alert(
+            &cluster,
+            &format!("rule {name} --only client-rejected --after 0s --repeat 13s"),
+        )
+        .await
+        .success();
+    }
+    let _reporter = reject(&cluster.client().await.unwrap(), "a/");
+    // A reminder follows only a delivery that counts. By then, a failed one has usually been repeated.
+    until_printed(
+        &servers,
+        "MAIL smtp+plain@example.com last@example.com anonymous Holdfast test, still",
+    )
+    .await;
+    let printed = fs::read_to_string(servers.log()).unwrap();
+    assert_eq!(printed.matches("POST /busy/rule None").count(), 1);
+    assert!(
+        alert(&cluster, "list")
+            .await
+            .success()
+            .contains("refused gone@example.com (550)")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,11 +2,12 @@
 
 mod rule;
 mod set;
+mod silence;
 
 use std::process::ExitCode;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use holdfast_client::{AlertError, ReceiverName};
+use holdfast_client::{AlertError, AlertsClient, ReceiverName};
 use serde_json::json;
 
 use crate::{convert::time, error::CommandError, session::Session};
@@ -22,6 +23,7 @@ pub(crate) struct Alert {
 enum Action {
     Set(set::Set),
     Rule(rule::Rule),
+    Silence(silence::Silence),
     /// List the receivers with their rules and last deliveries
     List,
     /// Send a test notification from each node; exits with 1 unless all are delivered
@@ -41,6 +43,7 @@ impl Alert {
         match self.action {
             Action::Set(set) => set.run(session).await?,
             Action::Rule(rule) => rule.run(session).await?,
+            Action::Silence(silence) => silence.run(session).await?,
             Action::List => list(session).await?,
             Action::Test { name } => return test(session, name).await,
             Action::Remove { name } => {
@@ -63,6 +66,7 @@ async fn list(session: &Session) -> Result<(), CommandError> {
                 "rule": receiver.rule,
                 "delivered_at": receiver.delivered_at.map(time::rfc3339),
                 "problem": receiver.problem,
+                "silenced_until": receiver.silenced_until.map(time::rfc3339),
             })
         });
         return session
@@ -74,10 +78,14 @@ async fn list(session: &Session) -> Result<(), CommandError> {
         return Ok(());
     }
     let rows = receivers.into_iter().map(|receiver| {
+        let mut rule = rule::describe(&receiver.rule);
+        if let Some(until) = receiver.silenced_until {
+            rule += &format!("; silenced until {} UTC", time::short(until));
+        }
         [
             receiver.name,
             receiver.destination,
-            rule::describe(&receiver.rule),
+            rule,
             receiver.delivered_at.map(time::short).unwrap_or_default(),
             receiver.problem.unwrap_or_default(),
         ]
@@ -90,20 +98,8 @@ async fn list(session: &Session) -> Result<(), CommandError> {
 
 async fn test(session: &Session, name: Option<ReceiverName>) -> Result<ExitCode, CommandError> {
     let alerts = session.connect().await?.alerts();
-    let names: Vec<ReceiverName> = match name {
-        Some(name) => vec![name],
-        None => alerts
-            .list()
-            .await?
-            .iter()
-            .flat_map(|receiver| receiver.name.parse())
-            .collect(),
-    };
-    if names.is_empty() {
-        return Err(CommandError::failed(NO_RECEIVERS));
-    }
     let mut results = Vec::new();
-    for name in names {
+    for name in named_or_all(&alerts, name).await? {
         let deliveries = alerts.test(&name).await?.into_iter();
         results
             .extend(deliveries.map(|delivery| (name.to_string(), delivery.node, delivery.problem)));
@@ -124,6 +120,20 @@ async fn test(session: &Session, name: Option<ReceiverName>) -> Result<ExitCode,
             .rows(["RECEIVER", "FROM", "RESULT"], rows.collect())?;
     }
     Ok(ExitCode::from(u8::from(has_failed)))
+}
+
+async fn named_or_all(
+    alerts: &AlertsClient,
+    name: Option<ReceiverName>,
+) -> Result<Vec<ReceiverName>, CommandError> {
+    if let Some(name) = name {
+        return Ok(vec![name]);
+    }
+    let receivers = alerts.list().await?;
+    if receivers.is_empty() {
+        return Err(CommandError::failed(NO_RECEIVERS));
+    }
+    Ok(receivers.iter().flat_map(|one| one.name.parse()).collect())
 }
 
 fn done(session: &Session, name: &ReceiverName, result: &str) -> Result<(), CommandError> {

@@ -30,6 +30,12 @@ impl ReceiverName {
         self.key("rules")
     }
 
+    /// The key of its silence: a number of milliseconds, which count from the write.
+    #[doc(hidden)]
+    pub fn silence_key(&self) -> Key {
+        self.key("silences")
+    }
+
     /// The key in which the leader records what it has sent.
     #[doc(hidden)]
     pub fn ledger_key(&self) -> Key {

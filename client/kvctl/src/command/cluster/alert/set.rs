@@ -34,7 +34,7 @@ pub(super) struct Set {
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 
-    /// CA certificates (PEM) to trust instead of those of the nodes' systems
+    /// CAs, or the receiver's own certificate (PEM), to trust instead of the CAs of the nodes' systems
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
 

@@ -1,0 +1,119 @@
+//! Chooses the proxy for a URL from environment variables, by the rules of curl.
+
+use std::net::IpAddr;
+
+use http::Uri;
+
+/// The proxy for `url`, if it needs one.
+pub(super) fn choose(
+    url: &Uri,
+    variable: impl Fn(&str) -> Option<String>,
+) -> Result<Option<Uri>, String> {
+    let first = |names: &[&'static str]| {
+        let mut set = names
+            .iter()
+            .filter_map(|name| Some((*name, variable(name)?)));
+        set.find(|(_, value)| !value.is_empty())
+    };
+    if first(&["no_proxy", "NO_PROXY"]).is_some_and(|(_, list)| is_listed(host(url), &list)) {
+        return Ok(None);
+    }
+    let specific = match is_https(url) {
+        true => first(&["https_proxy", "HTTPS_PROXY"]),
+        false => first(&["http_proxy"]),
+    };
+    let Some((name, mut proxy)) = specific.or_else(|| first(&["all_proxy", "ALL_PROXY"])) else {
+        return Ok(None);
+    };
+    if !proxy.contains("://") {
+        proxy.insert_str(0, "http://");
+    }
+    let proxy: Uri = proxy.parse().unwrap_or_default();
+    match proxy.scheme_str() {
+        Some("http" | "https") => Ok(Some(proxy)),
+        _ => Err(format!(
+            "{name} of the node is not an HTTP proxy; write http://HOST:PORT, or list the receiver in NO_PROXY"
+        )),
+    }
+}
+
+/// Without the brackets of an IPv6 address.
+pub(super) fn host(url: &Uri) -> &str {
+    url.host().unwrap_or_default().trim_matches(['[', ']'])
+}
+
+pub(super) fn is_https(url: &Uri) -> bool {
+    url.scheme_str() == Some("https")
+}
+
+fn is_listed(host: &str, list: &str) -> bool {
+    let dotted = |name: &str| format!(".{}", name.trim_matches('.').to_ascii_lowercase());
+    list.split([',', ' ', '\t'])
+        .any(|entry| match host.parse() {
+            _ if entry == "*" => true,
+            Ok(address) => is_in_network(address, entry) == Some(true),
+            Err(_) => dotted(host).ends_with(&dotted(entry.trim_start_matches("*."))),
+        })
+}
+
+/// `network` is an address with an optional `/BITS`.
+fn is_in_network(address: IpAddr, network: &str) -> Option<bool> {
+    let (start, bits) = network.split_once('/').unwrap_or((network, ""));
+    let start: IpAddr = start.trim_matches(['[', ']']).parse().ok()?;
+    let equal_bits = match (address, start) {
+        (IpAddr::V4(a), IpAddr::V4(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        (IpAddr::V6(a), IpAddr::V6(b)) => (a.to_bits() ^ b.to_bits()).leading_zeros(),
+        _ => return None,
+    };
+    Some(address == start || equal_bits >= bits.parse().ok()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn chosen(url: &str, environment: &str) -> Result<String, String> {
+        let variable = |name: &str| {
+            let mut all = environment.split(' ').filter_map(|one| one.split_once('='));
+            Some(all.find(|one| one.0 == name)?.1.to_owned())
+        };
+        let proxy = choose(&url.parse().unwrap(), variable)?;
+        Ok(host(&proxy.unwrap_or_default()).to_owned())
+    }
+
+    #[test]
+    fn the_scheme_selects_the_variable() {
+        for (url, environment, proxy) in [
+            ("http://a", "HTTPS_PROXY=p HTTP_PROXY=q", ""),
+            ("http://a", "http_proxy=p:3128 ALL_PROXY=q", "p"),
+            ("https://a", "http_proxy=p", ""),
+            ("https://a", "HTTPS_PROXY=p https_proxy=http://u:x@q", "q"),
+            ("https://a", "https_proxy= ALL_PROXY=p", "p"),
+            ("https://a", "ALL_PROXY=socks5://p NO_PROXY=a", ""),
+        ] {
+            assert_eq!(chosen(url, environment).unwrap(), proxy, "{environment}");
+        }
+        let error = chosen("http://a", "ALL_PROXY=socks5://u:hunter2@p").unwrap_err();
+        assert!(error.contains("ALL_PROXY") && !error.contains("hunter2"));
+    }
+
+    #[test]
+    fn exceptions_are_domains_and_networks() {
+        let list = "Example.com, .corp,,10.0.0.0/8 192.0.2.1,fd00::/8,::1,2.3";
+        for host in [
+            "example.com.",
+            "a.EXAMPLE.com",
+            "corp",
+            "a.corp",
+            "10.9.8.7",
+            "192.0.2.1",
+            "fd12::1",
+            "::1",
+        ] {
+            assert!(is_listed(host, list), "{host}");
+        }
+        for host in ["notexample.com", "com", "11.0.0.1", "192.0.2.3", "::2"] {
+            assert!(!is_listed(host, list) && is_listed(host, "*"), "{host}");
+        }
+    }
+}

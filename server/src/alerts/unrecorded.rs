@@ -1,0 +1,82 @@
+//! Ledgers that the store has not accepted yet. The nodes keep them in memory and exchange them directly.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use holdfast_client::ReceiverName;
+use holdfast_core::State;
+use holdfast_proto::{Revision, peer::v1::AlertLedger};
+use holdfast_raft::PeerNode;
+use parking_lot::Mutex;
+
+use super::{ledger::Ledger, stored};
+use crate::context::{NodeContext, peers::request_within};
+
+/// This node's copies.
+#[derive(Default)]
+pub(crate) struct UnrecordedLedgers(Mutex<BTreeMap<ReceiverName, Ledger>>);
+
+impl UnrecordedLedgers {
+    /// Adds the copy of a peer, and returns the result.
+    pub(crate) fn exchange(&self, name: &ReceiverName, json: &str) -> AlertLedger {
+        if let Ok(ledger) = serde_json::from_str(json) {
+            self.add(name, ledger);
+        }
+        self.to_wire(name)
+    }
+
+    pub(super) fn add(&self, name: &ReceiverName, ledger: Ledger) {
+        self.0.lock().entry(name.clone()).or_default().merge(ledger);
+    }
+
+    pub(super) fn contains(&self, name: &ReceiverName) -> bool {
+        self.0.lock().contains_key(name)
+    }
+
+    /// All that this node knows, with the revision of the stored part.
+    pub(super) fn merged(&self, state: &State, name: &ReceiverName) -> (Ledger, Option<Revision>) {
+        let (mut ledger, revision) = stored::ledger(state, name);
+        ledger.merge(self.0.lock().get(name).cloned().unwrap_or_default());
+        (ledger, revision)
+    }
+
+    /// Drops the copies that add nothing to the store, and those of removed receivers.
+    pub(super) fn forget_recorded(&self, state: &State) {
+        self.0.lock().retain(|name, copy| {
+            let (stored, _) = stored::ledger(state, name);
+            let mut merged = stored.clone();
+            merged.merge(copy.clone());
+            merged.pruned() != stored && state.get(name.receiver_key().as_bytes()).is_some()
+        });
+    }
+
+    fn to_wire(&self, name: &ReceiverName) -> AlertLedger {
+        AlertLedger {
+            receiver: name.to_string(),
+            json: self
+                .0
+                .lock()
+                .get(name)
+                .map(Ledger::to_json)
+                .unwrap_or_default(),
+        }
+    }
+}
+
+/// Sends this node's copy to peers, and adds theirs.
+pub(super) async fn share(context: &NodeContext, name: &ReceiverName, peers: &[PeerNode]) {
+    let exchanges = peers.iter().map(|peer| async move {
+        let mut client = context.peers.client(peer).ok()?;
+        let request = request_within(context.ledgers.to_wire(name), TIMEOUT);
+        let answer = tokio::time::timeout(TIMEOUT, client.exchange_ledger(request)).await;
+        serde_json::from_str(&answer.ok()?.ok()?.get_ref().json).ok()
+    });
+    for ledger in futures::future::join_all(exchanges)
+        .await
+        .into_iter()
+        .flatten()
+    {
+        context.ledgers.add(name, ledger);
+    }
+}
+
+const TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,0 +1,118 @@
+//! Refuses to start a member that already runs elsewhere.
+//!
+//! This happens before the node listens, so whatever responds as this member is another process. A node that reaches
+//! nobody starts, as all do after a power loss; [`crate::tasks::addresses`] then repeats the check.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use holdfast_proto::{
+    peer::v1::node_client::NodeClient,
+    v1::{self, cluster_client::ClusterClient},
+};
+use tokio::time::{Instant, timeout_at};
+use tonic::Code;
+
+use super::StartError;
+use crate::{context::instance::Instance, dir::NodeDir};
+
+/// What a node knows about the member that starts.
+enum Answer {
+    RunsAt(String),
+    Down,
+}
+
+pub(super) async fn check(dir: &NodeDir, instance: &Instance) -> Result<(), StartError> {
+    if dir.is_first_start() {
+        return Ok(());
+    }
+    // A folder that was refused before also asks, so that the finding lasts as long as the attempts.
+    let refusal = match find_other(dir, instance).await? {
+        Some(other) => Some(dir.mark_cloned(&other)),
+        None => dir.cloned(),
+    };
+    refusal.map_or(Ok(()), |why| Err(StartError::Cloned(why)))
+}
+
+/// Asks the peers, and whatever is at this member's own addresses.
+async fn find_other(dir: &NodeDir, instance: &Instance) -> Result<Option<String>, StartError> {
+    let (own, advertise) = (
+        dir.configuration().name.as_str(),
+        &dir.configuration().advertise,
+    );
+    let mut nodes = BTreeSet::from_iter(dir.last_members());
+    let has_moved = nodes
+        .iter()
+        .any(|(name, address)| name == own && address != advertise);
+    nodes.insert((own.to_owned(), advertise.clone()));
+    nodes.extend(dir.moved_peers()?);
+    let mut pending_peers = nodes.iter().filter(|(name, _)| name != own).count();
+    let mut answers = FuturesUnordered::new();
+    for (name, address) in &nodes {
+        answers.push(async move {
+            (
+                name != own,
+                ask_while_silent(dir, instance, name, address).await,
+            )
+        });
+    }
+    let timeout = Instance::CHECK_TIMEOUT * if has_moved { 2 } else { 1 };
+    let (mut deadline, mut other, mut has_answer) = (Instant::now() + timeout, None, false);
+    loop {
+        // An ordinary restart does not wait for machines that are off.
+        if !has_moved && (has_answer || pending_peers == 0) {
+            deadline = deadline.min(Instant::now() + GRACE);
+        }
+        let Ok(Some((is_peer, answer))) = timeout_at(deadline, answers.next()).await else {
+            return Ok(other);
+        };
+        pending_peers -= usize::from(is_peer);
+        has_answer |= answer.is_some();
+        if let Some(Answer::RunsAt(address)) = answer {
+            other = Some(address);
+        }
+    }
+}
+
+/// A quick failure means that nothing listens. A slow one may come from a node that is overloaded.
+async fn ask_while_silent(
+    dir: &NodeDir,
+    instance: &Instance,
+    name: &str,
+    address: &str,
+) -> Option<Answer> {
+    loop {
+        let begun = Instant::now();
+        let answer = ask(dir, instance, name, address).await;
+        if answer.is_some() || begun.elapsed() < SLOW_FAILURE {
+            return answer;
+        }
+    }
+}
+
+async fn ask(dir: &NodeDir, instance: &Instance, name: &str, address: &str) -> Option<Answer> {
+    let channel = instance.connect(name, address)?;
+    let request = instance.check_request(dir, true);
+    let other = match NodeClient::new(channel.clone())
+        .check_instance(request)
+        .await
+    {
+        Ok(answer) => answer.get_ref().refused.then(|| answer.into_inner().other),
+        // An older version still shows whom it reaches.
+        Err(status) if status.code() == Code::Unimplemented => {
+            let request = v1::StatusRequest { local: false };
+            let status = ClusterClient::new(channel).status(request).await.ok()?;
+            let rows = status.into_inner().members.into_iter();
+            rows.filter(|row| row.reachable)
+                .filter_map(|row| row.member)
+                .find(|member| member.id == dir.configuration().id.0)
+                .map(|member| member.address)
+        }
+        Err(_) => return None,
+    };
+    Some(other.map_or(Answer::Down, Answer::RunsAt))
+}
+
+const SLOW_FAILURE: Duration = Duration::from_secs(1);
+/// How long further answers are awaited after the first.
+const GRACE: Duration = Duration::from_millis(200);
