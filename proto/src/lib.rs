@@ -22,6 +22,8 @@ pub mod lease;
 pub mod limits;
 pub mod member;
 pub mod request;
+#[doc(hidden)]
+pub mod revert;
 pub mod revision;
 pub mod time;
 pub mod value;

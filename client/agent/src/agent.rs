@@ -2,7 +2,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use holdfast_client::{Client, ClientOptions, Context, Place, default_instance};
+use holdfast_client::{Client, ClientOptions, Context, MemberFile, Place, default_instance};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,
@@ -24,9 +24,13 @@ pub(crate) struct Agent {
 
 impl Agent {
     /// Does not connect yet.
-    pub(crate) fn new(settings: &Settings) -> Result<Self, CommandError> {
+    pub(crate) fn new(settings: &Settings, is_dry_run: bool) -> Result<Self, CommandError> {
         crate::logging::start();
-        let client = connect(settings.context.as_deref())?;
+        let client = connect(
+            settings.context.as_deref(),
+            Some(&settings.state),
+            is_dry_run,
+        )?;
         let place = settings
             .roles
             .iter()
@@ -72,7 +76,11 @@ impl Agent {
 }
 
 /// Creates a client for a context, by default the user's own. Does not connect yet.
-pub(crate) fn connect(context: Option<&Path>) -> Result<Client, CommandError> {
+pub(crate) fn connect(
+    context: Option<&Path>,
+    state: Option<&Path>,
+    is_dry_run: bool,
+) -> Result<Client, CommandError> {
     let context = match context {
         Some(path) => Context::load(path)?,
         None => Context::discover()?,
@@ -81,7 +89,11 @@ pub(crate) fn connect(context: Option<&Path>) -> Result<Client, CommandError> {
         connections_per_endpoint: 1,
         ..ClientOptions::default()
     };
-    Ok(Client::lazy(&context, options)?)
+    let client = Client::lazy(&context, options)?;
+    let beside = context.file.as_ref().map(|file| file.with_file_name(""));
+    let folders = state.map(Path::to_owned).into_iter().chain(beside);
+    client.remember_members(MemberFile::new(&context.cluster, folders).writable(!is_dry_run));
+    Ok(client)
 }
 
 /// Waits for SIGTERM or SIGINT.

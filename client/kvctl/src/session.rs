@@ -1,8 +1,8 @@
 //! From a context file to a connected client.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::OnceLock, time::Duration};
 
-use holdfast_client::{Client, ClientOptions, Context, Origin};
+use holdfast_client::{Client, ClientOptions, Context, MemberFile, Origin};
 
 use crate::{
     arguments::{Common, Format},
@@ -16,18 +16,25 @@ use crate::{
 pub(crate) struct Session {
     pub(crate) common: Common,
     pub(crate) output: Output,
+    /// The first client, which may still be learning the members when the command ends.
+    client: OnceLock<Client>,
 }
 
 impl Session {
     pub(crate) fn new(common: Common) -> Self {
         let output = Output::new(common.output, common.quiet);
-        Self { common, output }
+        Self {
+            common,
+            output,
+            client: OnceLock::new(),
+        }
     }
 
     /// Connects to the cluster. Succeeds only if a server has responded.
     pub(crate) async fn connect(&self) -> Result<Client, CommandError> {
         let context = self.context()?;
-        let client = Client::with_options(&context, self.options()).await?;
+        let client = self.client_of(&context)?;
+        client.wait_for_server().await?;
         renewal::renew_if_due(&self.output, &context, &client).await;
         Ok(client)
     }
@@ -50,7 +57,24 @@ impl Session {
 
     /// Creates a client without connecting.
     pub(crate) fn client(&self) -> Result<Client, CommandError> {
-        Ok(Client::lazy(&self.context()?, self.options())?)
+        self.client_of(&self.context()?)
+    }
+
+    /// A client that remembers the members next to its context, or else in the user's state.
+    fn client_of(&self, context: &Context) -> Result<Client, CommandError> {
+        let client = Client::lazy(context, self.options())?;
+        let beside = context.file.as_ref().map(|file| file.with_file_name(""));
+        let folders = beside.into_iter().chain(state_folder());
+        client.remember_members(MemberFile::new(&context.cluster, folders));
+        self.client.get_or_init(|| client.clone());
+        Ok(client)
+    }
+
+    /// Gives the client a moment to save the members.
+    pub(crate) async fn close(&self) {
+        if let Some(client) = self.client.get() {
+            client.until_members_known().await;
+        }
     }
 
     pub(crate) fn is_json(&self) -> bool {
@@ -143,6 +167,16 @@ impl Session {
             ..defaults
         }
     }
+}
+
+fn state_folder() -> Option<PathBuf> {
+    let named = |name| {
+        std::env::var_os(name)
+            .map(PathBuf::from)
+            .filter(|path| path.is_absolute())
+    };
+    let state = named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")));
+    Some(state?.join("holdfast"))
 }
 
 /// Path of the agent's socket.

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
 use crate::{
-    ClientOptions, ConnectError, Context, ReadRouting,
+    ClientOptions, ConnectError, Context, MemberFile, ReadRouting,
     config::overrides::ClusterCa,
     reason::{self, FailureClass},
     transport::{
@@ -267,29 +267,50 @@ impl Client {
             timeout: self.timeout,
             attempt_timeout: self.inner.options.attempt_timeout,
             hedge: true,
+            transfer: Duration::ZERO,
+        }
+    }
+
+    /// Saves the members in a file, and tries those of an earlier run when an address of the context fails.
+    #[doc(hidden)]
+    pub fn remember_members(&self, file: MemberFile) {
+        self.nodes().remember_in(file);
+    }
+
+    /// Waits a moment for a member list that is on its way, before a program ends.
+    #[doc(hidden)]
+    pub async fn until_members_known(&self) {
+        let deadline = Instant::now() + self.options().hedge_after;
+        while self.inner.refreshing.load(Ordering::Acquire) && Instant::now() < deadline {
+            tokio::time::sleep(Duration::from_millis(1)).await;
         }
     }
 
     /// Contacts all nodes and returns when the first has responded.
-    async fn wait_for_server(&self) -> Result<(), ConnectError> {
+    #[doc(hidden)]
+    pub async fn wait_for_server(&self) -> Result<(), ConnectError> {
         let started = Instant::now();
         let mut rejected = None;
         let mut last = String::new();
         let mut pause = Duration::from_millis(20);
         while started.elapsed() < self.timeout {
-            let mut probes: FuturesUnordered<_> = self
-                .nodes()
-                .all()
-                .iter()
-                .map(|node| {
-                    let (client, node) = (self.clone(), Arc::clone(node));
-                    async move { client.probe(&node).await.map_err(|e| (node, e)) }
-                })
-                .collect();
+            let probe =
+                |node: Arc<Node>| async move { self.probe(&node).await.map_err(|e| (node, e)) };
+            let mut probes: FuturesUnordered<_> =
+                self.nodes().all().iter().cloned().map(probe).collect();
             let mut pending = false;
-            while let Some(response) = probes.next().await {
-                let Err((node, status)) = response else {
-                    return Ok(());
+            loop {
+                let response =
+                    tokio::time::timeout(self.options().hedge_after, probes.next()).await;
+                let failed = match response {
+                    Ok(Some(Ok(()))) => return Ok(()),
+                    Ok(None) => break,
+                    Ok(Some(Err(failed))) => Some(failed),
+                    Err(_) => None,
+                };
+                probes.extend(self.nodes().add_remembered().into_iter().map(probe));
+                let Some((node, status)) = failed else {
+                    continue;
                 };
                 if let Some(result) = self.agent_connected(&status) {
                     return result;
@@ -357,9 +378,14 @@ impl Client {
     async fn fetch_members(&self, node: &Arc<Node>) -> Result<(), tonic::Status> {
         let attempt = Attempt::new(node, self.options().attempt_timeout.min(self.timeout));
         let request = attempt.request(v1::MemberListRequest {});
+        let known_term = self.nodes().term();
         let response = attempt.cluster().member_list(request).await?.into_inner();
         self.nodes().record_response(node, Needs::Node);
         if let Some(header) = &response.header {
+            // A majority has confirmed this response.
+            if header.term < known_term {
+                self.nodes().forget_versions();
+            }
             self.nodes()
                 .apply_header(node, header, Some(response.leader));
         }

@@ -95,6 +95,9 @@ pub mod forward {
     pub use crate::{kv::entry::to_wire, transport::forward::*};
 }
 
+#[doc(hidden)]
+pub use transport::member_file::MemberFile;
+
 /// The previous path of [`coalescing_writer`].
 #[doc(hidden)]
 pub mod gather {

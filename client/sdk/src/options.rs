@@ -1,4 +1,4 @@
-//! Options of the client and of its requests. The defaults suit a cluster in one location.
+//! Options of the client and of its requests. The defaults suit round trips up to 250 ms.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -23,14 +23,16 @@ pub struct ClientOptions {
     /// Limit for a call with all its retries. Default 10 s; at most 5 minutes, since the store
     /// expires sessions that are idle for 10.
     pub request_timeout: Duration,
-    /// Limit for one attempt, before another node is tried. Default 3 s.
+    /// After this time a second attempt starts even if the node answers other requests. The first one goes on until
+    /// the limit of the call. Default 3 s.
     pub attempt_timeout: Duration,
     /// If a node sends no response at all for this long after an attempt started, a second node is
     /// asked with the same request id; the first response counts. Default 300 ms. A frozen or
     /// partitioned node delays one call by this much. It is then avoided for 1 s, 2 s, up to 8 s
-    /// (less a random part) before one call probes it.
+    /// (less a random part) before one call probes it. The delay grows with the size of the request, and to twice
+    /// the time that recent responses took.
     pub hedge_after: Duration,
-    /// Limit for connecting, including TLS. Default 1 s.
+    /// Limit for connecting, including TLS. Default 2.5 s.
     pub connect_timeout: Duration,
     /// Interval of HTTP/2 pings on an idle connection, and the limit for their responses. Default 3
     /// s.
@@ -52,7 +54,7 @@ impl Default for ClientOptions {
             request_timeout: Duration::from_secs(10),
             attempt_timeout: Duration::from_secs(3),
             hedge_after: Duration::from_millis(300),
-            connect_timeout: Duration::from_secs(1),
+            connect_timeout: Duration::from_millis(2_500),
             keep_alive: Duration::from_secs(3),
             connections_per_endpoint: 2,
             reads: ReadRouting::Spread,

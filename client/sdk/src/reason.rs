@@ -60,6 +60,8 @@ reasons! {
     Compacted = "compacted",
     /// The requested revision does not exist yet.
     Future = "future",
+    /// The cluster no longer has the history that a watch has seen; see [`crate::FleetClient::accept_revert`].
+    Reverted = "reverted",
     /// The lease does not exist. It may have expired.
     LeaseMissing = "lease_missing",
     /// A lease with this id already exists.

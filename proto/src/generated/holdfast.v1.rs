@@ -1615,6 +1615,33 @@ pub struct WatchCreate {
     /// maximum interval between progress messages; 0: 10 s
     #[prost(uint64, tag = "5")]
     pub progress_ms: u64,
+    /// absent: nothing is compared
+    #[prost(message, optional, tag = "6")]
+    pub seen: ::core::option::Option<WatchSeen>,
+}
+/// What a client knows about the range. If the cluster's history contradicts it, the watch is refused with the reason
+/// "reverted", and `holdfast-found` has the time at which an operator last accepted a revert.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchSeen {
+    /// the client knows the range up to this revision
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// there was no change after this revision, up to `revision`
+    #[prost(uint64, tag = "2")]
+    pub unchanged_since: u64,
+    /// the newest known version, which may be a deletion; empty: none
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "4")]
+    pub modified: u64,
+    #[prost(uint64, tag = "5")]
+    pub at_ms: u64,
+    /// sum of the digests of all versions at `revision`; absent: the client has no copy
+    #[prost(fixed64, optional, tag = "6")]
+    pub digest: ::core::option::Option<u64>,
+    /// if a revert was accepted after this time, a snapshot replaces the refusal
+    #[prost(uint64, tag = "7")]
+    pub accepted_after_ms: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchProgressRequest {}
@@ -3665,16 +3692,19 @@ pub struct NodeReport {
     #[prost(uint64, repeated, tag = "18")]
     pub forked_from: ::prost::alloc::vec::Vec<u64>,
     /// random, new at each start; 0: an older version
-    #[prost(uint64, tag = "30")]
+    #[prost(uint64, tag = "19")]
     pub instance: u64,
     /// its last linearizable read failed
-    #[prost(bool, tag = "31")]
+    #[prost(bool, tag = "20")]
     pub lacks_quorum: bool,
     /// members that it has seen failing repeatedly
-    #[prost(uint64, repeated, tag = "32")]
+    #[prost(uint64, repeated, tag = "21")]
     pub flapping: ::prost::alloc::vec::Vec<u64>,
-    #[prost(message, repeated, tag = "33")]
+    #[prost(message, repeated, tag = "22")]
     pub clones: ::prost::alloc::vec::Vec<RefusedClone>,
+    /// newest revision that a client saw in a history that the cluster lost; 0: none
+    #[prost(uint64, tag = "23")]
+    pub lost_revision: u64,
 }
 /// The shortest of the last round trips to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -12,9 +12,11 @@
 //! 3. The caller's rights to the whole range are checked before every message.
 //! 4. A progress notification is never ahead of an event, and is sent only after a quorum has confirmed
 //!    that this node is up to date. So the watchers of a partitioned node notice that they lag.
+//! 5. A watch does not continue in another history than the one that its client has [seen].
 
 mod cursor;
 mod events;
+mod seen;
 
 use std::{
     collections::VecDeque,
@@ -123,10 +125,11 @@ impl Watcher {
         inbound: Streaming<v1::WatchRequest>,
     ) -> Result<Self, Status> {
         let range = convert::range(create.range)?;
+        let deadline = Instant::now() + BARRIER_TIMEOUT;
         if create.snapshot || create.from == 0 {
             // Start after every acknowledged write if possible. Without a quorum, the local state has to
             // do.
-            let fresh = context.barrier(Instant::now() + BARRIER_TIMEOUT).await;
+            let fresh = context.barrier(deadline).await;
             if let Err(status) = fresh {
                 tracing::debug!(%status, "a watch starts without a quorum");
             }
@@ -135,10 +138,14 @@ impl Watcher {
         context
             .permit(&caller, Instant::now() + BARRIER_TIMEOUT, check)
             .await?;
+        let starts_over = match create.seen {
+            Some(seen) => seen::verify(&context, &caller, range.clone(), seen, deadline).await?,
+            None => false,
+        };
         let watched = range.clone();
         let store = context.replica.store();
         let revisions = store.revisions();
-        let cursor = if create.snapshot {
+        let cursor = if create.snapshot || starts_over {
             Cursor::from_snapshot(range, create.previous, store.view())
         } else {
             let from = match create.from {
@@ -158,12 +165,17 @@ impl Watcher {
         let created = Body::Created(v1::WatchCreated {
             from: cursor.from(),
         });
+        let mut outbox = VecDeque::from([created]);
+        if starts_over && !create.snapshot {
+            let compacted = cursor.from();
+            outbox.push_back(Body::Compacted(v1::WatchCompacted { compacted }));
+        }
         Ok(Self {
             context,
             caller,
             range: watched,
             cursor,
-            outbox: VecDeque::from([created]),
+            outbox,
             inbound: Some(inbound),
             revisions,
             timer,

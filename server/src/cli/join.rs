@@ -238,9 +238,12 @@ async fn ask_one(
 /// Whether a retry, perhaps at another node, may succeed. The request id makes it safe.
 fn refusal(status: &Status) -> Failure {
     match status.code() {
-        Code::Unavailable | Code::Aborted | Code::DeadlineExceeded | Code::Cancelled => {
-            Failure::TryAnother(status.message().to_owned())
-        }
+        // `Unknown`: the connection broke.
+        Code::Unknown
+        | Code::Unavailable
+        | Code::Aborted
+        | Code::DeadlineExceeded
+        | Code::Cancelled => Failure::TryAnother(status.message().to_owned()),
         _ => {
             let reason = status.metadata().get("holdfast-reason");
             let reason = reason

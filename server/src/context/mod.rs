@@ -15,6 +15,7 @@ pub(crate) mod leader;
 pub(crate) mod outage;
 pub(crate) mod peers;
 pub(crate) mod renewals;
+pub(crate) mod reverts;
 pub(crate) mod session;
 pub(crate) mod stalls;
 pub(crate) mod traffic;
@@ -94,6 +95,7 @@ pub(crate) struct NodeContext {
     /// What needed attention a moment ago.
     pub(crate) findings: Findings,
     pub(crate) traffic: Traffic,
+    pub(crate) reverts: reverts::Reverts,
     /// The schemas that services published, ready to check changes.
     pub(crate) schemas: Schemas,
     /// Cancelled when the node starts to stop, which ends long waits.

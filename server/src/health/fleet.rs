@@ -3,7 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use holdfast_client::{Severity::Warning, certificates::CertificateName};
+use holdfast_client::{
+    Severity::{Critical, Warning},
+    certificates::CertificateName,
+};
 use holdfast_core::State;
 use holdfast_proto::{KeyRange, Timestamp, v1};
 
@@ -35,6 +38,25 @@ pub(super) fn findings(state: &State, now: Timestamp, has_quorum: bool) -> Vec<F
     groups
         .map(|((prefix, id), instances)| finding(id, prefix, &instances))
         .collect()
+}
+
+/// Clients wait because they know a history that the cluster has lost.
+pub(super) fn reverted(status: &v1::StatusResponse) -> Option<Finding> {
+    let reports = status.members.iter().filter_map(|row| row.report.as_ref());
+    let lost = reports.map(|report| report.lost_revision).max();
+    let lost = lost.filter(|lost| *lost > 0)?;
+    let description = format!(
+        "clients have seen a history up to revision {lost} that the cluster no longer has, as after a return of all \
+         nodes to snapshots; they keep their values and receive no changes"
+    );
+    let solution = "kvctl fleet accept-revert # after writing again what was lost";
+    Some(Finding::new(
+        "cluster-reverted",
+        Critical,
+        "cluster",
+        description,
+        solution,
+    ))
 }
 
 /// The newest revision under a prefix that every client has had time to apply and report.

@@ -48,6 +48,7 @@ pub(crate) async fn check(
                 .recovery()
                 .and_then(|key| cluster::recovery(key.verified_at, now)),
         );
+        findings.extend(fleet::reverted(&status));
         findings.extend(expiry::findings(&context, &state));
         findings.extend(fleet::findings(&state, now, *context.quorum.borrow()));
         findings.extend(processes::findings(&status));

@@ -270,6 +270,7 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
             .every_seconds
             .saturating_mul(1_000),
         backup_drilled_at_ms: context.backups.drilled_at_ms(),
+        lost_revision: context.read(|state| context.reverts.lost_revision(state)),
         reads: context.traffic.reads(),
         writes: context.traffic.writes(),
     }

@@ -200,6 +200,7 @@ impl Node {
             stalls: Stalls::default(),
             findings: Findings::default(),
             traffic: Traffic::default(),
+            reverts: Default::default(),
             schemas: Schemas::default(),
             closing: CancellationToken::new(),
         });
@@ -236,6 +237,7 @@ impl Node {
         tasks.spawn(tasks::quorum::run(context.clone()));
         tasks.spawn(tasks::addresses::run(context.clone(), dir.clone()));
         tasks.spawn(tasks::clocks::run(context.clone()));
+        tasks.spawn(tasks::member_file::run(context.clone(), dir.clone()));
         tasks.spawn(tasks::keyring::run(context.clone()));
         tasks.spawn(tasks::backup::run(context.clone(), backups));
         tasks.spawn(tasks::monitoring::run(context.clone()));

@@ -12,6 +12,7 @@ pub(crate) mod clocks;
 pub(crate) mod divergence;
 pub(crate) mod keyring;
 pub(crate) mod leader;
+pub(crate) mod member_file;
 pub(crate) mod membership;
 pub(crate) mod monitoring;
 pub(crate) mod quorum;

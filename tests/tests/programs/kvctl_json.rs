@@ -451,6 +451,8 @@ async fn the_fleet_is_printed_as_documented() {
     let forget = ["fleet", "forget", "web/", "--instance", "i1"];
     let forgotten = user.checked("fleet forget", &forget).await;
     assert_eq!(forgotten, json!({"forgotten": 1}));
+    user.checked("fleet accept-revert", &["fleet", "accept-revert"])
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -19,7 +19,7 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
     if check.online && problems.is_empty() {
         let mut settings = Settings::load(&check.config)?;
         let sets = std::mem::take(&mut settings.sets);
-        let mut agent = Agent::new(&settings)?;
+        let mut agent = Agent::new(&settings, true)?;
         agent.supervisor.mirrors = Arc::new(MirrorPool::in_memory(agent.client.clone()));
         for set in sets.into_iter().map(Arc::new) {
             let built = super::render::build(&agent, &set, &Record::default()).await?;

@@ -26,7 +26,7 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
     let place = place(&exec)?;
     let instance = instance(&exec, &place);
     let place = place.instance(&instance);
-    let client = agent::connect(exec.context.as_deref())?;
+    let client = agent::connect(exec.context.as_deref(), exec.state.as_deref(), false)?;
     let mut signals = Signals::listen().map_err(|error| {
         CommandError::new(
             Exit::Failed,
@@ -133,4 +133,4 @@ fn instance(exec: &Exec, place: &Place) -> String {
 }
 
 /// How long kvagent waits for the cache to be written after the command has ended.
-const CACHE_TIMEOUT: Duration = Duration::from_secs(2);
+const CACHE_TIMEOUT: Duration = Duration::from_secs(5);

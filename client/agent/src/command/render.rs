@@ -17,7 +17,7 @@ use crate::{
 pub(crate) async fn run(render: &Render) -> Result<ExitCode, CommandError> {
     let mut settings = Settings::load(&render.config)?;
     let sets = select_sets(&mut settings, &render.sets)?;
-    let mut agent = Agent::new(&settings)?;
+    let mut agent = Agent::new(&settings, render.dry_run)?;
     if render.dry_run || render.once {
         // A single run must use the cluster's current values, or fail.
         agent.supervisor.mirrors = Arc::new(MirrorPool::in_memory(agent.client.clone()));

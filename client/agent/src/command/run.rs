@@ -9,7 +9,7 @@ use crate::{
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
     let mut settings = Settings::load(&run.config)?;
-    let agent = Agent::new(&settings)?;
+    let agent = Agent::new(&settings, false)?;
     let sets = std::mem::take(&mut settings.sets);
     let sets: Vec<_> = sets.into_iter().map(Arc::new).collect();
     let socket = match settings.socket.take() {

@@ -53,7 +53,7 @@ impl EnvironmentWatcher {
             settle,
         };
         let (environment, problem) = this.environment().await?;
-        let state = this.state(environment, problem);
+        let state = this.state(environment, problem.or_else(|| this.feed.reverted()));
         Ok((this, state))
     }
 

@@ -51,6 +51,8 @@ pub(crate) struct Reconciler {
     pub(super) expiry_noticed: Option<ExpiryNotice>,
     /// Whether the cluster lacks the certificate but knows of no deletion, so that its files stay.
     pub(super) is_missing_undeleted: bool,
+    /// Set while the cluster has lost the history of the values. It explains every other problem.
+    reverted: Option<String>,
     statuses: Statuses,
     pub(super) status: SetStatus,
 }
@@ -82,6 +84,7 @@ impl Reconciler {
             takes_turns: false,
             expiry_noticed: None,
             is_missing_undeleted: false,
+            reverted: None,
             statuses,
             status,
         };
@@ -181,6 +184,7 @@ impl Reconciler {
         let values = feed.values().await;
         self.status.confirmed = Instant::now().checked_sub(feed.age());
         self.status.is_offline = feed.is_offline();
+        self.reverted = feed.reverted();
         let values = match values {
             Ok(values) => Arc::new(values),
             Err(not_ready) => {
@@ -189,6 +193,9 @@ impl Reconciler {
         };
         self.remove_if_deleted(&values).await;
         let revision = values.revision;
+        if values.is_confirmed {
+            self.lower_revision(revision).await;
+        }
         let installed = self.record.installed.as_ref();
         let may_be_older = !values.is_confirmed
             && installed.is_some_and(|installed| revision < installed.revision);
@@ -208,6 +215,19 @@ impl Reconciler {
             self.report_problem(0, problem);
         }
         self.notice_expiry();
+    }
+
+    /// After an accepted revert, the installed revision would hide that the set is behind, and outrank the cache.
+    async fn lower_revision(&mut self, newest: u64) {
+        self.status.revision = self.status.revision.min(newest);
+        if let Some(installed) = &mut self.record.installed
+            && installed.revision > newest
+        {
+            installed.revision = newest;
+            if let Err(why) = self.save_record().await {
+                self.report_problem(0, why);
+            }
+        }
     }
 
     async fn build(&self, values: &Arc<Values>) -> Result<DesiredSet, String> {
@@ -260,7 +280,7 @@ impl Reconciler {
 
     fn clear_problem(&mut self) {
         self.rejected = None;
-        self.status.problem = None;
+        self.status.problem = self.reverted.clone();
         self.status.waits_for = None;
         self.status.offered = 0;
         self.publish();
@@ -277,6 +297,7 @@ impl Reconciler {
 
     /// Reports why the set is not up to date. `offered` is the revision that was not installed, or 0.
     pub(super) fn report_problem(&mut self, offered: u64, why: String) {
+        let why = self.reverted.clone().unwrap_or(why);
         if self.status.problem.as_ref() != Some(&why) {
             tracing::warn!(set = %self.settings.name, why, "a set is not up to date");
         }

@@ -77,7 +77,12 @@ pub(super) async fn reveal(
 ) -> Result<Response<Bytes>, Status> {
     let mut request: v1::RevealRequest =
         access::decode(&message).map_err(|denial| denial.status(caller))?;
+    // A specific version is the same everywhere.
+    let is_local = request.consistency() == v1::Consistency::Local || request.revision != 0;
     let permitted = match request.reason.trim() {
+        "" if is_local => {
+            check_reason_is_optional(shared, &request, timeout.min(LOCAL_TIMEOUT)).await
+        }
         "" => check_reason_is_optional(shared, &request, timeout).await,
         _ => Ok(()),
     };
@@ -85,8 +90,6 @@ pub(super) async fn reveal(
         "" => caller.peer.to_string(),
         reason => format!("{}: {reason}", caller.peer),
     };
-    // A specific version is the same everywhere.
-    let is_local = request.consistency() == v1::Consistency::Local || request.revision != 0;
     request.reason = reason;
     let message = request.encode_to_vec().into();
     let response = match permitted {
@@ -136,7 +139,7 @@ async fn check_reason_is_optional(
         is_local: false,
         waits: false,
         is_isolated: false,
-        timeout: timeout.min(LOCAL_TIMEOUT),
+        timeout,
     };
     let path = PathAndQuery::from_static("/holdfast.v1.Access/Can");
     let response = send(shared, &path, question.encode_to_vec().into(), how).await?;
@@ -264,5 +267,5 @@ pub(super) fn api_metadata(metadata: &MetadataMap) -> MetadataMap {
 }
 
 /// How long a server may take if the agent can answer from a mirror instead.
-pub(super) const LOCAL_TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const LOCAL_TIMEOUT: Duration = Duration::from_secs(2);
 const OUTAGE_TIMEOUT: Duration = Duration::from_millis(300);

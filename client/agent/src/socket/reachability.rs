@@ -125,4 +125,4 @@ pub(super) fn show_age(duration: Duration) -> String {
 }
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -16,7 +16,7 @@ pub(super) fn of(metadata: &MetadataMap, default_timeout: Duration) -> Duration 
 
 /// The limit of the SDK: after this time, the store may forget the session that prevents duplicate writes.
 const MAX_TIMEOUT: Duration = Duration::from_secs(300);
-const RESPONSE_TIME: Duration = Duration::from_millis(50);
+const RESPONSE_TIME: Duration = Duration::from_millis(200);
 
 #[cfg(test)]
 mod tests {
@@ -24,7 +24,7 @@ mod tests {
 
     #[test]
     fn timeout_leaves_time_for_the_response() {
-        for (text, expected_ms) in [("1S", 950), ("100m", 75), ("9H", 299_950), ("x", 950)] {
+        for (text, expected_ms) in [("1S", 800), ("100m", 75), ("9H", 299_800), ("x", 800)] {
             let mut metadata = MetadataMap::new();
             metadata.insert("grpc-timeout", text.parse().unwrap());
             let timeout = of(&metadata, Duration::from_secs(1));

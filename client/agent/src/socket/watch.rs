@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use holdfast_client::{
-    EventKind, Revision, Watch, WatchError, WatchEvent, WatchItem, WatchOptions,
+    EventKind, Reason, Revision, Watch, WatchError, WatchEvent, WatchItem, WatchOptions,
     forward::{refusal, to_wire},
 };
 use holdfast_proto::{
@@ -62,7 +62,10 @@ pub(super) fn start(
         give_up_after: None,
     };
     let session = WatchSession {
-        watch: shared.client.watch(range.clone(), options.clone()),
+        watch: shared
+            .client
+            .watch(range.clone(), options.clone())
+            .having_seen(create.seen),
         shared,
         range,
         options,
@@ -178,7 +181,12 @@ impl WatchSession {
         self.options.snapshot = false;
         self.options.from = Revision::new(revision + 1);
         let (range, options) = (self.range.clone(), self.options.clone());
-        self.watch = self.shared.client.watch(range, options);
+        let seen = view.seen(&range, freshness.age());
+        self.watch = self
+            .shared
+            .client
+            .watch(range, options)
+            .having_seen(Some(seen));
     }
 
     async fn send_snapshot(
@@ -251,7 +259,21 @@ impl WatchSession {
     }
 
     async fn end(&mut self, error: WatchError) {
-        self.fail(status(error)).await;
+        let is_reverted = matches!(
+            error,
+            WatchError::Refused {
+                reason: Reason::Reverted,
+                ..
+            }
+        );
+        let mut status = status(error);
+        if is_reverted {
+            let accepted_at_ms = self.watch.seen().accepted_after_ms;
+            status
+                .metadata_mut()
+                .insert("holdfast-found", accepted_at_ms.into());
+        }
+        self.fail(status).await;
     }
 
     async fn fail(&mut self, status: Status) {

@@ -23,6 +23,9 @@ pub(crate) enum NotReady {
     /// The prefixes have different revisions; all must reach this one.
     #[error("the set's prefixes are not at the same revision yet")]
     DifferentRevisions(u64),
+    /// Some prefixes are of a history that the cluster has lost, and others follow the cluster.
+    #[error("{0}")]
+    DifferentHistories(String),
     /// The plaintext of a secret has not arrived.
     #[error("the secret {key} has not been opened yet{why}")]
     SecretPending {
@@ -89,6 +92,12 @@ impl Feed {
         self.mirrors.iter().find_map(|(_, mirror)| mirror.problem())
     }
 
+    /// The problem of a mirror whose history the cluster has lost.
+    pub(crate) fn reverted(&self) -> Option<String> {
+        let mut mirrors = self.mirrors.iter().map(|(_, mirror)| mirror);
+        mirrors.find(|mirror| mirror.is_reverted())?.problem()
+    }
+
     /// How long ago the cluster last confirmed the values; `Duration::MAX` if it never did.
     pub(crate) fn age(&self) -> Duration {
         let ages = self.mirrors.iter().map(|(_, mirror)| mirror.age());
@@ -118,7 +127,7 @@ impl Feed {
                 ) => not_ready,
                 other => return other,
             };
-            if tokio::time::Instant::now() >= deadline {
+            if tokio::time::Instant::now() >= deadline || self.problem().is_some() {
                 return Err(not_ready);
             }
             if let NotReady::DifferentRevisions(revision) = not_ready {
@@ -134,11 +143,18 @@ impl Feed {
     }
 
     fn read(&self) -> Result<Values, NotReady> {
+        let reverted = self.reverted();
         let views: Vec<_> = self
             .mirrors
             .iter()
             .map(|(_, mirror)| mirror.view())
             .collect();
+        // Checked before and after the views were read, since mirrors change their history one by one.
+        if let Some(why) = reverted.or_else(|| self.reverted())
+            && !self.mirrors.iter().all(|(_, mirror)| mirror.is_reverted())
+        {
+            return Err(NotReady::DifferentHistories(why));
+        }
         // Each view is valid from its last change to its revision; a common revision must be in all ranges.
         let revision = views.iter().map(|view| view.revision()).min().unwrap_or(0);
         let since = views.iter().map(|view| view.changed()).max().unwrap_or(0);
@@ -163,7 +179,9 @@ impl Feed {
             return Ok(Item::Sealed);
         }
         let found = mirror.secret(entry.key.as_bytes());
-        let this = found.filter(|found| found.entry().modified == entry.modified);
+        let this = found.filter(|found| {
+            (found.entry().modified, found.entry().at) == (entry.modified, entry.at)
+        });
         this.map(Item::Revealed)
             .ok_or_else(|| NotReady::SecretPending {
                 key: entry.key.to_string(),
@@ -175,7 +193,7 @@ impl Feed {
     }
 }
 
-/// How long changes may take to arrive in all mirrors before it is reported as a problem.
-const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long changes may take to arrive in all mirrors before it is reported as a problem. Longer than a failover.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const CONFIRMATION_MAX_AGE: Duration = Duration::from_secs(60);

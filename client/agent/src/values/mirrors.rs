@@ -202,4 +202,4 @@ impl PooledMirror {
 /// Reason in the audit log.
 const REASON: &str = "kvagent provides it to services of this node";
 /// How long to wait for a server before using the cache.
-const SERVER_TIMEOUT: Duration = Duration::from_secs(2);
+const SERVER_TIMEOUT: Duration = Duration::from_secs(3);

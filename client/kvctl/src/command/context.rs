@@ -20,7 +20,7 @@ enum Action {
     Show,
     /// Write the addresses of all members into the context file
     ///
-    /// With only one address in it, commands fail while that node is down.
+    /// kvctl and kvagent remember the members without this; a service without a cache does not.
     Refresh {
         /// Ask this node, if none in the context file responds, for instance because all nodes have moved
         #[arg(long = "endpoint", value_name = "HOST:PORT")]

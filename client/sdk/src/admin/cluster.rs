@@ -233,7 +233,15 @@ impl ClusterClient {
 
     /// Returns the own status of each known node, requested concurrently.
     pub async fn status_each(&self) -> Vec<(String, Result<Status, ReadError>)> {
-        let nodes = self.client.nodes().all();
+        let nodes = self.client.nodes();
+        let mut each = self.ask_each(&nodes.all()).await;
+        if each.iter().all(|(_, status)| status.is_err()) {
+            each.extend(self.ask_each(&nodes.add_remembered()).await);
+        }
+        each
+    }
+
+    async fn ask_each(&self, nodes: &[Arc<Node>]) -> Vec<(String, Result<Status, ReadError>)> {
         let requests = nodes.iter().map(|node| async {
             let status = self.ask_local(node).await;
             (node.address().to_owned(), status)

@@ -5,10 +5,13 @@ mod queue;
 mod report;
 mod reporter;
 
-use std::{collections::HashMap, time::Duration};
+use std::{
+    collections::HashMap,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
-use holdfast_proto::{Timestamp, limits, v1};
+use holdfast_proto::{Revision, Timestamp, Value, limits, revert::ACCEPTED_KEY, v1};
 
 pub use self::{
     instance::default_instance,
@@ -177,6 +180,15 @@ impl FleetClient {
             })
             .await?;
         Ok(response.message.forgotten)
+    }
+
+    /// Accepts the cluster's present state after all nodes have returned to an older one. Mirrors, configurations and
+    /// agents that know the lost history then replace their values, also those that start later. It does not apply to
+    /// later reverts. Needs `write` on the key `holdfast/revert-accepted`.
+    pub async fn accept_revert(&self) -> Result<Revision, WriteError> {
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = Value::Integer(now.as_millis() as i64);
+        Ok(self.client.put(ACCEPTED_KEY, now).await?.revision)
     }
 
     /// Lists the identities that may sign emergency overrides: `client/NAME`.

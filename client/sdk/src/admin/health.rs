@@ -184,6 +184,7 @@ impl Finding {
         "certificate-expiring",
         "certificate-not-renewed",
         "certificate-not-served",
+        "cluster-reverted",
         "client-silent",
         "client-stale",
         "client-rejected",

@@ -25,6 +25,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use holdfast_proto::{KeyRange, v1};
 use holdfast_seal::SymmetricKey;
 
 pub use self::writer::CacheStatus;
@@ -194,6 +195,15 @@ impl Cache {
 }
 
 impl CachedState {
+    /// What a server compares with its history.
+    pub(crate) fn seen(&self) -> v1::WatchSeen {
+        // If the clock went back, only a future acceptance counts.
+        self.view.seen(
+            &KeyRange::all(),
+            self.confirmed_at.elapsed().unwrap_or_default(),
+        )
+    }
+
     /// Upper bound of the time since it was current.
     pub(crate) fn age(&self) -> Duration {
         // If the clock went back, the age is not known.

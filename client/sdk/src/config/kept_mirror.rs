@@ -5,8 +5,8 @@ use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinSet};
 
 use crate::{
-    CacheError, CacheStatus, Client, Mirror, MirrorOptions, MirrorReveal, ReadError, Secret,
-    StartPolicy,
+    CacheError, CacheStatus, Client, Mirror, MirrorOptions, MirrorReveal, ReadError, Reason,
+    Secret, StartPolicy, WatchError,
     config::{
         cache::{
             CacheLocation, CacheWriter, CachedState, SaveRequest, ServerRequirements, StartError,
@@ -282,13 +282,20 @@ impl StateSource for MirrorSource<'_> {
     fn load_from_cache(
         &mut self,
         saved: &CachedState,
-        _instead: Option<KeptMirrorError>,
+        server_error: Option<KeptMirrorError>,
     ) -> Result<Started, KeptMirrorError> {
         let options = self.options.clone();
+        let problem = match server_error {
+            Some(KeptMirrorError::Read(ReadError::Refused {
+                reason: reason @ Reason::Reverted,
+                message,
+            })) => Some(WatchError::Refused { reason, message }),
+            _ => None,
+        };
         Ok(Started {
             mirror: self
                 .client
-                .mirror_from(self.prefix.to_owned(), options, saved),
+                .mirror_from(self.prefix.to_owned(), options, saved, problem),
             is_kept: true,
         })
     }
@@ -321,12 +328,12 @@ async fn cache_states(
     let mut newest = None;
     loop {
         let now = mirror.snapshot();
-        let changed = now.view.changed();
+        let content = now.view.content_id();
         // A state from a server is written even if it equals the cached one, since it is then
         // confirmed.
-        if !std::mem::take(&mut is_kept) && newest != Some(changed) && now.is_complete() {
+        if !std::mem::take(&mut is_kept) && newest != Some(content) && now.is_complete() {
             requests.send_replace(Some(SaveRequest::of(&now)));
-            newest = Some(changed);
+            newest = Some(content);
         }
         if !changes.changed().await {
             return;

@@ -26,7 +26,7 @@ pub(crate) use self::{
     secret_fetcher::{RevealedSecret, Secrets},
     snapshot::{ChangeReceiver, MirrorSnapshot, SecretSnapshot},
 };
-use crate::{Entry, Origin, Secret, WatchError, transport::response_meta::ResponseMeta};
+use crate::{Entry, Origin, Reason, Secret, WatchError, transport::response_meta::ResponseMeta};
 
 /// The keys with one prefix, in memory. Clones share the data; updates stop when the last one is
 /// dropped.
@@ -127,7 +127,7 @@ struct Shared {
     secrets: ArcSwap<Secrets>,
     /// Why a secret cannot be revealed.
     reveal_problem: Mutex<Option<RevealProblem>>,
-    /// Notified after each attempt to reveal secrets.
+    /// Notified after each attempt to reveal secrets, and when a revert is noticed.
     secrets_checked: watch::Sender<()>,
 }
 
@@ -170,7 +170,7 @@ impl Mirror {
         let revealed = self.shared.secrets.load().get(key).cloned();
         let revealed = revealed.filter(|_| entry.is_secret())?;
         Some(MirroredSecret {
-            is_newest: revealed.entry.modified == entry.modified,
+            is_newest: revealed.entry.is_same_version(&entry),
             revealed,
             age,
         })
@@ -271,6 +271,12 @@ impl Mirror {
         });
         let opening = self.shared.reveal_problem.lock();
         following || opening.as_ref().is_some_and(|why| why.is_denied)
+    }
+
+    /// Whether the cluster has lost the history that this mirror followed. The mirror then keeps its state until
+    /// [`crate::FleetClient::accept_revert`].
+    pub fn is_reverted(&self) -> bool {
+        self.shared.is_reverted()
     }
 
     /// Subscribes to changes of keys, and with [`crate::MirrorOptions::reveal`] also of revealed
@@ -376,6 +382,16 @@ impl Shared {
                 Duration::from_micros(now.saturating_sub(at).max(0) as u64)
             }
         }
+    }
+
+    fn is_reverted(&self) -> bool {
+        matches!(
+            self.problem.borrow().as_deref(),
+            Some(WatchError::Refused {
+                reason: Reason::Reverted,
+                ..
+            })
+        )
     }
 
     /// When the state was last known to be current.

@@ -56,7 +56,7 @@ pub struct Observer {
     election: Election,
     responses: Option<Streaming<v1::LeaderResponse>>,
     /// The last delivered version; `None` before the first response.
-    seen: Option<Option<Revision>>,
+    seen: Option<Option<(Revision, crate::Timestamp)>>,
     failures: u32,
 }
 
@@ -190,7 +190,7 @@ impl Observer {
             let leader = leader.map_err(|error| WatchError::Invalid {
                 message: error.to_string(),
             })?;
-            let version = leader.as_ref().map(|entry| entry.modified);
+            let version = leader.as_ref().map(|entry| (entry.modified, entry.at));
             // A new connection repeats the current state.
             if self.seen != Some(version) {
                 self.seen = Some(version);

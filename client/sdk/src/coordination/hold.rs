@@ -148,7 +148,7 @@ impl Client {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let lease = self.grant_lease(options.ttl).await?;
-        let queued = QueuedRequest::new(lease, name, options.wait);
+        let mut queued = QueuedRequest::new(lease, name, options.wait);
         loop {
             let write = self.begin_write();
             let message = message(queued.request(write.id().into()));
@@ -161,6 +161,21 @@ impl Client {
                 response = asked => response,
                 () = queued.lease.lost() => return Err(queued.lost()),
             };
+            // A short wait can end before a slow cluster has said whether the lock is free. Ask without waiting then,
+            // under a new lease, since the server may still be removing the old request.
+            if matches!(
+                response,
+                Err(Failure::Unknown { .. } | Failure::Unreachable { .. })
+            ) && queued.is_timed_out()
+                && queued.wait.is_some_and(|wait| !wait.is_zero())
+            {
+                let started = queued.started;
+                queued.lease.revoke().await?;
+                let lease = self.grant_lease(options.ttl).await?;
+                queued = QueuedRequest::new(lease, name, Some(Duration::ZERO));
+                queued.started = started;
+                continue;
+            }
             if let Some((token, key)) = queued.check_response(response)?.and_then(T::granted) {
                 return queued.end(self, token, key);
             }
@@ -210,8 +225,9 @@ impl QueuedRequest {
             route: Route::Leader,
             needs: Needs::Majority,
             attempt_timeout: wait,
-            timeout: wait + client.options().connect_timeout,
+            timeout: wait + RESPONSE_TIME,
             hedge: false,
+            transfer: Duration::ZERO,
         }
     }
 
@@ -291,3 +307,5 @@ fn deadline_as_default<T: Default>(
 /// detected much earlier, by HTTP/2 pings.
 const MAX_WAIT: Duration = Duration::from_secs(600);
 const MIN_WAIT: Duration = Duration::from_millis(50);
+/// For the response at the end of a wait.
+const RESPONSE_TIME: Duration = Duration::from_millis(100);

@@ -158,7 +158,7 @@ impl Client {
     ) -> Result<Duration, Failure> {
         let mut call = self.write_call();
         call.timeout = within;
-        // Leaves time for three attempts before the lease expires.
+        // Leaves time to ask other nodes before the lease expires. The first attempt goes on meanwhile.
         call.attempt_timeout = call.attempt_timeout.min(ttl / 6).max(MIN_ATTEMPT_TIMEOUT);
         let response = self
             .call(call, |attempt| {

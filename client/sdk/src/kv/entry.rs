@@ -31,6 +31,11 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// Whether both are the same version of a key. A reverted cluster uses revisions again.
+    pub(crate) fn is_same_version(&self, other: &Self) -> bool {
+        (self.modified, self.at) == (other.modified, other.at)
+    }
+
     /// Whether the value is secret. `value` is then empty; see [`crate::SecretsClient::reveal`].
     pub fn is_secret(&self) -> bool {
         matches!(self.value, Some(Value::Sealed(_)))

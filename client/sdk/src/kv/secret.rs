@@ -15,6 +15,7 @@ use std::{fmt, time::Duration};
 
 use bytes::Bytes;
 use holdfast_proto::{Key, LeaseId, Revision, Value, limits, v1};
+use prost::Message as _;
 use zeroize::Zeroize as _;
 
 pub(crate) use plaintext::SECRET;
@@ -132,10 +133,13 @@ impl SecretsClient {
         };
         let response = self
             .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.secrets().put(request).await }
-            })
+            .call(
+                self.client.write_call().carrying(request.encoded_len()),
+                |attempt| {
+                    let request = attempt.request(request.clone());
+                    async move { attempt.secrets().put(request).await }
+                },
+            )
             .await
             .map_err(|failure| conflict_or(failure, options.expected, || key.clone()))?
             .message;

@@ -1,19 +1,25 @@
 //! Watches: every change of a range exactly once and in order, across failovers.
 
 mod connection;
+mod item;
+pub(crate) mod seen;
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::StreamExt as _;
 use holdfast_proto::{KeyRange, Revision, v1};
 use tonic::Status;
 
-use self::connection::Connection;
+pub use self::item::{EventKind, WatchEvent, WatchItem};
+use self::{connection::Connection, seen::Seen};
 use crate::{
     Client, Entry, WatchError, WatchOptions,
     error::Failure,
     kv::entry::{InvalidResponse, entries},
-    reason::{self, FailureClass, describe},
+    reason::{self, FailureClass, Reason, describe},
     transport::{
         circuit::jittered,
         node::{Needs, Node, Route},
@@ -21,57 +27,14 @@ use crate::{
     },
 };
 
-/// An item of a watch.
-#[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
-pub enum WatchItem {
-    /// Changes in order. A revision is never split over two items.
-    Events {
-        /// All changes up to and including this revision were delivered.
-        revision: u64,
-        /// One event for each changed key and revision.
-        events: Vec<WatchEvent>,
-    },
-    /// All changes up to and including this revision were delivered.
-    Progress {
-        /// The revision.
-        revision: u64,
-    },
-    /// Replaces all earlier state of the range. Sent first if a snapshot was requested, and after a
-    /// compaction removed the next revision.
-    Reset {
-        /// The revision of the entries.
-        revision: u64,
-        /// Ordered by key.
-        entries: Vec<Entry>,
-    },
-}
-
-/// A change of one key.
-#[derive(Clone, Debug, PartialEq)]
-pub struct WatchEvent {
-    /// The kind of change.
-    pub kind: EventKind,
-    /// The new version. For a deletion: key, revision, author, time and comment.
-    pub entry: Entry,
-    /// The previous version, if requested and still retained.
-    pub previous: Option<Entry>,
-}
-
-/// The kind of a change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EventKind {
-    /// A new version was written.
-    Put,
-    /// The key was deleted.
-    Delete,
-}
-
 /// An open watch. It ends when dropped.
 ///
 /// A watch keeps a cursor, the revision up to which everything was delivered. After a lost
 /// connection it continues from there at any node. If that revision was compacted in the meantime,
 /// the server sends the current state of the range, which is delivered as [`WatchItem::Reset`].
+///
+/// If the cluster has lost the history that was delivered, [`Watch::next`] fails with [`Reason::Reverted`]. After
+/// [`crate::FleetClient::accept_revert`], the next call returns a [`WatchItem::Reset`], whose revision may be lower.
 ///
 /// ```no_run
 /// use holdfast_client::{Client, WatchItem, WatchOptions};
@@ -95,6 +58,7 @@ pub struct Watch {
     range: KeyRange,
     options: WatchOptions,
     cursor: Cursor,
+    seen: Seen,
     connection: Option<Connection>,
     /// Entries of an incomplete snapshot.
     partial: Vec<Entry>,
@@ -102,6 +66,8 @@ pub struct Watch {
     incomplete: Vec<WatchEvent>,
     failing_since: Option<Instant>,
     failures: u32,
+    /// Connections that timed out since the last item. Each doubles the limits, since the link may only be slow.
+    timeouts: u32,
     /// The node of the last failure; others are tried first.
     avoid: Option<Arc<Node>>,
     /// When the current connection was requested.
@@ -128,6 +94,10 @@ impl Client {
                 (false, Some(from)) => Cursor::From(from.get()),
                 (false, None) => Cursor::Now,
             },
+            seen: Seen::from(v1::WatchSeen {
+                unchanged_since: options.from.map_or(0, |from| from.get() - 1),
+                ..v1::WatchSeen::default()
+            }),
             client: self.clone(),
             range,
             options,
@@ -136,6 +106,7 @@ impl Client {
             incomplete: Vec::new(),
             failing_since: None,
             failures: 0,
+            timeouts: 0,
             avoid: None,
             connecting_since: Instant::now(),
             agent_meta: None,
@@ -156,6 +127,13 @@ impl Watch {
                 }
             };
             if let Some(item) = self.apply(response).map_err(invalid)? {
+                self.timeouts = 0;
+                // An agent's sign of life says nothing about the cluster.
+                if self.agent_meta.is_none() || matches!(item, WatchItem::Reset { .. }) {
+                    self.seen.record(&item);
+                    self.seen
+                        .record_age(self.agent_meta.map(|meta| meta.age).unwrap_or_default());
+                }
                 return Ok(item);
             }
         }
@@ -166,7 +144,7 @@ impl Watch {
     /// has returned the snapshot.
     pub async fn established(&mut self) -> Result<Option<Revision>, WatchError> {
         while !self.connection.as_ref().is_some_and(|c| c.created) {
-            let received = match self.connect().await {
+            let received = match self.connect() {
                 Ok(connection) => match connection.next().await {
                     Some(received) => received,
                     None => {
@@ -211,8 +189,30 @@ impl Watch {
         }
     }
 
-    pub(crate) fn is_connected(&self) -> bool {
-        self.connection.is_some()
+    /// Continues only in the history of another watch or of a mirror. For the agent.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn having_seen(mut self, seen: Option<v1::WatchSeen>) -> Self {
+        if let Some(seen) = seen {
+            self.seen = seen.into();
+        }
+        self
+    }
+
+    /// What the next connection asks a server to compare. For the agent.
+    #[doc(hidden)]
+    pub fn seen(&self) -> &v1::WatchSeen {
+        &self.seen.wire
+    }
+
+    /// Continues with a snapshot from another node.
+    pub(crate) fn start_over(&mut self) {
+        self.change_node();
+        self.cursor = Cursor::Snapshot;
+    }
+
+    pub(crate) fn is_receiving_snapshot(&self) -> bool {
+        !self.partial.is_empty()
     }
 
     /// Whether the latest item comes from an agent that reached no server.
@@ -237,23 +237,37 @@ impl Watch {
     }
 
     async fn receive(&mut self) -> Result<v1::WatchResponse, Status> {
-        let timeout = self.options.progress * 3 + self.client.options().hedge_after;
+        let silence = self.options.progress * 3 + self.client.options().hedge_after;
+        let (silence, opening) = (self.extended(silence), self.opening_timeout());
         loop {
-            let connection = self.connect().await?;
+            let connection = self.connect()?;
+            let timeout = if connection.created {
+                silence
+            } else {
+                opening + silence
+            };
             match tokio::time::timeout(timeout, connection.next()).await {
                 Ok(Some(received)) => return received,
                 // The program had stopped reading.
                 Ok(None) => self.connection = None,
                 Err(_) => {
                     let why = format!("no response within {timeout:?}");
-                    return Err(Status::unavailable(why));
+                    return Err(Status::deadline_exceeded(why));
                 }
             }
         }
     }
 
+    fn opening_timeout(&self) -> Duration {
+        self.extended(self.client.options().attempt_timeout)
+    }
+
+    fn extended(&self, timeout: Duration) -> Duration {
+        timeout.saturating_mul(1 << self.timeouts.min(2))
+    }
+
     /// Returns the connection, or opens a new one.
-    async fn connect(&mut self) -> Result<&mut Connection, Status> {
+    fn connect(&mut self) -> Result<&mut Connection, Status> {
         if self.connection.is_none() {
             self.partial.clear();
             self.incomplete.clear();
@@ -266,7 +280,7 @@ impl Watch {
             self.avoid = Some(Arc::clone(&node));
             self.connecting_since = Instant::now();
             let create = self.create();
-            self.connection = Some(Connection::open(&self.client, node, create).await?);
+            self.connection = Some(Connection::open(node, create, self.opening_timeout()));
         }
         self.connection
             .as_mut()
@@ -282,6 +296,7 @@ impl Watch {
                 Cursor::Snapshot | Cursor::Now => 0,
             },
             previous: self.options.previous,
+            seen: (self.seen.wire.revision > 0).then(|| self.seen.wire.clone()),
             snapshot: self.cursor == Cursor::Snapshot,
             progress_ms: self.options.progress.as_millis() as u64,
         }
@@ -313,6 +328,9 @@ impl Watch {
                 // Keep the starting revision, so that a lost connection leaves no gap.
                 if self.cursor == Cursor::Now && created.from != 0 {
                     self.cursor = Cursor::From(created.from);
+                    self.seen.wire.revision = created.from - 1;
+                    self.seen.wire.unchanged_since = created.from - 1;
+                    self.seen.record_age(Duration::ZERO);
                 }
                 Ok(None)
             }
@@ -387,6 +405,12 @@ impl Watch {
         let since = *self.failing_since.get_or_insert_with(Instant::now);
         self.failures += 1;
         let nodes = self.client.nodes();
+        self.timeouts += u32::from(status.code() == tonic::Code::DeadlineExceeded);
+        if Reason::of(&status) == Reason::Reverted {
+            self.seen
+                .record_refusal(reason::found(&status).map_or(0, Revision::get));
+            nodes.forget_versions();
+        }
         let class = match &node {
             Some(node) => node.classify(&status),
             None => reason::classify(&status),
@@ -427,19 +451,6 @@ impl Watch {
     }
 }
 
-impl WatchEvent {
-    fn from_wire(wire: v1::Event) -> Result<Self, InvalidResponse> {
-        Ok(Self {
-            kind: match wire.r#type() {
-                v1::event::Type::Put => EventKind::Put,
-                v1::event::Type::Delete => EventKind::Delete,
-            },
-            entry: Entry::from_wire(wire.entry.ok_or(InvalidResponse("entry"))?)?,
-            previous: wire.previous.map(Entry::from_wire).transpose()?,
-        })
-    }
-}
-
 impl std::fmt::Debug for Watch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Watch")
@@ -455,5 +466,5 @@ fn invalid(error: InvalidResponse) -> WatchError {
     }
 }
 
-const MIN_BACKOFF: std::time::Duration = std::time::Duration::from_millis(20);
-const MAX_BACKOFF: std::time::Duration = std::time::Duration::from_secs(1);
+const MIN_BACKOFF: Duration = Duration::from_millis(20);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);

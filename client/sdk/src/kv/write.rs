@@ -3,6 +3,7 @@
 use std::fmt;
 
 use holdfast_proto::{Key, KeyRange, LeaseId, Revision, Value, v1};
+use prost::Message as _;
 
 use crate::{
     Client, DeleteOptions, Entry, PutOptions, Transacted, Transaction, WriteError,
@@ -97,10 +98,13 @@ impl Client {
             ignore_schemas: self.ignores_schemas,
         };
         let response = self
-            .call(self.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().put(request).await }
-            })
+            .call(
+                self.write_call().carrying(request.encoded_len()),
+                |attempt| {
+                    let request = attempt.request(request.clone());
+                    async move { attempt.kv().put(request).await }
+                },
+            )
             .await
             .map_err(|failure| conflict_or(failure, options.expected, || key.clone()))?;
         Ok(Written {
@@ -178,10 +182,13 @@ impl Client {
             ignore_schemas: self.ignores_schemas,
         };
         let response = self
-            .call(self.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().transact(request).await }
-            })
+            .call(
+                self.write_call().carrying(request.encoded_len()),
+                |attempt| {
+                    let request = attempt.request(request.clone());
+                    async move { attempt.kv().transact(request).await }
+                },
+            )
             .await?;
         Ok(Transacted::from_wire(response.message)?)
     }

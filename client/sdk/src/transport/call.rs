@@ -9,6 +9,7 @@
 //! 3. A node that is frozen or partitioned delays a call by
 //!    [`ClientOptions::hedge_after`](crate::ClientOptions), not by the whole timeout, and only one
 //!    call per period of its [circuit breaker](crate::transport::circuit).
+//! 4. A slow attempt is joined by a second one, not cancelled: repeating it would not be faster.
 
 use std::{
     future::{Future, poll_fn},
@@ -41,10 +42,23 @@ pub(crate) struct Call {
     pub(crate) needs: Needs,
     /// Limit for all attempts together.
     pub(crate) timeout: Duration,
-    /// Limit for one attempt.
+    /// When another attempt starts at the latest. Without `hedge`, the earlier one ends then.
     pub(crate) attempt_timeout: Duration,
     /// Ask a second node when the first is silent. Not for calls that block on purpose.
     pub(crate) hedge: bool,
+    /// How long the request may be on its way before silence means anything.
+    pub(crate) transfer: Duration,
+}
+
+impl Call {
+    /// For a request that may be large. Sent twice over a slow link, it would take twice as long.
+    pub(crate) fn carrying(self, bytes: usize) -> Self {
+        let transfer = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
+        Self {
+            transfer: transfer.min(self.timeout / 2),
+            ..self
+        }
+    }
 }
 
 /// A response with its origin and age.
@@ -77,6 +91,7 @@ struct AttemptResult<T> {
 struct Progress {
     started: Instant,
     failures: u32,
+    failing_since: Option<Instant>,
     untrusted: usize,
     may_be_applied: bool,
     last: String,
@@ -95,7 +110,9 @@ impl Client {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let nodes = self.nodes();
-        let hedge_after = self.options().hedge_after;
+        let (latency, min_hedge) = (nodes.latency(call.route), self.options().hedge_after);
+        let hedge_after = latency.hedge_after(min_hedge).min(call.attempt_timeout) + call.transfer;
+        let mut attempt_timeout = call.attempt_timeout.saturating_add(call.transfer);
         let started = Instant::now();
         let deadline = started + call.timeout;
         let mut progress = Progress::new(started);
@@ -121,41 +138,36 @@ impl Client {
             if next_attempt_at.is_some_and(|at| at <= now) {
                 // While two attempts run, `next_attempt_at` is `None`.
                 let other = in_flight.iter().flatten().next();
-                let is_unresponsive = other.is_none_or(|one| {
-                    !nodes.responded_since(&one.node, call.needs, one.started_at)
-                });
-                next_attempt_at = if !is_unresponsive {
-                    // The node is busy, not frozen. A hedge would only add load.
-                    Some(now + hedge_after)
-                } else {
-                    if let Some(other) = other
-                        && now - other.started_at >= hedge_after
-                    {
-                        nodes.record_timeout(&other.node, call.needs, other.started_at);
-                    }
-                    let busy = other.map(|other| &other.node);
-                    let is_hedge = other.is_some();
-                    nodes
-                        .pick(call.route, call.needs, busy)
-                        .and_then(|node| {
-                            let timeout = call.attempt_timeout.min(deadline - now);
-                            let sending = attempt(Attempt::new(&node, timeout));
-                            let info = AttemptInfo {
-                                node,
-                                started_at: now,
-                            };
-                            let running = run_attempt(info.clone(), timeout, sending);
-                            if in_flight[0].is_none() {
-                                first.set(Some(running));
-                                in_flight[0] = Some(info);
-                            } else {
-                                second.set(Some(running));
-                                in_flight[1] = Some(info);
-                            }
-                            (call.hedge && !is_hedge).then_some(now + hedge_after)
-                        })
-                        .or_else(|| (nodes.len() == 0).then_some(now + MIN_BACKOFF))
+                let node = match other {
+                    // The leader may refuse at once for as long as it believes that it leads.
+                    None if progress.failures > 0 => nodes.pick(Route::Spread, call.needs, None),
+                    None => nodes.pick(call.route, call.needs, None),
+                    Some(other) => self.pick_second(&call, other, hedge_after, attempt_timeout),
                 };
+                next_attempt_at = match (&node, other) {
+                    (Some(_), None) => call.hedge.then_some(now + hedge_after),
+                    (Some(_), Some(_)) => None,
+                    (None, _) => Some(now + RECHECK_INTERVAL),
+                };
+                if let Some(node) = node {
+                    let timeout = match call.hedge && other.is_none() {
+                        true => deadline - now,
+                        false => attempt_timeout.min(deadline - now),
+                    };
+                    let sending = attempt(Attempt::new(&node, timeout));
+                    let info = AttemptInfo {
+                        node,
+                        started_at: now,
+                    };
+                    let running = run_attempt(info.clone(), timeout, sending);
+                    if in_flight[0].is_none() {
+                        first.set(Some(running));
+                        in_flight[0] = Some(info);
+                    } else {
+                        second.set(Some(running));
+                        in_flight[1] = Some(info);
+                    }
+                }
             }
             let wake = next_attempt_at.map_or(deadline, |at| at.min(deadline));
             timer.as_mut().reset(wake.into());
@@ -169,14 +181,46 @@ impl Client {
             let info = done.info;
             match done.result {
                 Ok(response) => {
+                    if call.hedge {
+                        latency.record(info.started_at.elapsed(), min_hedge);
+                    }
                     return Ok(self.complete(call.needs, &info.node, started, response));
                 }
                 Err(status) => {
+                    if is_timeout(&status) && info.started_at.elapsed() >= attempt_timeout {
+                        attempt_timeout = attempt_timeout.saturating_mul(2);
+                    }
                     self.record_failure(&mut progress, call.needs, &info, status)?;
                     next_attempt_at = Some(Instant::now() + progress.pause(nodes.len()));
                 }
             }
         }
+    }
+
+    /// Chooses the node for an attempt beside a running one. `None`: not yet.
+    fn pick_second(
+        &self,
+        call: &Call,
+        running: &AttemptInfo,
+        hedge_after: Duration,
+        attempt_timeout: Duration,
+    ) -> Option<Arc<Node>> {
+        let (nodes, AttemptInfo { node, started_at }) = (self.nodes(), running);
+        let waited = started_at.elapsed();
+        let is_overdue = waited >= attempt_timeout;
+        let lately = *started_at + waited.saturating_sub(hedge_after);
+        let is_responsive = nodes.responded_since(node, call.needs, lately);
+        if is_responsive && !is_overdue {
+            // The node is busy, not frozen. A hedge would only add load.
+            return None;
+        }
+        if !is_responsive && waited >= hedge_after {
+            nodes.record_timeout(node, call.needs, *started_at);
+        }
+        let other = nodes.pick(call.route, call.needs, Some(node));
+        // On the same connection, a second copy of a large request would only slow down the first.
+        let may_repeat = is_overdue && call.transfer < self.options().hedge_after;
+        other.or_else(|| may_repeat.then(|| Arc::clone(node)))
     }
 
     fn complete<T: HasHeader>(
@@ -300,21 +344,23 @@ impl Progress {
         Self {
             started,
             failures: 0,
+            failing_since: None,
             untrusted: 0,
             may_be_applied: false,
             last: String::new(),
         }
     }
 
-    /// The delay before the next attempt. Zero until every node was tried once.
-    fn pause(&self, nodes: usize) -> Duration {
-        let nodes = nodes.max(1);
-        match (self.failures as usize).checked_sub(nodes) {
-            None => Duration::ZERO,
-            Some(round) => {
-                let doublings = (round / nodes).min(8) as u32;
-                jittered(MIN_BACKOFF * 2u32.pow(doublings), MAX_BACKOFF)
-            }
+    /// The delay before the next attempt. Zero until every node was tried once, then a part of the outage so far, so
+    /// that a short one is not prolonged.
+    fn pause(&mut self, nodes: usize) -> Duration {
+        let outage = self
+            .failing_since
+            .get_or_insert_with(Instant::now)
+            .elapsed();
+        match (self.failures as usize) < nodes {
+            true => Duration::ZERO,
+            false => jittered((outage / 4).max(MIN_BACKOFF), MAX_BACKOFF),
         }
     }
 
@@ -421,5 +467,9 @@ impl_has_header!(
 const CANCEL_GRACE: Duration = Duration::from_millis(50);
 /// With less time left than this, no further attempt is started.
 const MIN_REMAINING: Duration = Duration::from_millis(100);
-const MIN_BACKOFF: Duration = Duration::from_millis(20);
+/// While there is no node for another attempt.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// At 10 Mbit/s to the leader, and from there to two followers.
+const TIME_PER_BYTE: Duration = Duration::from_nanos(2_400);
+const MIN_BACKOFF: Duration = Duration::from_millis(4);
 const MAX_BACKOFF: Duration = Duration::from_millis(500);

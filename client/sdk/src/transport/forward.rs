@@ -99,9 +99,10 @@ impl Client {
             timeout: options.timeout,
             attempt_timeout,
             hedge: !options.waits,
+            transfer: Duration::ZERO,
         };
         let answer = self
-            .call(call, |attempt| {
+            .call(call.carrying(message.len()), |attempt| {
                 let request = attempt.request(message.clone());
                 let path = path.clone();
                 async move { send(&attempt, path, request).await }

@@ -13,6 +13,8 @@ pub(crate) mod connection_pool;
 pub(crate) mod credentials;
 pub(crate) mod discovery;
 pub(crate) mod forward;
+pub(crate) mod latency;
+pub(crate) mod member_file;
 pub(crate) mod node;
 pub(crate) mod response_meta;
 pub(crate) mod session;

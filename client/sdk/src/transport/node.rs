@@ -28,6 +28,8 @@ use crate::{
         connect::{Dialer, NodeConnections, TlsAlert},
         connection_pool::ConnectionPool,
         discovery::srv_name,
+        latency::Latency,
+        member_file::MemberFile,
     },
 };
 
@@ -65,6 +67,8 @@ pub(crate) struct Nodes {
     members_version: AtomicU64,
     next_index: AtomicUsize,
     start: Instant,
+    /// By [`Route`].
+    latencies: [Latency; 2],
 }
 
 /// What the node list is based on.
@@ -75,6 +79,10 @@ struct Membership {
     as_of_ms: u64,
     /// Addresses found by DNS.
     discovered: Vec<String>,
+    /// Where the members are saved.
+    file: Option<MemberFile>,
+    /// Addresses from that file, until a node fails or the cluster names its members.
+    remembered: Vec<String>,
 }
 
 /// Where to send a call.
@@ -218,6 +226,7 @@ impl Nodes {
             members_known: AtomicBool::new(false),
             members_version: AtomicU64::new(0),
             start: Instant::now(),
+            latencies: Default::default(),
         }
     }
 
@@ -227,6 +236,10 @@ impl Nodes {
 
     pub(crate) fn len(&self) -> usize {
         self.list.load().len()
+    }
+
+    pub(crate) fn latency(&self, route: Route) -> &Latency {
+        &self.latencies[route as usize]
     }
 
     /// Chooses the node for the next attempt, other than `busy`. `None`: there is no other.
@@ -291,6 +304,7 @@ impl Nodes {
 
     /// Records that the node could not be reached.
     pub(crate) fn record_unreachable(&self, node: &Node, since: Instant) {
+        self.add_remembered();
         node.reachability.record_failure(
             FailureKind::Unreachable,
             self.elapsed_ms(since),
@@ -300,6 +314,7 @@ impl Nodes {
 
     /// Records that the node did not respond.
     pub(crate) fn record_timeout(&self, node: &Node, needs: Needs, since: Instant) {
+        self.add_remembered();
         node.circuit(needs).record_failure(
             FailureKind::Timeout,
             self.elapsed_ms(since),
@@ -319,7 +334,8 @@ impl Nodes {
         }
         let known = self.term.load(Relaxed);
         if header.term < known {
-            return false;
+            // The member list shows whether this node lags or the whole cluster went back.
+            return self.dialer.is_some();
         }
         // Otherwise a client would lose the cluster when all nodes that it knows were replaced.
         let has_old_list = header.members_version > self.members_version.load(Relaxed);
@@ -333,6 +349,37 @@ impl Nodes {
             _ => header.term > known,
         };
         has_old_leader || (has_old_list && self.dialer.is_some())
+    }
+
+    /// The newest known term.
+    pub(crate) fn term(&self) -> u64 {
+        self.term.load(Relaxed)
+    }
+
+    /// After the cluster went back, its terms and member lists must not be ignored as outdated.
+    pub(crate) fn forget_versions(&self) {
+        let mut membership = self.membership.lock();
+        (membership.term, membership.as_of_ms) = (0, 0);
+        self.term.store(0, Relaxed);
+        self.members_version.store(0, Relaxed);
+    }
+
+    /// Saves the members in a file from now on, and keeps those in it for [`Nodes::add_remembered`].
+    pub(crate) fn remember_in(&self, file: MemberFile) {
+        let mut membership = self.membership.lock();
+        membership.remembered = file.load();
+        membership.file = Some(file);
+    }
+
+    /// Adds the members of an earlier run. Returns those that were not known.
+    pub(crate) fn add_remembered(&self) -> Vec<Arc<Node>> {
+        let remembered = std::mem::take(&mut self.membership.lock().remembered);
+        if remembered.is_empty() {
+            return Vec::new();
+        }
+        let known = self.len();
+        self.add_addresses(&remembered);
+        self.all().iter().skip(known).cloned().collect()
     }
 
     /// Adds addresses. The next member list removes those that are neither members nor configured.
@@ -352,6 +399,9 @@ impl Nodes {
     /// Replaces the addresses found by DNS. Missing ones are removed with the next member list,
     /// unless they are members.
     pub(crate) fn set_discovered(&self, addresses: &[String], problem: Option<String>) {
+        if problem.is_some() {
+            self.add_remembered();
+        }
         *self.discovery_error.lock() = problem;
         self.membership.lock().discovered = addresses.to_vec();
         self.add_addresses(addresses);
@@ -382,6 +432,14 @@ impl Nodes {
         self.members_version.fetch_max(version, Relaxed);
         membership.term = term.max(membership.term);
         membership.as_of_ms = response.as_of_ms;
+        membership.remembered.clear();
+        if let Some(file) = &membership.file {
+            let serving = response
+                .members
+                .iter()
+                .filter(|m| m.role() != v1::Role::Witness);
+            file.save(&serving.map(|m| m.address.clone()).collect::<Vec<_>>());
+        }
         let known = self.list.load();
         let mut list: Vec<Arc<Node>> = known
             .iter()
@@ -399,8 +457,11 @@ impl Nodes {
             if let Some(node) = node {
                 node.member.store(member.id, Relaxed);
                 node.note_witness(is_witness);
-            } else if list.iter().any(|n| n.member.load(Relaxed) == member.id) {
-                // The context has another address for this member.
+            } else if list
+                .iter()
+                .any(|n| n.member.load(Relaxed) == member.id && n.retry_at_ms(Needs::Node) == 0)
+            {
+                // The context has another address for this member, and it works.
             } else if let Ok(connections) = dialer.dial(&member.address) {
                 let node = Node::new(member.address.clone(), connections);
                 node.member.store(member.id, Relaxed);

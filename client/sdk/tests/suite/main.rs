@@ -16,6 +16,7 @@ mod lock;
 mod mirror;
 mod overrides;
 mod secret;
+mod slow;
 mod tls;
 mod trust;
 mod watch;

@@ -129,13 +129,17 @@ impl Observed {
             .into_iter()
             .filter_map(|(endpoint, answer)| Some((endpoint, answer.err()?)))
             .collect();
-        let Some(own) = answers.into_iter().find_map(|(_, answer)| answer.ok()) else {
+        let Some(mut own) = answers.into_iter().find_map(|(_, answer)| answer.ok()) else {
             return Err(no_response(&failed));
         };
         // The connected node may respond for itself but time out while asking its peers.
         let (status, findings) = match client.cluster().health().await {
             Ok(health) => (health.status, health.findings),
-            Err(_) => (own, Vec::new()),
+            Err(error) => {
+                own.problems
+                    .push(format!("only the state of one node is known: {error}"));
+                (own, Vec::new())
+            }
         };
         let problems = problems(&status, &failed);
         let info = client.cluster().info().await.unwrap_or_default();

@@ -6,7 +6,8 @@ pub(in crate::command) mod show;
 use std::process::ExitCode;
 
 use clap::Subcommand;
-use holdfast_client::{FleetEntry, Standing};
+use holdfast_client::{Client, FleetEntry, Standing};
+use serde_json::json;
 
 use crate::{convert::arguments::consistency, error::CommandError, session::Session};
 
@@ -37,13 +38,21 @@ pub(crate) struct Fleet {
 #[derive(Debug, Subcommand)]
 enum Action {
     Forget(forget::Forget),
+    /// Accept the cluster's state after all nodes have returned to snapshots
+    ///
+    /// Services and agents that know the lost history keep their values until then. Afterwards they replace them with the
+    /// cluster's, so first write again what they must not lose.
+    AcceptRevert,
 }
 
 impl Fleet {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         let client = session.connect().await?;
-        if let Some(Action::Forget(forget)) = self.action {
-            forget.run(session, &client).await?;
+        if let Some(action) = self.action {
+            match action {
+                Action::Forget(forget) => forget.run(session, &client).await?,
+                Action::AcceptRevert => accept_revert(session, &client).await?,
+            }
             return Ok(ExitCode::SUCCESS);
         }
         let fleet = client.fleet();
@@ -58,4 +67,15 @@ impl Fleet {
             false => ExitCode::SUCCESS,
         })
     }
+}
+
+async fn accept_revert(session: &Session, client: &Client) -> Result<(), CommandError> {
+    let revision = client.fleet().accept_revert().await?.get();
+    if session.is_json() {
+        return session.output.json(&json!({ "revision": revision }));
+    }
+    session.output.info(format_args!(
+        "accepted at revision {revision}; services and agents follow within seconds, see `kvctl fleet`"
+    ));
+    Ok(())
 }

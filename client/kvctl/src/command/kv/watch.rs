@@ -108,7 +108,7 @@ impl Watch {
                     Format::Table | Format::Raw => {
                         let keys = count(entries.len() as u64, "key");
                         view.output.warn(format_args!(
-                            "the changes before revision {revision} were compacted; {keys} exist now, \
+                            "the changes before revision {revision} were compacted or reverted; {keys} exist now, \
                              see `kvctl list {}`",
                             self.prefix
                         ));

@@ -190,6 +190,7 @@ impl Shared {
             // The leader waits for further reports before it responds, so a silent node is not
             // frozen.
             hedge: false,
+            transfer: Duration::ZERO,
         };
         let started = Instant::now();
         let response = self

@@ -3,8 +3,11 @@
 //! Invariants:
 //! 1. The cache is not used if the cluster denies access.
 //! 2. State from a single node without a majority is not used if the cache is newer.
+//! 3. State from another history does not replace a cache that the policy allows, until an operator accepts it.
 
 use std::{fmt, sync::Arc, time::Duration};
+
+use holdfast_proto::v1;
 
 use super::{Cache, CacheError, CachedState, StartPolicy};
 use crate::{Client, Mirror, MirrorOptions, ReadError};
@@ -41,7 +44,7 @@ pub(crate) trait StartError: fmt::Display {
 }
 
 /// Requirements for the state from the cluster.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ServerRequirements {
     /// The limit for the first state.
     pub(crate) timeout: Duration,
@@ -49,6 +52,8 @@ pub(crate) struct ServerRequirements {
     pub(crate) min_revision: u64,
     /// Reject the state of an agent that reached no server.
     pub(crate) require_server: bool,
+    /// The history that the state must continue.
+    seen: Option<v1::WatchSeen>,
 }
 
 impl ServerRequirements {
@@ -58,6 +63,7 @@ impl ServerRequirements {
             timeout: client.timeout(),
             min_revision: 0,
             require_server: false,
+            seen: None,
         }
     }
 
@@ -68,7 +74,7 @@ impl ServerRequirements {
         prefix: &str,
         options: MirrorOptions,
     ) -> Result<Mirror, ReadError> {
-        let mirror = client.mirror_within(prefix.to_owned(), options, self.timeout);
+        let mirror = client.mirror_within(prefix.to_owned(), options, self.timeout, self.seen);
         let mirror = mirror.await?;
         if self.require_server && mirror.is_from_agent() {
             return Err(ReadError::Unreachable {
@@ -136,6 +142,7 @@ impl StartPolicy {
             }
             return source.load_from_server(requirements).await;
         }
+        requirements.seen = Some(saved.seen());
         // One timeout for the first state, and another one for revealing its secrets.
         let timeout = requirements.timeout.saturating_mul(2);
         let error = match tokio::time::timeout(timeout, source.load_from_server(requirements)).await

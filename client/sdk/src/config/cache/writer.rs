@@ -60,8 +60,8 @@ pub(crate) struct CacheWriter {
 /// The latest file, if this process wrote it. An earlier file may have been rejected and must not
 /// be marked as current.
 struct WrittenFile {
-    /// [`MirrorView::changed`] of its content.
-    changed: u64,
+    /// [`MirrorView::content_id`] of its content.
+    content: (u64, u64),
     /// The revision in its mark.
     revision: u64,
     /// The confirmation time in its mark.
@@ -118,7 +118,7 @@ impl CacheWriter {
             .unwrap_or_default()
             .to_vec();
         let (serial, revision) = (self.serial + 1, save_request.view.revision());
-        let changed = save_request.view.changed();
+        let content = save_request.view.content_id();
         // If an older state was current at some time, so was this one, which replaced it.
         let before = written.as_ref().map(|written| written.confirmed_at);
         let confirmed_at = save_request.confirmed_at.max(before);
@@ -137,7 +137,7 @@ impl CacheWriter {
         // Only after the file was written: a mark that is ahead of the file would invalidate it.
         self.serial = serial;
         *written = Some(WrittenFile {
-            changed,
+            content,
             revision,
             confirmed_at,
             endpoints,
@@ -152,7 +152,7 @@ impl CacheWriter {
     /// Updates the mark if the file's content was current more recently than recorded.
     async fn mark(&self, written: &mut WrittenFile) -> Result<(), CacheError> {
         let now = self.mirror.snapshot();
-        let is_same = now.view.changed() == written.changed;
+        let is_same = now.view.content_id() == written.content;
         if !is_same {
             // The cluster has a newer state that was rejected or is incomplete.
             return Ok(());

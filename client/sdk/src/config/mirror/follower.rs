@@ -2,7 +2,8 @@
 //! current.
 //!
 //! Invariant: a mirror that started from the cache does not go back to an older state, as a lagging
-//! node would have, unless a majority confirms that there is nothing newer.
+//! node would have, unless a majority confirms that there is nothing newer. Servers refuse the watch of a mirror
+//! from another history, until an operator accepts theirs.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -27,6 +28,8 @@ pub(super) struct Follower {
     pending: Option<(u64, Instant)>,
     /// The node's state, while it is older than the mirror's.
     lagging: Option<MirrorView>,
+    /// Changes of the node since the mirror was last current. Each doubles the time to catch up.
+    switches: u32,
 }
 
 impl Follower {
@@ -38,6 +41,7 @@ impl Follower {
             shared,
             pending: None,
             lagging: None,
+            switches: 0,
         }
     }
 
@@ -45,6 +49,7 @@ impl Follower {
         let mut ticks = tokio::time::interval(check);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut checking = None;
+        let mut delivered_before = None;
         loop {
             tokio::select! {
                 item = self.watch.next() => match item {
@@ -53,16 +58,21 @@ impl Follower {
                 },
                 _ = ticks.tick(), if checking.is_none() => {
                     self.change_node_if_lagging(check);
+                    delivered_before = self.watch.delivered();
                     checking = Some(Box::pin(newest_revision(self.client.clone(), self.prefix.clone())));
                 }
                 confirmed = maybe(&mut checking) => {
                     checking = None;
-                    if let Some(confirmed) = confirmed {
-                        self.confirm(confirmed);
+                    match confirmed {
+                        // The cluster went back. The watch's connection may be dead, or its server too old to notice.
+                        Some((newest, _)) if Some(newest) < delivered_before.min(self.watch.delivered()) => {
+                            self.watch.start_over();
+                        }
+                        Some(confirmed) => self.confirm(confirmed),
+                        None => {}
                     }
                 }
-                // Interrupting a connection attempt would only restart it.
-                () = self.shared.progress_wanted.notified(), if self.watch.is_connected() => {
+                () = self.shared.progress_wanted.notified() => {
                     self.watch.request_progress();
                 }
             }
@@ -81,7 +91,7 @@ impl Follower {
         let was_lagging = self.lagging.take();
         let (mut next, mut changed) = after(was_lagging.as_ref().unwrap_or(&shown), item);
         let revision = next.revision;
-        if self.shared.problem.borrow().is_some() {
+        if !self.shared.is_reverted() && self.shared.problem.borrow().is_some() {
             self.shared.problem.send_replace(None);
         }
         if revision < shown.revision && !self.is_newest(revision) {
@@ -99,11 +109,19 @@ impl Follower {
         if changed || revision > shown.revision {
             self.shared.view.store(Arc::new(next));
         }
+        self.end_revert();
         self.confirm_pending(revision);
         if changed {
             self.shared.changed.send_replace(revision);
         }
         self.shared.reached.send_replace(revision);
+    }
+
+    /// Called after the view was replaced, so that no reader takes the old one for the cluster's.
+    fn end_revert(&self) {
+        if self.shared.is_reverted() && !self.watch.is_offline() {
+            self.shared.problem.send_replace(None);
+        }
     }
 
     /// Whether the cluster is known to have had nothing newer than `revision`.
@@ -120,11 +138,12 @@ impl Follower {
                 // Replaces an older pending check, since this one is more recent.
                 self.pending = Some((newest, asked));
                 if let Some(lagging) = self.lagging.take() {
-                    // The whole cluster is older than the cache, so it was restored or recreated.
+                    // The whole cluster is older than the cache, as after an accepted revert.
                     self.shared.view.store(Arc::new(MirrorView {
                         changed: delivered,
                         ..lagging
                     }));
+                    self.end_revert();
                     self.shared.changed.send_replace(delivered);
                 }
                 self.confirm_pending(delivered);
@@ -140,6 +159,7 @@ impl Follower {
         {
             self.shared.record_current(asked, Duration::ZERO);
             self.shared.is_confirmed.store(true, Ordering::Release);
+            self.switches = 0;
             self.pending = None;
         }
     }
@@ -147,18 +167,30 @@ impl Follower {
     /// Moves the watch to another node if the current one lags behind the cluster.
     fn change_node_if_lagging(&mut self, check: Duration) {
         if let Some((_, asked)) = self.pending
-            && asked.elapsed() > check * 2
+            && asked.elapsed() > check * (2 << self.switches.min(4))
+            && !self.watch.is_receiving_snapshot()
         {
             tracing::warn!("the mirror's node lags behind the cluster; switching to another one");
             self.pending = None;
+            self.switches += 1;
             self.watch.change_node();
         }
     }
 
     /// Records an error of the watch, and waits before the next attempt.
     async fn record_error(&mut self, error: WatchError) {
-        tracing::warn!(%error, "the mirror cannot follow the cluster");
+        let was_reverted = self.shared.is_reverted();
+        if !was_reverted {
+            tracing::warn!(%error, "the mirror cannot follow the cluster");
+        }
         self.shared.problem.send_replace(Some(Arc::new(error)));
+        self.pending = None;
+        if self.shared.is_reverted() {
+            self.watch.start_over();
+            self.shared
+                .secrets_checked
+                .send_if_modified(|()| !was_reverted);
+        }
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }
@@ -166,6 +198,7 @@ impl Follower {
 /// Applies an item to a view. Returns the new view and whether a key changed.
 fn after(now: &MirrorView, item: WatchItem) -> (MirrorView, bool) {
     let mut entries = now.entries.clone();
+    let resets = now.resets + u64::from(matches!(item, WatchItem::Reset { .. }));
     let (revision, changed) = match item {
         WatchItem::Events { revision, events } => {
             let changed = !events.is_empty();
@@ -196,6 +229,7 @@ fn after(now: &MirrorView, item: WatchItem) -> (MirrorView, bool) {
     let view = MirrorView {
         entries,
         revision,
+        resets,
         changed: if changed { revision } else { now.changed },
     };
     (view, changed)

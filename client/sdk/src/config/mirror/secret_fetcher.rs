@@ -12,7 +12,7 @@ use imbl::OrdMap;
 use tokio::sync::oneshot;
 
 use super::{MirrorView, RevealProblem, Shared};
-use crate::{Client, Entry, MirrorReveal, ReadError, RevealOptions, Secret};
+use crate::{Client, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret};
 
 /// A revealed secret.
 #[derive(Debug)]
@@ -115,6 +115,15 @@ impl SecretFetcher {
         };
         let secrets = self.client.secrets();
         let revealed = secrets.reveal_with(entry.key.clone(), options).await?;
+        if !revealed.entry.is_same_version(&entry) {
+            return Err(ReadError::Refused {
+                reason: Reason::Reverted,
+                message: format!(
+                    "the cluster no longer has this version of {}; see `kvctl status`",
+                    entry.key
+                ),
+            });
+        }
         Ok(RevealedSecret {
             entry,
             secret: revealed.secret,
@@ -145,7 +154,7 @@ impl SecretFetcher {
 fn contains_version(revealed: &Secrets, entry: &Entry) -> bool {
     revealed
         .get(&entry.key)
-        .is_some_and(|revealed| revealed.entry.modified == entry.modified)
+        .is_some_and(|revealed| revealed.entry.is_same_version(entry))
 }
 
 const MAX_CONCURRENT: usize = 8;
@@ -178,6 +187,7 @@ mod tests {
             entries: OrdMap::unit(entry.key.clone(), Arc::clone(entry)),
             revision: 3,
             changed: 3,
+            resets: 0,
         }
     }
 

@@ -35,14 +35,19 @@ impl SecretSnapshot {
     /// The plaintext of exactly this version, if it was revealed.
     pub(crate) fn get(&self, entry: &Entry) -> Option<&Secret> {
         let revealed = self.revealed.get(&entry.key)?;
-        (revealed.entry.modified == entry.modified).then_some(&revealed.secret)
+        revealed
+            .entry
+            .is_same_version(entry)
+            .then_some(&revealed.secret)
     }
 
     /// The secrets that match the versions in a view.
     pub(crate) fn of(&self, view: &MirrorView) -> Secrets {
         let belongs = |(key, revealed): (&Key, &Arc<RevealedSecret>)| {
             let entry = view.get(key.as_bytes())?;
-            (entry.modified == revealed.entry.modified).then(|| (key.clone(), Arc::clone(revealed)))
+            entry
+                .is_same_version(&revealed.entry)
+                .then(|| (key.clone(), Arc::clone(revealed)))
         };
         self.revealed.iter().filter_map(belongs).collect()
     }

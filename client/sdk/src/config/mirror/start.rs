@@ -6,12 +6,12 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_proto::KeyRange;
+use holdfast_proto::{KeyRange, v1};
 use tokio::sync::{oneshot, watch};
 
 use super::{Mirror, Shared, Task, follower::Follower, secret_fetcher::SecretFetcher};
 use crate::{
-    Client, KeyPrefix, MirrorOptions, MirrorReveal, ReadError, WatchError, WatchOptions,
+    Client, KeyPrefix, MirrorOptions, MirrorReveal, ReadError, Reason, WatchError, WatchOptions,
     config::cache::CachedState,
 };
 
@@ -31,17 +31,19 @@ impl Client {
         options: MirrorOptions,
     ) -> Result<Mirror, ReadError> {
         let prefix = prefix.into().0;
-        self.mirror_within(prefix, options, self.timeout()).await
+        self.mirror_within(prefix, options, self.timeout(), None)
+            .await
     }
 
-    /// The same with a time limit for the first state.
+    /// The same with a time limit for the first state, which must continue the history that was `seen`.
     pub(crate) async fn mirror_within(
         &self,
         prefix: impl Into<Bytes>,
         options: MirrorOptions,
         wait: Duration,
+        seen: Option<v1::WatchSeen>,
     ) -> Result<Mirror, ReadError> {
-        let (mut mirror, problem) = self.start_mirror(prefix, &options, Shared::new());
+        let (mut mirror, problem) = self.start_mirror(prefix, &options, Shared::new(), seen);
         mirror.wait_until_current(problem, wait).await?;
         if let Some(opened) = mirror.reveal_secrets(self, options.reveal) {
             // Each reveal has this client's timeout. The result is lost only if the runtime shuts
@@ -51,12 +53,13 @@ impl Client {
         Ok(mirror)
     }
 
-    /// Creates a mirror from a cached state, without waiting for a server.
+    /// Creates a mirror from a cached state, without waiting for a server. `problem`: what one has just said.
     pub(crate) fn mirror_from(
         &self,
         prefix: impl Into<Bytes>,
         options: MirrorOptions,
         saved: &CachedState,
+        problem: Option<WatchError>,
     ) -> Mirror {
         let initial = Shared {
             initial_age: Some(saved.age()),
@@ -64,7 +67,8 @@ impl Client {
         };
         initial.view.store(Arc::new(saved.view.clone()));
         initial.secrets.store(Arc::new(saved.secrets.clone()));
-        let (mut mirror, _) = self.start_mirror(prefix, &options, initial);
+        initial.problem.send_replace(problem.map(Arc::new));
+        let (mut mirror, _) = self.start_mirror(prefix, &options, initial, Some(saved.seen()));
         drop(mirror.reveal_secrets(self, options.reveal));
         mirror
     }
@@ -74,6 +78,7 @@ impl Client {
         prefix: impl Into<Bytes>,
         options: &MirrorOptions,
         shared: Shared,
+        seen: Option<v1::WatchSeen>,
     ) -> (Mirror, watch::Receiver<Option<Arc<WatchError>>>) {
         let shared = Arc::new(shared);
         let check = options.check.max(MIN_CHECK_INTERVAL);
@@ -86,7 +91,8 @@ impl Client {
         let follower = Follower::new(
             self.with_timeout(self.timeout().min(check * 2)),
             prefix.clone(),
-            self.watch(KeyRange::prefix(prefix), watch),
+            self.watch(KeyRange::prefix(prefix), watch)
+                .having_seen(seen),
             Arc::clone(&shared),
         );
         let problem = shared.problem.subscribe();
@@ -155,6 +161,13 @@ fn refused(problem: &WatchError) -> ReadError {
             message: message.clone(),
         },
         WatchError::Unauthorized { message } => ReadError::Unauthorized {
+            message: message.clone(),
+        },
+        WatchError::Refused {
+            reason: Reason::Reverted,
+            message,
+        } => ReadError::Refused {
+            reason: Reason::Reverted,
             message: message.clone(),
         },
         other => ReadError::Unauthorized {

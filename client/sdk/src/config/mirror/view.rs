@@ -3,13 +3,14 @@
 use std::{
     ops::{Deref, RangeInclusive},
     sync::Arc,
+    time::Duration,
 };
 
 use arc_swap::Guard;
-use holdfast_proto::{Key, KeyRange};
+use holdfast_proto::{Key, KeyRange, v1};
 use imbl::OrdMap;
 
-use crate::Entry;
+use crate::{Entry, kv::watch::seen::Seen};
 
 /// The mirrored keys at one revision.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +19,8 @@ pub struct MirrorView {
     pub(super) revision: u64,
     /// The revision of the latest known change.
     pub(super) changed: u64,
+    /// Counts the snapshots that replaced the content.
+    pub(super) resets: u64,
 }
 
 /// A short-lived borrow of a view. To keep one, use [`crate::Mirror::view`].
@@ -34,7 +37,22 @@ impl MirrorView {
             entries: entries.map(|entry| (entry.key.clone(), entry)).collect(),
             changed: *revisions.start(),
             revision: *revisions.end(),
+            resets: 0,
         }
+    }
+
+    /// Differs between views of one mirror with different content, even if a revision is used again.
+    pub(crate) fn content_id(&self) -> (u64, u64) {
+        (self.resets, self.changed)
+    }
+
+    /// What a server compares with its history, for a range of a view of this age. For the agent.
+    #[doc(hidden)]
+    pub fn seen(&self, range: &KeyRange, age: Duration) -> v1::WatchSeen {
+        let mut seen = Seen::of(self.range(range).map(|entry| &**entry), self.revision);
+        seen.wire.unchanged_since = self.changed;
+        seen.record_age(age);
+        seen.wire
     }
 
     /// Records that the view was still current at a revision.

@@ -133,7 +133,9 @@ impl<T: DeserializeOwned + Send + Sync + 'static> StateSource for ConfigSource<'
         server_error: Option<ConfigError>,
     ) -> Result<InitialConfig<T>, ConfigError> {
         let prefix = self.loader.prefix.clone();
-        let mirror = self.client.mirror_from(prefix, self.options.clone(), saved);
+        let mirror = self
+            .client
+            .mirror_from(prefix, self.options.clone(), saved, None);
         let snapshot = MirrorSnapshot {
             view: Arc::new(saved.view.clone()),
             ..mirror.snapshot()
@@ -172,4 +174,4 @@ impl<T: DeserializeOwned + Send + Sync + 'static> StateSource for ConfigSource<'
 }
 
 /// How long to wait for the list of administrators if an override exists.
-const ADMINISTRATORS_TIMEOUT: Duration = Duration::from_secs(1);
+const ADMINISTRATORS_TIMEOUT: Duration = Duration::from_secs(3);

@@ -163,4 +163,4 @@ async fn sleep_until(at: Option<Instant>) {
 const HEALTH_ITEM: &str = "health";
 const PENDING_DELAY: Duration = Duration::from_secs(1);
 const AGE_INTERVAL: Duration = Duration::from_secs(10);
-const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
+const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -11,10 +11,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use crate::{
-    Client,
-    transport::{attempt::Attempt, node::Node},
-};
+use crate::transport::{attempt::Attempt, node::Node};
 
 pub(super) struct Connection {
     pub(super) node: Arc<Node>,
@@ -25,30 +22,36 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn open(
-        client: &Client,
-        node: Arc<Node>,
-        create: v1::WatchCreate,
-    ) -> Result<Self, Status> {
+    /// Opens the stream in the background, so that a cancelled [`crate::Watch::next`] does not start over.
+    pub(super) fn open(node: Arc<Node>, create: v1::WatchCreate, limit: Duration) -> Self {
         let (requests, queue) = mpsc::channel(2);
         // Cannot fail: the channel is new and empty.
         let _ = requests.try_send(request(Request::Create(create)));
-        let limit = client.options().attempt_timeout;
         // Without a time limit, which would end the watch.
         let mut watch = Attempt::new(&node, limit).watch();
-        let opening = watch.watch(ReceiverStream::new(queue));
-        let responses = tokio::time::timeout(limit, opening)
-            .await
-            .unwrap_or_else(|_| Err(Status::unavailable(format!("no response within {limit:?}"))))?
-            .into_inner();
+        let asked = ReceiverStream::new(queue);
         let (queue, received) = mpsc::channel(MAX_UNREAD);
-        tokio::spawn(take(responses, queue));
-        Ok(Self {
+        tokio::spawn(async move {
+            let opened = tokio::select! {
+                opened = tokio::time::timeout(limit, watch.watch(asked)) => opened,
+                () = queue.closed() => return,
+            };
+            let late = |_| {
+                Err(Status::deadline_exceeded(format!(
+                    "no response within {limit:?}"
+                )))
+            };
+            match opened.unwrap_or_else(late) {
+                Ok(responses) => take(responses.into_inner(), queue).await,
+                Err(status) => drop(queue.send(Err(status)).await),
+            }
+        });
+        Self {
             node,
             responses: received,
             created: false,
             requests,
-        })
+        }
     }
 
     /// The next message. `None`: the program had stopped reading, so the watch has to be opened again.

@@ -33,6 +33,8 @@ use tonic::{
 pub(crate) enum Behavior {
     /// Works correctly.
     Normal,
+    /// Responds after this time.
+    Slow(std::time::Duration),
     /// Accepts requests and never responds.
     Frozen,
     /// Partitioned from its peers: answers local requests and lets the others block.
@@ -287,6 +289,10 @@ impl Context {
     /// Applies the behaviour to a request that the node answers alone.
     pub(crate) async fn apply_local_behavior(&self) -> Result<(), Status> {
         match self.behavior() {
+            Behavior::Slow(delay) => {
+                tokio::time::sleep(delay).await;
+                Ok(())
+            }
             Behavior::Frozen => std::future::pending().await,
             Behavior::NoQuorum => Err(refusal(
                 Status::unavailable("no leader with a quorum answered"),

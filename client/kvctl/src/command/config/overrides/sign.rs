@@ -133,4 +133,4 @@ fn write(out: &Path, text: &str) -> Result<(), CommandError> {
     })
 }
 
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);

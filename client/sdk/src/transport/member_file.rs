@@ -1,0 +1,161 @@
+//! The addresses of a cluster's members on disk, for when those of a context do not respond.
+//!
+//! The context itself is not changed: it may be read-only, managed by a tool, or name a load balancer. A wrong address
+//! does no harm, since each server must present a certificate of the cluster.
+
+use std::{
+    fs,
+    io::{self, Read as _, Write as _},
+    path::{Path, PathBuf},
+};
+
+use crate::context::is_host_and_port;
+
+/// A file with one address per line, in one of several folders.
+#[derive(Debug)]
+pub struct MemberFile {
+    paths: Vec<PathBuf>,
+    is_writable: bool,
+}
+
+impl MemberFile {
+    /// The file of a cluster. It is read from the folder with the newest one, and written to the first that allows it.
+    pub fn new(cluster: &str, folders: impl IntoIterator<Item = PathBuf>) -> Self {
+        let cluster = cluster.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+        let name = format!("members-{cluster}");
+        let path = |folder: PathBuf| std::path::absolute(folder.join(&name)).ok();
+        Self {
+            paths: folders.into_iter().filter_map(path).collect(),
+            is_writable: true,
+        }
+    }
+
+    /// For dry runs, which write nothing.
+    #[must_use]
+    pub fn writable(self, is_writable: bool) -> Self {
+        Self {
+            is_writable,
+            ..self
+        }
+    }
+
+    /// The addresses; none if the file is missing or damaged.
+    pub(crate) fn load(&self) -> Vec<String> {
+        let files = self.paths.iter().filter_map(|path| {
+            let meta = fs::symlink_metadata(path)
+                .ok()
+                .filter(fs::Metadata::is_file)?;
+            let mut text = String::new();
+            let mut file = fs::File::open(path).ok()?.take(MAX_BYTES);
+            file.read_to_string(&mut text).ok()?;
+            Some((meta.modified().ok()?, text))
+        });
+        let text = files.max().map(|(_, text)| text).unwrap_or_default();
+        let addresses = text.lines().filter(|line| is_host_and_port(line));
+        addresses.map(str::to_owned).collect()
+    }
+
+    /// Replaces the addresses if they differ. Nothing fails because they cannot be written.
+    pub fn save(&self, addresses: &[String]) {
+        if !self.is_writable || addresses.is_empty() || self.load() == addresses {
+            return;
+        }
+        let text = addresses.join("\n") + "\n";
+        for path in self.paths.iter().filter(|path| is_safe(path)) {
+            match replace(path, &text) {
+                Ok(()) => return,
+                Err(error) => tracing::debug!(%error, "the members could not be saved"),
+            }
+        }
+    }
+}
+
+/// Atomic, also among concurrent processes. Not synced: a lost file is written again.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let mut folder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut folder, 0o755);
+    folder.recursive(true).create(path.with_file_name(""))?;
+    let new = path.with_extension(format!("{:x}", rand::random::<u64>()));
+    let written = fs::File::create_new(&new)?.write_all(text.as_bytes());
+    let replaced = written.and_then(|()| fs::rename(&new, path));
+    replaced.inspect_err(|_| drop(fs::remove_file(&new)))
+}
+
+/// Root does not write where another user could redirect it.
+#[cfg(unix)]
+fn is_safe(path: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt as _;
+    // From the top: what is in a checked folder cannot be exchanged afterwards.
+    fn only_root_controls(folder: &Path, links: u32) -> bool {
+        let parent = folder.parent();
+        if !parent.is_none_or(|parent| only_root_controls(parent, links)) {
+            return false;
+        }
+        let is_private = |meta: &fs::Metadata| meta.mode() & 0o022 == 0;
+        let parent = parent.unwrap_or(folder);
+        match fs::symlink_metadata(folder) {
+            Ok(meta) if meta.uid() != 0 => false,
+            Ok(meta) if meta.is_symlink() => fs::read_link(folder).is_ok_and(|target| {
+                links > 0 && only_root_controls(&parent.join(target), links - 1)
+            }),
+            Ok(meta) => is_private(&meta) || meta.mode() & STICKY != 0,
+            // In a folder like /tmp, somebody else could create it first.
+            Err(_) => fs::metadata(parent).ok().as_ref().is_none_or(is_private),
+        }
+    }
+    const STICKY: u32 = 0o1000;
+    !rustix::process::geteuid().is_root()
+        || path
+            .parent()
+            .is_some_and(|folder| only_root_controls(folder, 8))
+}
+
+#[cfg(not(unix))]
+fn is_safe(_: &Path) -> bool {
+    true
+}
+
+const MAX_BYTES: u64 = 16 * 1024;
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
+
+    use super::*;
+
+    #[test]
+    fn a_folder_of_another_user_is_left_alone() {
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name| folder.path().join(name);
+        fs::create_dir(at("foreign")).unwrap();
+        fs::set_permissions(at("foreign"), fs::Permissions::from_mode(0o555)).unwrap();
+        if rustix::process::geteuid().is_root() {
+            chown(at("foreign"), Some(65_534), None).unwrap();
+        }
+        symlink(at("foreign"), at("link")).unwrap();
+        let file = MemberFile::new(
+            "../a",
+            ["foreign", "foreign/new", "link", "own/new"].map(at),
+        );
+        file.save(&["a:1".to_owned()]);
+        assert_eq!(fs::read_dir(at("foreign")).unwrap().count(), 0);
+        assert!(at("own/new/members----a").is_file());
+        assert_eq!(file.load(), ["a:1"]);
+    }
+
+    #[test]
+    fn concurrent_writers_leave_one_complete_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = &MemberFile::new("a", [folder.path().to_owned()]);
+        std::thread::scope(|scope| {
+            for port in 1..=8 {
+                scope.spawn(move || {
+                    file.save(&[format!("a:{port}"), format!("b:{port}")]);
+                    assert_eq!(file.load().len(), 2);
+                });
+            }
+        });
+        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    }
+}
