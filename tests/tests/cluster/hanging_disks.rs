@@ -83,6 +83,7 @@ async fn an_outage_in_which_all_nodes_answer_is_reported_until_it_ends() {
     }
     let status = kvctl(&context, &["-o", "json", "status"]).await;
     assert!(status.stdout.contains("not-committing"), "{status:?}");
+    assert_eq!(status.code, Some(4));
     until_check(&context, 2, "HOLDFAST CRITICAL").await;
     assert_ne!(healthy("2s").await.code, Some(0));
     until_metric(&cluster, METRIC, true).await;

@@ -27,7 +27,7 @@ use crate::{
 
 /// Show the state of the cluster, its nodes and limits, and any problems
 ///
-/// Works while servers are down. Exits with 4 if no server responds or there is no quorum.
+/// Works while servers are down. Exits with 4 if no server responds, there is no quorum, or nothing is committed.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Status {
     /// Repeat every two seconds, until Ctrl-C
@@ -67,7 +67,9 @@ impl Status {
             None => Observed::new(&client).await?,
         };
         observed.print(session, &client)?;
-        Ok(match observed.status.has_quorum() {
+        let is_outage = |finding: &Finding| finding.id == "not-committing";
+        let commits = observed.status.has_quorum() && !observed.findings.iter().any(is_outage);
+        Ok(match commits {
             true => ExitCode::SUCCESS,
             false => Exit::Unreachable.into(),
         })
