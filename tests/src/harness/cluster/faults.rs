@@ -20,13 +20,13 @@ impl Cluster {
         self.syncs.as_ref().expect("the cluster has slow syncs")
     }
 
-    /// The proxies of [`Network::Fabric`].
+    /// The proxies of [`Network::Fabric`](super::Network::Fabric).
     pub fn fabric(&self) -> &Fabric {
         self.check_outages();
         self.fabric.as_ref().expect("the cluster has a fabric")
     }
 
-    /// The namespaces of [`Network::Namespaces`].
+    /// The namespaces of [`Network::Namespaces`](super::Network::Namespaces).
     pub fn namespaces(&self) -> &Namespaces {
         self.check_outages();
         self.namespaces
