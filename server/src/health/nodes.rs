@@ -26,7 +26,10 @@ pub(super) fn problems(status: &v1::StatusResponse) -> Vec<Finding> {
     }
     for (member, row) in rows(status) {
         findings.extend(reported(&member.name, row));
-        findings.extend(lagging(member, row, &status.heard));
+        // A fork has a finding of its own.
+        if row.report.iter().all(|it| it.forked_from.is_empty()) {
+            findings.extend(lagging(member, row, &status.heard));
+        }
     }
     findings.extend(super::replication::problems(status, &findings));
     findings.extend(at_risk);
@@ -212,20 +215,19 @@ fn disk(name: &str, report: &v1::NodeReport) -> Vec<Finding> {
 fn versions(status: &v1::StatusResponse) -> Option<Finding> {
     let reachable = || rows(status).filter(|(_, row)| row.reachable);
     // Builds can differ although their version numbers are equal.
+    let lacks = |row: &v1::MemberStatus| match &row.report {
+        None => " (sends no alerts)",
+        Some(report) if report.instance == 0 => " (notices no reverts or clones)",
+        Some(_) => "",
+    };
     let builds: BTreeSet<_> = reachable()
-        .map(|(_, row)| (&row.version, row.commands_version, row.report.is_some()))
+        .map(|(_, row)| (&row.version, row.commands_version, lacks(row)))
         .collect();
     if builds.len() < 2 {
         return None;
     }
-    let each = reachable().map(|(member, row)| {
-        let older = if row.report.is_none() {
-            " (sends no alerts)"
-        } else {
-            ""
-        };
-        format!("{} {}{older}", member.name, row.version)
-    });
+    let each =
+        reachable().map(|(member, row)| format!("{} {}{}", member.name, row.version, lacks(row)));
     Some(Finding::new(
         "mixed-versions",
         Warning,
