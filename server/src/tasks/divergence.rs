@@ -50,7 +50,14 @@ async fn differs_at(context: &NodeContext, index: u64) -> bool {
     let status = context.replica.status();
     let peers = status.nodes.iter().filter(|node| node.id != context.id);
     let theirs: Vec<Bytes> = peers
-        .map(|peer| hash_of(context, peer, index))
+        .map(|peer| async move {
+            let hash = hash_of(context, peer, index).await?;
+            // After a fork, this node may have the only copy of acknowledged writes, so it must stay available
+            // for a backup.
+            let counts =
+                hash[..] == own.as_bytes()[..] || !context.replica.is_forked_from(peer).await;
+            counts.then_some(hash)
+        })
         .collect::<FuturesUnordered<_>>()
         .filter_map(|hash| async move { hash })
         .collect()

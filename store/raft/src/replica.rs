@@ -317,6 +317,13 @@ impl Replica {
         }
     }
 
+    /// Asks a peer whether it has committed other entries than this node.
+    pub async fn is_forked_from(&self, peer: &PeerNode) -> bool {
+        let (service, check) = (&self.0.service, &self.0.service.log_check);
+        check.exchange(&service.detector.channels, peer).await;
+        check.forks.check(peer.id.0).is_err()
+    }
+
     /// Size of the log on disk, bytes.
     pub fn log_bytes(&self) -> u64 {
         self.0.log.bytes()

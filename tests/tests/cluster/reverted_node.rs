@@ -141,3 +141,30 @@ async fn it_is_noticed_although_the_leader_changed_while_it_was_down() {
     setup.assert_nothing_is_lost().await;
     setup.until_reported(Severity::Notice).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn after_a_fork_the_only_node_with_the_writes_can_be_backed_up() {
+    let mut setup = Setup::start().await;
+    let (keeper, third) = (setup.leader, setup.third);
+    let id = setup.cluster.id(&setup.client, keeper).await.unwrap();
+    let second_snapshot = setup.cluster.vm_snapshot(third).await.unwrap();
+    setup.write(5).await;
+    setup.cluster.wait_until_converged().await.unwrap();
+    setup.cluster.kill(keeper);
+    setup.cluster.kill(third);
+    second_snapshot.revert().unwrap();
+    setup.kill_and_revert();
+    setup.cluster.run(setup.follower).unwrap();
+    setup.cluster.run(third).unwrap();
+    let client = setup.cluster.client_of(third).unwrap();
+    for _ in 0..30 {
+        client.put("other", "history").await.unwrap();
+    }
+
+    setup.cluster.run(keeper).unwrap();
+    until_found_as(&client, "history-forked", Severity::Critical).await;
+    // Meanwhile the node compares the hashes of the states, too.
+    assert_eq!(setup.count(keeper, 6).await, None);
+    let made = client.backups().create(Some(id)).await.unwrap();
+    assert_eq!(made.backup.keys, 5);
+}

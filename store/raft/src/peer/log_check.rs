@@ -129,7 +129,8 @@ impl LogCheck {
         }
     }
 
-    async fn exchange(&self, channels: &Channels, peer: &PeerNode) {
+    /// Compares the logs on both nodes, if the peer answers.
+    pub(crate) async fn exchange(&self, channels: &Channels, peer: &PeerNode) {
         let log = Some(self.summary(peer.id.0));
         let answer = channels.ping(peer, wire::PingRequest { log }).await;
         if let Some(theirs) = answer.ok().and_then(|answer| answer.log) {
