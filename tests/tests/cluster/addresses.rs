@@ -9,6 +9,8 @@ use holdfast_tests::harness::{
     wait,
 };
 
+use crate::findings::identity;
+
 const PATIENCE: Duration = Duration::from_secs(40);
 
 /// Waits until the member list has the current address of every node.
@@ -48,6 +50,8 @@ async fn a_cluster_continues_after_all_its_addresses_have_changed() {
     let client = cluster.client().await.unwrap();
     client.put("before", "the move").await.unwrap();
     drop(client);
+    // The node keeps the members up to date only beside its own context.
+    let context = identity(&cluster, "elsewhere", None).await;
     cluster.kill_all();
     cluster.move_nodes(&[0, 1, 2], "127.0.0.1").unwrap();
     for node in 0..cluster.len() {
@@ -66,7 +70,6 @@ async fn a_cluster_continues_after_all_its_addresses_have_changed() {
     .unwrap();
 
     // A context with the old addresses learns the new ones from any node.
-    let context = cluster.context_file();
     let refresh = ["context", "refresh", "--timeout", "2s"];
     let failed = kvctl(&context, &refresh).await;
     assert_ne!(failed.code, Some(0), "{failed:?}");
@@ -76,7 +79,8 @@ async fn a_cluster_continues_after_all_its_addresses_have_changed() {
     for node in 0..cluster.len() {
         assert!(shown.contains(cluster.address(node)), "{shown}");
     }
-    kvctl(&context, &["status"]).await.success();
+    kvctl(&context, &refresh).await.success();
+    kvctl(&cluster.context_file(), &["status"]).await.success();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

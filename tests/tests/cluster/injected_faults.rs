@@ -111,15 +111,21 @@ async fn differs(leads: bool) {
     .unwrap();
 
     // It refuses all requests except its status, with the reason and advice.
-    let through_odd = cluster.context_file_through(odd).unwrap();
+    let only_odd = cluster
+        .client_of(odd)
+        .unwrap()
+        .with_timeout(Duration::from_secs(3));
     for refused in [
-        kvctl(&through_odd, &["get", "--local", "misapply/key"]).await,
-        kvctl(&through_odd, &["put", "more", "1"]).await,
+        only_odd.get("misapply/key").await.unwrap_err().to_string(),
+        only_odd.put("more", "1").await.unwrap_err().to_string(),
     ] {
-        assert_ne!(refused.code, Some(0), "{refused:?}");
-        assert!(refused.stderr.contains("state differs"), "{refused:?}");
-        assert!(refused.stderr.contains("join it again"), "{refused:?}");
+        assert!(refused.contains("state differs"), "{refused}");
+        assert!(refused.contains("join it again"), "{refused}");
     }
+    // kvctl turns to the other members, also for a local read.
+    let through_odd = cluster.context_file_through(odd).unwrap();
+    let local = ["-o", "raw", "get", "--local", "misapply/key"];
+    assert_eq!(kvctl(&through_odd, &local).await.success(), "as agreed");
     let said = kvctl(&through_odd, &["status"]).await;
     assert!(said.stdout.contains("state differs"), "{said:?}");
     assert!(cluster.process(odd).exited().is_none(), "it ended");
