@@ -80,7 +80,11 @@ async fn a_cluster_continues_after_all_its_addresses_have_changed() {
         assert!(shown.contains(cluster.address(node)), "{shown}");
     }
     kvctl(&context, &refresh).await.success();
-    kvctl(&cluster.context_file(), &["status"]).await.success();
+
+    // An address that no member has any more does not hold up scripts.
+    let healthy = ["status", "--wait", "healthy"];
+    let shown = kvctl(&cluster.context_file(), &healthy).await.success();
+    assert!(shown.contains("refresh"), "{shown}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -51,6 +51,7 @@ struct Observed {
     /// The cluster's name for people, or its id.
     name: String,
     status: sdk::Status,
+    is_healthy: bool,
     problems: Vec<String>,
     notices: Vec<String>,
     findings: Vec<Finding>,
@@ -104,7 +105,7 @@ async fn until_healthy(session: &Session, client: &Client) -> Result<Observed, C
     loop {
         let observed = Observed::new(client).await;
         let reason = match observed {
-            Ok(observed) if observed.is_healthy() => return Ok(observed),
+            Ok(observed) if observed.is_healthy => return Ok(observed),
             Ok(observed) => observed.problems.join("\n  "),
             Err(error) => error.to_string(),
         };
@@ -143,7 +144,9 @@ impl Observed {
                 (own, Vec::new())
             }
         };
-        let problems = problems(&status, &failed);
+        let mut problems = problems(&status, &failed);
+        let is_healthy = status.has_quorum() && problems.is_empty();
+        problems.extend(outdated_endpoints(&status, &failed));
         let info = client.cluster().info().await.unwrap_or_default();
         let name = match info.name.is_empty() {
             true => status.cluster.clone(),
@@ -152,14 +155,11 @@ impl Observed {
         Ok(Self {
             name,
             status,
+            is_healthy,
             problems,
             notices: info.notices,
             findings,
         })
-    }
-
-    fn is_healthy(&self) -> bool {
-        self.status.has_quorum() && self.problems.is_empty()
     }
 
     fn print(&self, session: &Session, client: &Client) -> Result<(), CommandError> {
@@ -229,13 +229,30 @@ fn problems(status: &sdk::Status, failed: &[(String, ReadError)]) -> Vec<String>
             .iter()
             .find(|member| member.member.address == *endpoint);
         // If the other members cannot reach it either, the cluster has already reported it.
-        if member.is_none_or(|member| member.reachable) {
+        if member.is_some_and(|member| member.reachable) {
             add(format!(
                 "{endpoint} does not respond to this machine: {error}"
             ));
         }
     }
     problems
+}
+
+/// Problems of the context, not of the cluster: the node has probably moved or was removed.
+fn outdated_endpoints(status: &sdk::Status, failed: &[(String, ReadError)]) -> Vec<String> {
+    let is_member = |address: &str| {
+        status
+            .members
+            .iter()
+            .any(|row| row.member.address == address)
+    };
+    let outdated = failed.iter().filter(|(endpoint, _)| !is_member(endpoint));
+    let describe = |(endpoint, _): &(String, ReadError)| {
+        format!(
+            "{endpoint} does not respond to this machine; if its node has moved or was removed, run `kvctl context refresh`"
+        )
+    };
+    outdated.map(describe).collect()
 }
 
 /// Fits into 80 columns, unless names or addresses are long.
