@@ -36,6 +36,14 @@ pub(super) fn problems(status: &v1::StatusResponse) -> Vec<Finding> {
     findings
 }
 
+/// Voters that answer but have not caught up. It is too early for a finding, and also for stopping the next node.
+pub(super) fn starting(status: &v1::StatusResponse) -> Vec<String> {
+    voters(status)
+        .filter(|(_, row)| row.report.iter().any(|report| report.lacks_quorum))
+        .map(|(member, _)| format!("{} has not caught up with the leader yet", member.name))
+        .collect()
+}
+
 /// What works, but may not for long.
 pub(super) fn risks(status: &v1::StatusResponse) -> Vec<Finding> {
     let reports =

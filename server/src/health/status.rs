@@ -73,7 +73,13 @@ pub(crate) async fn gather(context: &NodeContext) -> v1::StatusResponse {
         .collect();
     let mut answers = asked.collect::<Vec<_>>().await;
     // Afterwards, since a silent peer takes a while.
-    let (mut answer, replica) = (local(context), context.replica.status());
+    let (mut answer, mut replica) = (local(context), context.replica.status());
+    // A node whose disk hangs, or that has another history, does not learn of an election.
+    if replica.leader.is_none() {
+        let mut statuses = answers.iter().filter_map(|(_, status)| status.as_ref());
+        replica.leader = statuses.find_map(confirmed_leader);
+        answer.leader = replica.leader.map_or(0, |leader| leader.0);
+    }
     let mut rows = std::mem::take(&mut answer.members);
     answers.sort_by_key(|(member, _)| member.id);
     for (member, status) in answers {
@@ -101,7 +107,16 @@ pub(crate) async fn gather(context: &NodeContext) -> v1::StatusResponse {
     answer.members = rows;
     let problems = context.read(|state| problems(&replica, &answer, state, now(context, state)));
     answer.problems = descriptions(problems).collect();
+    if answer.problems.is_empty() {
+        answer.problems = nodes::starting(&answer);
+    }
     answer
+}
+
+/// The node that sent this status, if it leads and a majority has confirmed that.
+fn confirmed_leader(status: &v1::StatusResponse) -> Option<NodeId> {
+    let row = status.members.first()?;
+    (row.leader && !row.report.as_ref()?.lacks_quorum).then_some(NodeId(status.leader))
 }
 
 /// The findings that the status lists as problems, most severe first. Scripts wait for their end before they restart the

@@ -68,6 +68,18 @@ fn quorum_is_reported_one_failure_before_its_loss() {
 }
 
 #[test]
+fn a_voter_that_has_not_caught_up_holds_up_scripts_before_it_is_a_finding() {
+    let mut status = healthy(3);
+    assert!(nodes::starting(&status).is_empty());
+    report(&mut status.members[1]).lacks_quorum = true;
+    assert!(nodes::problems(&status).is_empty());
+    assert_eq!(
+        nodes::starting(&status),
+        ["n2 has not caught up with the leader yet"]
+    );
+}
+
+#[test]
 fn each_problem_of_a_node_has_its_own_id() {
     let one = |change| ids(3, 1, change);
     assert_eq!(one(|row| row.lag = 10_001), ["node-lagging"]);

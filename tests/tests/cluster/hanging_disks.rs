@@ -39,6 +39,7 @@ async fn a_leader_whose_disk_hangs_is_replaced_unready_and_reported() {
             let client = scene.cluster.client_of(node)?;
             let finding = until_found_as(&client, "disk-stalled", Severity::Critical).await;
             assert_eq!(finding.subject, scene.cluster.name(leader));
+            until_gone(&client, "no-leader").await;
         }
 
         scene.fault("healed");
