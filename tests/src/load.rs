@@ -135,8 +135,8 @@ impl Load {
         .await
     }
 
-    /// Stops it and returns the history with the change log of the store.
-    pub async fn finish(mut self) -> anyhow::Result<History> {
+    /// Stops it and returns the history with the change log of the store, and how the watchers ended.
+    async fn finish(mut self) -> anyhow::Result<(History, anyhow::Result<()>)> {
         self.stop.send_replace(Stage::Until(u64::MAX));
         for client in self.clients.drain(..) {
             client.await?.context("a client")?;
@@ -147,8 +147,9 @@ impl Load {
             .context("reading the change log")?;
         let newest = changes.last().map_or(0, |change| change.revision);
         self.stop.send_replace(Stage::Until(newest));
+        let mut watched = Ok(());
         for watcher in self.watchers.drain(..) {
-            watcher.await?.context("a watcher")?;
+            watched = watched.and(watcher.await?.context("a watcher"));
         }
         change_log::compare(&client, &changes).await?;
         let mut history = History {
@@ -158,14 +159,14 @@ impl Load {
         if self.etcd.is_some() {
             change_log::name_deletions(&mut history);
         }
-        Ok(history)
+        Ok((history, watched))
     }
 
     /// Stops it and checks the history. The error of a violated guarantee names the seed and the history file.
     pub async fn finish_and_check(self) -> anyhow::Result<History> {
         let (path, seed) = (self.recorder.path().to_path_buf(), self.options.seed);
         let evidence = || format!("seed {seed}, history {}", path.display());
-        let history = self.finish().await.with_context(evidence)?;
+        let (history, watched) = self.finish().await.with_context(evidence)?;
         let violations = checker::check(&history);
         if !violations.is_empty() {
             let shown: Vec<String> = violations
@@ -180,6 +181,8 @@ impl Load {
                 shown.join("\n")
             );
         }
+        // Lost writes also end the watches, but the history says more.
+        watched.with_context(evidence)?;
         Ok(history)
     }
 
