@@ -82,3 +82,19 @@ async fn a_removal_is_complete_when_it_returns() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_that_would_stop_the_writes_is_refused() {
+    let mut cluster = Cluster::start().await.unwrap();
+    let context = cluster.context_file();
+    let remove = async |name| kvctl(&context, &["member", "remove", name, "--yes"]).await;
+    cluster.kill(1);
+    for running in ["n1", "n3"] {
+        let refused = remove(running).await;
+        assert_ne!(refused.code, Some(0), "{refused:?}");
+        assert!(refused.stderr.contains("remove n2"), "{refused:?}");
+    }
+    remove("n2").await.success();
+    remove("n3").await.success();
+    kvctl(&context, &["put", "after", "both"]).await.success();
+}

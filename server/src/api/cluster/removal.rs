@@ -51,6 +51,7 @@ pub(super) async fn remove(
     let is_removed = |state: &State| state.member(id).is_some_and(|member| member.removed);
     if !context.read(is_removed) {
         check_others(context, id)?;
+        check_majority(context, id).await?;
         // The others refuse a removed leader at once, and writes would wait for the next election.
         if context.leadership().leader == Some(id) {
             let until = deadline.min(Instant::now() + TRANSFER_TIMEOUT);
@@ -185,6 +186,31 @@ fn check_others(context: &NodeContext, id: NodeId) -> Result<(), Status> {
         )));
     }
     Ok(())
+}
+
+/// Refuses a removal after which most voters would be down. It could be neither completed nor undone.
+async fn check_majority(context: &NodeContext, id: NodeId) -> Result<(), Status> {
+    let mut remaining = context.replica.status().voters;
+    if !remaining.remove(&id) {
+        return Ok(());
+    }
+    let mut down = Vec::new();
+    // A busy node may miss one request.
+    for _ in 0..3 {
+        let rows = status::gather(context).await.members.into_iter();
+        down = rows
+            .filter_map(|row| row.member.filter(|_| !row.reachable))
+            .filter(|member| remaining.contains(&NodeId(member.id)))
+            .map(|member| member.name)
+            .collect();
+        if down.len() * 2 < remaining.len() {
+            return Ok(());
+        }
+    }
+    Err(Reason::NotPossible.status(format!(
+        "without this member too few voters answer, and writes would stop; first start or remove {}; nothing was changed",
+        down.join(", ")
+    )))
 }
 
 /// Returns when the leader last received a message from a member, as cluster time, or 0 if unknown.
