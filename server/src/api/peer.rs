@@ -169,7 +169,7 @@ impl Node for PeerService {
         &self,
         _: Request<v1::StatusRequest>,
     ) -> Result<Response<v1::StatusResponse>, Status> {
-        Ok(Response::new(health::status::local(&self.context)))
+        Ok(Response::new(health::status::for_peer(&self.context)))
     }
 
     type AuditTailStream = Records;

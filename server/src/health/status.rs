@@ -36,10 +36,11 @@ pub(crate) fn local(context: &NodeContext) -> v1::StatusResponse {
         now(context, &state),
     )));
     problems.extend(history_problem(&past));
+    let own = state.member(context.id);
     v1::StatusResponse {
         header: context.header(state.revision()),
         leader: replica.leader.map_or(0, |leader| leader.0),
-        members: own_row(context, &replica, &state).into_iter().collect(),
+        members: Vec::from_iter(own.map(|own| own_row(context, &replica, &state, own.to_wire()))),
         limits: limits_of(&state),
         keys: usage.keys,
         compacted: state.compacted(),
@@ -58,6 +59,22 @@ pub(crate) fn local(context: &NodeContext) -> v1::StatusResponse {
             .cluster()
             .map_or_else(String::new, |cluster| cluster.name.to_string()),
     }
+}
+
+/// Like [`local`], but also with the row of a new node that has not received its own admission yet.
+pub(crate) fn for_peer(context: &NodeContext) -> v1::StatusResponse {
+    let mut status = local(context);
+    if status.members.is_empty() {
+        let member = v1::Member {
+            id: context.id.0,
+            ..v1::Member::default()
+        };
+        let (replica, state) = (context.replica.status(), context.replica.store().view());
+        status
+            .members
+            .push(own_row(context, &replica, &state, member));
+    }
+    status
 }
 
 /// Returns the status of this node and, requested in parallel, of its peers.
@@ -212,17 +229,17 @@ fn own_row(
     context: &NodeContext,
     replica: &ReplicaStatus,
     state: &State,
-) -> Option<v1::MemberStatus> {
+    member: v1::Member,
+) -> v1::MemberStatus {
     let store = context.replica.store();
-    let member = state.members().find(|member| member.id == context.id)?;
     let applied = store.applied();
     let problem = match (failure(context), replica.role) {
         (Some(why), _) => why,
         (None, ReplicaRole::Stopped) => "its replica has stopped; see its log".to_owned(),
         _ => context.clocks.problem().unwrap_or_default(),
     };
-    Some(v1::MemberStatus {
-        member: Some(as_it_votes(member.to_wire(), replica)),
+    v1::MemberStatus {
+        member: Some(as_it_votes(member, replica)),
         leader: replica.leader == Some(context.id),
         reachable: true,
         applied,
@@ -243,7 +260,7 @@ fn own_row(
         clients_to_renew: context.ca.clients_to_renew(),
         commands_version: COMMANDS_VERSION,
         report: Some(own_report(context)),
-    })
+    }
 }
 
 fn own_report(context: &NodeContext) -> v1::NodeReport {

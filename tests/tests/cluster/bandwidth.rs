@@ -121,6 +121,12 @@ async fn a_joining_node_is_no_voter_before_it_has_the_data() {
     fill(&client, 0..values).await;
     cluster.fabric().set_all(3, Link::megabits_per_second(10));
     let joiner = cluster.start_joining().await.unwrap();
+    wait::until("an answer while it catches up", TIMEOUT, || async {
+        let mut rows = client.cluster().status().await.ok()?.members.into_iter();
+        rows.find(|row| row.member.role == Role::Learner && row.reachable && row.lag > 10)
+    })
+    .await
+    .unwrap();
     until_listed_as_voter(&client, cluster.name(joiner)).await;
     let (sent, needed) = (
         cluster.fabric().bytes_to(joiner),
