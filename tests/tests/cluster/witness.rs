@@ -95,12 +95,17 @@ async fn a_witness_holds_no_key_and_serves_no_client() {
     assert!(own.reachable && own.problem.is_empty(), "{own:?}");
     assert_eq!(status.problems, Vec::<String>::new());
 
-    let through = cluster.context_file_through(WITNESS).unwrap();
-    let refused = kvctl(&through, &["--timeout", "2s", "get", "k/1"]).await;
+    let only_witness = cluster
+        .client_of(WITNESS)
+        .unwrap()
+        .with_timeout(Duration::from_secs(2));
+    let refused = only_witness.get("k/1").await.unwrap_err().to_string();
     for part in ["witness", "n1 (", "n2 ("] {
-        assert!(refused.stderr.contains(part), "{}", refused.stderr);
+        assert!(refused.contains(part), "{refused}");
     }
-    refused.fails(4, &["witness"]);
+    // kvctl turns to the other members.
+    let through = cluster.context_file_through(WITNESS).unwrap();
+    kvctl(&through, &["get", "k/1"]).await.success();
     let etcd = cluster.etcd().unwrap().urls[WITNESS].replace("https://", "");
     assert!(TcpStream::connect(etcd).is_err(), "its etcd front is open");
 
