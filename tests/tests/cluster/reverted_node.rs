@@ -148,7 +148,8 @@ async fn after_a_fork_the_only_node_with_the_writes_can_be_backed_up() {
     let (keeper, third) = (setup.leader, setup.third);
     let id = setup.cluster.id(&setup.client, keeper).await.unwrap();
     let second_snapshot = setup.cluster.vm_snapshot(third).await.unwrap();
-    setup.write(5).await;
+    // Only the next write stores that a write was committed, so the backup may lack the last one.
+    setup.write(6).await;
     setup.cluster.wait_until_converged().await.unwrap();
     setup.cluster.kill(keeper);
     setup.cluster.kill(third);
@@ -166,5 +167,5 @@ async fn after_a_fork_the_only_node_with_the_writes_can_be_backed_up() {
     // Meanwhile the node compares the hashes of the states, too.
     assert_eq!(setup.count(keeper, 6).await, None);
     let made = client.backups().create(Some(id)).await.unwrap();
-    assert_eq!(made.backup.keys, 5);
+    assert!(made.backup.keys >= 5, "{made:?}");
 }
