@@ -64,11 +64,9 @@ pub(super) fn rule(state: &State, name: &ReceiverName) -> Result<AlertRule, Aler
 /// When the silence of a receiver ends, if it lasts.
 pub(super) fn silenced_until_ms(state: &State, name: &ReceiverName, now_ms: u64) -> Option<u64> {
     let entry = state.get(name.silence_key().as_bytes())?;
-    let until_ms = entry
-        .meta
-        .at
-        .as_millis()
-        .checked_add_signed(entry.value.as_i64()?)?;
+    let length_ms = u64::try_from(entry.value.as_i64()?).ok()?;
+    let max_ms = ReceiverName::MAX_SILENCE.as_millis() as u64;
+    let until_ms = entry.meta.at.as_millis() + length_ms.min(max_ms);
     (until_ms > now_ms).then_some(until_ms)
 }
 

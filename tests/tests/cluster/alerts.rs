@@ -249,6 +249,18 @@ async fn a_silence_holds_without_a_quorum_and_what_remains_is_sent_at_its_end() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_silence_that_is_written_as_a_key_also_ends_after_30_days() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    alert(&cluster, "set log command log").await.success();
+    let key = "holdfast/alerts/silences/log";
+    client.put(key, i64::MAX).await.unwrap();
+    let written = client.get(key).await.unwrap().unwrap().entry.at;
+    let end = client.alerts().list().await.unwrap()[0].silenced_until;
+    assert_eq!(end.unwrap().millis_since(written), 30 * 24 * 3_600_000);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_keeps_failing_is_reported_and_does_not_hold_up_scripts() {
     let mut cluster = Cluster::start().await.unwrap();
     let log = Log::set_up(&cluster, "--only node-flapping --after 0s", "").await;

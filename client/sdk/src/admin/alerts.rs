@@ -124,7 +124,7 @@ impl AlertsClient {
     /// Holds back the notifications of a receiver for 1 s to 30 days from now, instead of any earlier silence. What
     /// still holds at the end is sent then.
     pub async fn silence(&self, name: &ReceiverName, length: Duration) -> Result<(), AlertError> {
-        if !(Duration::from_secs(1)..=MAX_SILENCE).contains(&length) {
+        if !(Duration::from_secs(1)..=ReceiverName::MAX_SILENCE).contains(&length) {
             return Err(invalid("a silence must last 1s to 30d"));
         }
         let length = Value::Integer(length.as_millis() as i64);
@@ -212,6 +212,5 @@ fn invalid(why: impl Into<String>) -> AlertError {
     AlertError::Invalid(why.into())
 }
 
-const MAX_SILENCE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 /// Longer than a node waits for a receiver.
 const TEST_TIMEOUT: Duration = Duration::from_secs(30);

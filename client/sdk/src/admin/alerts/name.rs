@@ -1,6 +1,6 @@
 //! The name of a receiver, and the keys that belong to it.
 
-use std::{fmt, str::FromStr};
+use std::{fmt, str::FromStr, time::Duration};
 
 use holdfast_proto::{Key, KeyRange};
 
@@ -11,6 +11,10 @@ use super::{AlertError, invalid};
 pub struct ReceiverName(String);
 
 impl ReceiverName {
+    /// Nodes end a silence after this time, whatever its key says.
+    #[doc(hidden)]
+    pub const MAX_SILENCE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+
     /// All settings of alerts are keys below this prefix.
     pub const PREFIX: &str = "holdfast/alerts/";
 
