@@ -261,6 +261,7 @@ async fn transfer(context: &NodeContext, to: NodeId, deadline: Instant) -> Resul
             // The request is repeated when the leader changes, which is its own effect.
             if let Some((before, now)) = before.zip(context.leadership().leader)
                 && before != now
+                && [NodeId(0), now].contains(&to)
             {
                 return Ok(now);
             }

@@ -157,6 +157,28 @@ async fn eight_busy_processes_per_core_are_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transfer_reaches_its_target_although_the_leader_is_frozen() {
+    let mut cluster = Cluster::start().await.unwrap();
+    let client = cluster.client_of(1).unwrap();
+    let first = cluster.id(&client, 0).await.unwrap();
+    // Not the winner of the election, which is the voter with the lowest id.
+    let target = cluster.id(&client, 2).await.unwrap();
+    client.cluster().transfer_leader(Some(first)).await.unwrap();
+    cluster.wait_until_converged().await.unwrap();
+    cluster.freeze(0);
+    client
+        .cluster()
+        .transfer_leader(Some(target))
+        .await
+        .unwrap();
+    client.put("key", "value").await.unwrap();
+    assert_eq!(
+        client.cluster().status().await.unwrap().leader,
+        Some(target)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_links_and_frequent_elections_are_reported() {
     let mut cluster = Cluster::start_with(ClusterOptions::proxied())
         .await
