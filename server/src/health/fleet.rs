@@ -53,7 +53,7 @@ pub(super) fn reverted(status: &v1::StatusResponse) -> Option<Finding> {
     Some(Finding::new(
         "cluster-reverted",
         Critical,
-        "cluster",
+        Finding::CLUSTER,
         description,
         solution,
     ))
@@ -76,7 +76,10 @@ fn problems(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
     if report.state() == v1::FleetState::Rejected {
         problems.push((
             "client-rejected",
-            format!("rejected revision {}: {}", report.offered, report.detail),
+            match report.offered {
+                0 => format!("is not up to date: {}", report.detail),
+                offered => format!("rejected revision {offered}: {}", report.detail),
+            },
         ));
     } else if report.revision < due {
         problems.push((

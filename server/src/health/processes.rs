@@ -3,6 +3,7 @@
 use holdfast_client::Severity::Warning;
 use holdfast_proto::v1;
 
+use super::nodes::{LOG, on};
 use crate::context::findings::Finding;
 
 pub(super) fn findings(status: &v1::StatusResponse) -> Vec<Finding> {
@@ -26,7 +27,7 @@ fn flapping(name: &str) -> Finding {
         format!(
             "{name}: it keeps going down and up; look for crashes, pauses and a faulty network"
         ),
-        format!("journalctl -u holdfast -e # on {name}"),
+        on(name, LOG),
     )
 }
 
@@ -38,6 +39,6 @@ fn cloned(v1::RefusedClone { name, location }: &v1::RefusedClone) -> Finding {
         format!(
             "{name}: a second instance ({location}) was refused; stop it and delete its folder, which has the keys of {name}"
         ),
-        "systemctl disable --now holdfast # on the second instance",
+        on("the second instance", "systemctl disable --now holdfast"),
     )
 }
