@@ -2,7 +2,7 @@
 
 use std::{
     io,
-    net::TcpListener,
+    net::Ipv4Addr,
     os::{
         linux::net::SocketAddrExt as _,
         unix::net::{SocketAddr, UnixListener},
@@ -10,6 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use tokio::net::TcpSocket;
 
 /// `COUNT` ports of 127.0.0.1 on which nothing listens. None is returned again soon, so a node that is
 /// stopped can start again on its port.
@@ -51,7 +52,7 @@ impl Block {
         for _ in 0..SIZE {
             let port = self.first + self.used;
             self.used = (self.used + 1) % SIZE;
-            if TcpListener::bind(("127.0.0.1", port)).is_ok() {
+            if probe(port).is_ok() {
                 return port;
             }
         }
@@ -59,6 +60,28 @@ impl Block {
     }
 }
 
+/// Binds without listening. A process that another test starts meanwhile has a copy of the socket until its `exec`,
+/// and a listening copy would keep the port from its user.
+fn probe(port: u16) -> io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::LOCALHOST, port).into())?;
+    Ok(socket)
+}
+
 const FIRST: u16 = 12_000;
 const END: u16 = 32_000;
 const SIZE: u16 = 1_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_finds_a_listener_and_blocks_none() {
+        let [port] = free();
+        let _inherited = probe(port).unwrap();
+        let _listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).unwrap();
+        assert!(probe(port).is_err());
+    }
+}
