@@ -36,11 +36,15 @@ pub(super) fn problems(status: &v1::StatusResponse) -> Vec<Finding> {
     findings
 }
 
-/// Voters that answer but have not caught up. It is too early for a finding, and also for stopping the next node.
+/// Nodes that answer but have not caught up. It is too early for a finding, and also for stopping the next node.
 pub(super) fn starting(status: &v1::StatusResponse) -> Vec<String> {
+    // The leader knows more members than this node, which therefore cannot judge the cluster.
+    let is_listed = |id| rows(status).any(|(member, _)| member.id == id);
+    let is_outdated = status.heard.iter().any(|peer| !is_listed(peer.member));
     voters(status)
         .filter(|(_, row)| row.report.iter().any(|report| report.lacks_quorum))
         .map(|(member, _)| format!("{} has not caught up with the leader yet", member.name))
+        .chain(is_outdated.then(|| "a change of the members is not complete yet".to_owned()))
         .collect()
 }
 

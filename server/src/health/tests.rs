@@ -68,6 +68,21 @@ fn quorum_is_reported_one_failure_before_its_loss() {
 }
 
 #[test]
+fn a_node_that_does_not_know_all_members_reports_no_healthy_cluster() {
+    let heard = vec![v1::Heard {
+        member: 3,
+        ..v1::Heard::default()
+    }];
+    for (known, problems) in [(2, 1), (3, 0)] {
+        let status = v1::StatusResponse {
+            heard: heard.clone(),
+            ..healthy(known)
+        };
+        assert_eq!(nodes::starting(&status).len(), problems);
+    }
+}
+
+#[test]
 fn a_voter_that_has_not_caught_up_holds_up_scripts_before_it_is_a_finding() {
     let mut status = healthy(3);
     assert!(nodes::starting(&status).is_empty());
