@@ -59,7 +59,7 @@ fn for_a_module(source: &str) -> String {
         .filter(|line| !matches!(*line, "mod testing;" | "#[parallel]" | "#[serial]"))
         .filter(|line| !line.starts_with("use serial_test::"))
         .map(|line| match line {
-            "#[tokio::test]" => format!("{line}\n#[ignore = \"needs a server\"]\n"),
+            "#[tokio::test]" => format!("{line}\n#[ignore = \"child: another test starts it\"]\n"),
             _ => format!("{line}\n"),
         })
         .collect::<String>()

@@ -9,11 +9,3 @@ pub fn is_on() -> bool {
 pub fn or<T>(short: T, long: T) -> T {
     if is_on() { long } else { short }
 }
-
-/// Whether to skip a test that only nightly runs include; says so on its output.
-pub fn skips() -> bool {
-    if !is_on() {
-        println!("skipped: only with HOLDFAST_NIGHTLY=1");
-    }
-    !is_on()
-}

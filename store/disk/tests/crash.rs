@@ -54,8 +54,8 @@ fn seed() -> u64 {
 }
 
 #[test]
-#[ignore = "a process that the other tests start"]
-fn writer() {
+#[ignore = "child: another test starts it"]
+fn appends_entries_for_another_test() {
     if let Some(dir) = std::env::var_os("HOLDFAST_WRITER_DIR") {
         let entries = std::env::var("HOLDFAST_WRITER_ENTRIES")
             .unwrap()
@@ -70,7 +70,7 @@ fn writer_process(dir: &Path, entries: u64) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap());
     command
         .args([
-            "writer",
+            "appends_entries_for_another_test",
             "--exact",
             "--ignored",
             "--nocapture",
@@ -107,7 +107,7 @@ fn every_acknowledged_entry_survives_the_kill_of_its_writer() {
 
 #[test]
 fn every_acknowledged_entry_survives_whatever_a_power_cut_leaves_behind() {
-    let Some(shim) = Shim::build() else { return };
+    let shim = Shim::build();
     let mut chance = StdRng::seed_from_u64(seed());
     let mut images = 0;
     for _ in 0..2 * rounds() {
@@ -137,7 +137,7 @@ fn every_acknowledged_entry_survives_whatever_a_power_cut_leaves_behind() {
 
 #[test]
 fn an_error_of_a_write_or_a_sync_ends_the_log_and_is_never_acknowledged() {
-    let Some(shim) = Shim::build() else { return };
+    let shim = Shim::build();
     for (kind, nth) in [
         ("write", 2),
         ("write", 9),
@@ -175,22 +175,22 @@ fn an_error_of_a_write_or_a_sync_ends_the_log_and_is_never_acknowledged() {
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    fn mount() -> Option<Self> {
+    fn mount() -> Self {
         Self::mount_with("size=2m")
     }
 
-    fn mount_with(options: &str) -> Option<Self> {
+    fn mount_with(options: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", options, "holdfast-test"])
             .arg(dir.path())
             .stderr(Stdio::null())
             .status();
-        if mounted.is_ok_and(|status| status.success()) {
-            return Some(Self(dir));
-        }
-        println!("skipped: this user may not mount a small disk");
-        None
+        assert!(
+            mounted.expect("mount runs").success(),
+            "mounting a disk needs root"
+        );
+        Self(dir)
     }
 }
 
@@ -223,10 +223,9 @@ fn options(reserve_bytes: u64) -> LogOptions {
 }
 
 #[test]
+#[ignore = "ci: needs root"]
 fn a_full_disk_refuses_appends_serves_reads_and_recovers() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     let dir = disk.0.path();
     let filler = dir.join("filler");
     fs::write(&filler, vec![0; 700_000]).unwrap();
@@ -259,10 +258,9 @@ fn fill(path: &Path) {
 }
 
 #[test]
+#[ignore = "ci: needs root"]
 fn an_admitted_entry_fits_although_the_disk_has_filled_up_since() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     let dir = disk.0.path();
     let log = Log::open(dir, options(400_000)).unwrap();
     let admitted = log.admit(300_000).unwrap();
@@ -280,10 +278,9 @@ fn an_admitted_entry_fits_although_the_disk_has_filled_up_since() {
 }
 
 #[test]
+#[ignore = "ci: needs root"]
 fn a_disk_without_inodes_refuses_entries_and_keeps_admitted_ones() {
-    let Some(disk) = SmallDisk::mount_with("size=4m,nr_inodes=64") else {
-        return;
-    };
+    let disk = SmallDisk::mount_with("size=4m,nr_inodes=64");
     let dir = disk.0.path();
     let log = Log::open(dir, options(400_000)).unwrap();
     let admitted = log.admit(150_000).unwrap();
@@ -307,10 +304,9 @@ fn a_disk_without_inodes_refuses_entries_and_keeps_admitted_ones() {
 }
 
 #[test]
+#[ignore = "ci: needs root"]
 fn a_log_that_runs_into_a_full_disk_stops_and_keeps_what_it_acknowledged() {
-    let Some(disk) = SmallDisk::mount() else {
-        return;
-    };
+    let disk = SmallDisk::mount();
     let dir = disk.0.path();
     let filler = dir.join("filler");
     fs::write(&filler, vec![0; 700_000]).unwrap();

@@ -21,7 +21,6 @@ pub mod program;
 pub mod reaper;
 pub mod small_disk;
 pub mod syncs;
-pub mod tools;
 pub mod vm;
 pub mod wait;
 

@@ -1,6 +1,6 @@
 //! Network namespaces: each node has a network interface, and a bridge connects them.
 //!
-//! Needs root and `ip` of iproute2; tests are skipped without them. A direction is cut with a neighbour entry
+//! Needs root and `ip` of iproute2. A direction is cut with a neighbour entry
 //! for an unused address: packets are sent and never arrive, and no kernel module is needed.
 
 use std::{
@@ -24,19 +24,6 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
-    /// Why namespaces cannot be used here, if so.
-    pub fn missing() -> Option<String> {
-        if !rustix::process::geteuid().is_root() {
-            return Some("network namespaces need root".into());
-        }
-        if let Err(error) = ip(&["-V"]) {
-            return Some(format!("network namespaces need iproute2: {error}"));
-        }
-        Self::create(1)
-            .err()
-            .map(|error| format!("no network namespaces here: {error}"))
-    }
-
     /// Creates them.
     pub fn create(nodes: usize) -> anyhow::Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
@@ -196,11 +183,8 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "ci: needs root and iproute2"]
     fn a_direction_is_cut_and_healed() {
-        if let Some(why) = Namespaces::missing() {
-            eprintln!("skipped: {why}");
-            return;
-        }
         let namespaces = Namespaces::create(2).unwrap();
         assert!(reaches(&namespaces, 0, 1));
         namespaces.cut(0, 1).unwrap();

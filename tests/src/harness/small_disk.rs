@@ -13,8 +13,8 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// `None`, with a message, if this user may not mount one.
-    pub fn mount(mebibytes: u32) -> Option<Self> {
+    /// Needs root.
+    pub fn mount(mebibytes: u32) -> Self {
         let folder = tempfile::tempdir().expect("a folder to mount it at");
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o"])
@@ -23,11 +23,11 @@ impl SmallDisk {
             .arg(folder.path())
             .stderr(Stdio::null())
             .status();
-        if mounted.is_ok_and(|status| status.success()) {
-            return Some(Self { folder });
-        }
-        println!("skipped: this user may not mount a small disk");
-        None
+        assert!(
+            mounted.expect("mount runs").success(),
+            "mounting a disk needs root"
+        );
+        Self { folder }
     }
 
     /// Where it is mounted.

@@ -93,8 +93,8 @@ pub struct Capture {
 }
 
 impl Capture {
-    /// Starts it. `None` if tcpdump is missing or has no permission.
-    pub async fn begin(folder: &Path) -> anyhow::Result<Option<Self>> {
+    /// Starts it. Needs root.
+    pub async fn begin(folder: &Path) -> anyhow::Result<Self> {
         let (file, log) = (folder.join("loopback.pcap"), folder.join("tcpdump.log"));
         let mut command = Command::new("tcpdump");
         command
@@ -102,9 +102,7 @@ impl Capture {
                 "-i", "lo", "-U", "-s", "0", "-B", "65536", "-Z", "root", "-w",
             ])
             .arg(&file);
-        let Ok(mut tcpdump) = Process::spawn(&mut command, &log) else {
-            return Ok(None);
-        };
+        let mut tcpdump = Process::spawn(&mut command, &log)?;
         let listens = || {
             fs::read_to_string(&log)
                 .unwrap_or_default()
@@ -114,7 +112,8 @@ impl Capture {
             listens() || tcpdump.exited().is_some()
         })
         .await?;
-        Ok(listens().then_some(Self { tcpdump, file }))
+        anyhow::ensure!(listens(), "tcpdump ended: {}", fs::read_to_string(&log)?);
+        Ok(Self { tcpdump, file })
     }
 
     /// Stops it and searches the captured packets.
@@ -186,15 +185,13 @@ mod tests {
     }
 
     #[tokio::test]
+    #[ignore = "ci: needs root and tcpdump"]
     async fn markers_sent_in_plaintext_are_found() {
         let mut markers = Markers::default();
         let text = markers.text("sent");
         let scanner = Scanner::new(&markers).unwrap();
         let folder = tempfile::tempdir().unwrap();
-        let Some(capture) = Capture::begin(folder.path()).await.unwrap() else {
-            eprintln!("there is no tcpdump here, or it may not listen");
-            return;
-        };
+        let capture = Capture::begin(folder.path()).await.unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut sender = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
         let (mut receiver, _) = listener.accept().unwrap();

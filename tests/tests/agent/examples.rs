@@ -42,6 +42,7 @@ async fn check(agent: &Agent) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root"]
 async fn the_examples_install_an_environment_file_and_a_certificate() {
     let (cluster, client) = one_node().await;
     recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
@@ -97,8 +98,8 @@ async fn the_examples_install_an_environment_file_and_a_certificate() {
 }
 
 /// Runs a command with the restrictions of the packaged unit that matter to hooks and checks: only `writable` and a `/tmp` of
-/// its own can be written, and root has few capabilities. `None` if this machine does not allow it.
-fn in_sandbox(writable: &Path) -> Option<tokio::process::Command> {
+/// its own can be written, and root has few capabilities.
+fn in_sandbox(writable: &Path) -> tokio::process::Command {
     let unit =
         Path::new(env!("CARGO_MANIFEST_DIR")).join("../client/agent/packaging/kvagent.service");
     let unit = fs::read_to_string(unit).unwrap();
@@ -132,24 +133,17 @@ fn in_sandbox(writable: &Path) -> Option<tokio::process::Command> {
         .arg(writable)
         .args(["touch", "/usr/kvagent-test"])
         .output();
-    match works {
-        // It must not succeed either.
-        Ok(output) if String::from_utf8_lossy(&output.stderr).contains("Read-only") => {
-            Some(command.into())
-        }
-        other => {
-            println!("skipped: this needs root and mount namespaces: {other:?}");
-            None
-        }
-    }
+    let said = String::from_utf8(works.unwrap().stderr).unwrap();
+    assert!(
+        said.contains("Read-only"),
+        "the sandbox does not work: {said}"
+    );
+    command.into()
 }
 
-/// Installs the sets of an example once, with the restrictions of the unit if this machine allows it.
+/// Installs the sets of an example once, with the restrictions of the unit.
 async fn install_in_sandbox(cluster: &Cluster, agent: &Agent) {
-    let Some(mut command) = in_sandbox(cluster.folder().path()) else {
-        agent.render(&["--once"]).await.success();
-        return;
-    };
+    let mut command = in_sandbox(cluster.folder().path());
     // The sandbox hides a repository below /tmp. Another process copies the program, because a file that this one has
     // open for writing during a fork cannot be started.
     let kvagent = cluster.folder().join("sandboxed-kvagent");
@@ -167,11 +161,8 @@ async fn install_in_sandbox(cluster: &Cluster, agent: &Agent) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root and nginx"]
 async fn the_check_of_the_nginx_example_works_in_the_sandbox_of_the_unit() {
-    if !Path::new("/usr/sbin/nginx").exists() {
-        println!("skipped: there is no nginx here; apt-get install nginx-light");
-        return;
-    }
     let (cluster, client) = one_node().await;
     // A port that needs a capability.
     put(&client, &[("web/port", "1"), ("web/greeting", "hello")]).await;

@@ -522,14 +522,9 @@ async fn with_all_servers_down_a_command_starts_only_from_cached_values() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root"]
 async fn as_pid_1_the_agent_reaps_orphans() {
     let first = ["--pid", "--fork", "--mount-proc"];
-    let mut probe = tokio::process::Command::new("unshare");
-    let may = probe.args(first).arg("true").output().await;
-    if !may.is_ok_and(|ran| ran.status.success()) {
-        eprintln!("skipped: no namespace of processes can be made here");
-        return;
-    }
     let (cluster, client) = one_node().await;
     greet(&client, "hello").await;
     // The parent of this process ends first.

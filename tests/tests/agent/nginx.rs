@@ -73,11 +73,8 @@ async fn set(client: &holdfast_client::Client, number: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs nginx"]
 async fn replacing_the_files_of_nginx_fails_no_request() {
-    if !Path::new("/usr/sbin/nginx").exists() {
-        println!("skipped: there is no nginx here; apt-get install nginx-light");
-        return;
-    }
     let (cluster, client) = one_node().await;
     let [port] = ports::free();
     put(&client, &[("web/port", &port.to_string())]).await;
@@ -207,11 +204,8 @@ address = "127.0.0.1:PORT"
 "#;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs nginx"]
 async fn nginx_uses_renewed_certificates() {
-    if !Path::new("/usr/sbin/nginx").exists() {
-        println!("skipped: there is no nginx here; apt-get install nginx-light");
-        return;
-    }
     let (cluster, _) = certificates::cluster().await;
     let port = ports::free::<1>()[0].to_string();
     let settings = CERTIFICATE.replace("PORT", &port);

@@ -306,12 +306,8 @@ async fn administrators_cannot_reveal_and_the_last_one_cannot_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs etcdctl"]
 async fn etcdctl_with_the_same_certificate_has_the_same_rights() {
-    let version = Command::new("etcdctl").arg("version").output().await;
-    if !version.is_ok_and(|output| output.status.success()) {
-        println!("skipped: there is no etcdctl (Debian: apt-get install etcd-client)");
-        return;
-    }
     let options = ClusterOptions {
         nodes: 1,
         etcd: true,

@@ -152,10 +152,9 @@ async fn one_survivor_reports_the_loss_of_the_quorum_and_its_return() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root"]
 async fn a_full_disk_is_reported_although_nothing_can_be_recorded() {
-    let Some(disk) = SmallDisk::mount(192) else {
-        return;
-    };
+    let disk = SmallDisk::mount(192);
     let options = ClusterOptions {
         parent: Some(disk.path().to_owned()),
         ..ClusterOptions::default()
@@ -189,10 +188,8 @@ async fn a_full_disk_is_reported_although_nothing_can_be_recorded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: fills the store"]
 async fn a_full_store_is_reported_once() {
-    if holdfast_tests::nightly::skips() {
-        return;
-    }
     let cluster = Cluster::of(1).await.unwrap();
     let client = cluster.client_waiting(TIMEOUT).await.unwrap();
     let log = Log::set_up(

@@ -148,10 +148,8 @@ async fn pauses_of_half_a_second_are_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: occupies all cores"]
 async fn eight_busy_processes_per_core_are_tolerated() {
-    if nightly::skips() {
-        return;
-    }
     let _busy = vm::busy_processes().unwrap();
     endure(ClusterOptions::default(), async |_, _| Ok(())).await;
 }

@@ -6,10 +6,9 @@ use holdfast_client::{Key, Operation, Transaction, WriteError};
 use holdfast_tests::harness::{Cluster, ClusterOptions, small_disk::SmallDisk, wait};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root"]
 async fn a_write_that_does_not_fit_is_refused_and_the_node_goes_on() {
-    let Some(disk) = SmallDisk::mount(64) else {
-        return;
-    };
+    let disk = SmallDisk::mount(64);
     let options = ClusterOptions {
         nodes: 1,
         parent: Some(disk.path().to_owned()),

@@ -98,7 +98,7 @@ fn plant(markers: &mut Markers) -> Vec<Planted> {
         .collect()
 }
 
-async fn begin() -> (Scene, Processes, Option<Capture>, Folder) {
+async fn begin() -> (Scene, Processes, Capture, Folder) {
     let mut markers = Markers::default();
     let planted = plant(&mut markers);
     let options = ClusterOptions {
@@ -173,6 +173,7 @@ async fn prove_recovery(context: &Path, own: &Folder, markers: &mut Markers) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root and tcpdump"]
 async fn secrets_are_never_in_plaintext_on_disk_in_processes_or_on_the_wire() {
     let (mut scene, processes, capture, captured) = begin().await;
     put_by_every_way(&mut scene).await;
@@ -209,10 +210,7 @@ async fn secrets_are_never_in_plaintext_on_disk_in_processes_or_on_the_wire() {
     let folder = cluster.folder().path().to_owned();
     scanner.folder(&folder, &[], &mut searched).unwrap();
     searched.add(processes.end());
-    match capture {
-        Some(capture) => capture.end(&scanner, &mut searched).unwrap(),
-        None => eprintln!("there is no tcpdump here: nothing was captured"),
-    }
+    capture.end(&scanner, &mut searched).unwrap();
     println!(
         "searched {} files and {} MiB",
         searched.files,

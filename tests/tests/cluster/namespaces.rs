@@ -1,17 +1,12 @@
-//! Partitions in the kernel: each node has a network namespace. Skipped without root and iproute2; `partitions.rs`
-//! covers the same faults.
+//! Partitions in the kernel: each node has a network namespace. `partitions.rs` covers the same faults without root.
 
 use holdfast_tests::{
-    harness::{ClusterOptions, Network, netns::Namespaces},
+    harness::{ClusterOptions, Network},
     load::LoadOptions,
     scenario::{self, Scene},
 };
 
 async fn run(act: impl AsyncFnMut(&mut Scene) -> anyhow::Result<()>) {
-    if let Some(why) = Namespaces::missing() {
-        println!("skipped: {why}");
-        return;
-    }
     let options = ClusterOptions {
         network: Network::Namespaces,
         ..ClusterOptions::default()
@@ -20,6 +15,7 @@ async fn run(act: impl AsyncFnMut(&mut Scene) -> anyhow::Result<()>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root and iproute2"]
 async fn a_leader_whose_packets_do_not_leave_is_replaced() {
     run(async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;
@@ -35,6 +31,7 @@ async fn a_leader_whose_packets_do_not_leave_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root and iproute2"]
 async fn an_isolated_leader_is_replaced() {
     run(async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;
@@ -53,12 +50,10 @@ async fn an_isolated_leader_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "manual: needs root and a kernel with netem"]
 async fn random_packet_loss_breaks_no_guarantee() {
     run(async |scene| {
-        if let Err(error) = scene.cluster.namespaces().degrade(5, 2) {
-            println!("skipped: this kernel cannot lose packets by itself: {error}");
-            return Ok(());
-        }
+        scene.cluster.namespaces().degrade(5, 2)?;
         scene.fault("5 % of the packets lost, 2 ms late");
         scene.load.progress(120).await
     })

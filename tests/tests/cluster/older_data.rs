@@ -130,7 +130,7 @@ async fn furnish(client: &Client, from: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "writes a new golden folder"]
+#[ignore = "manual: writes a new golden folder"]
 async fn write_a_golden_folder() {
     let settings = vec![("archive_after_bytes", (64 << 10).to_string())];
     let options = ClusterOptions {

@@ -110,11 +110,5 @@ pub(crate) fn script(path: &str) -> Command {
     command
 }
 
-/// Whether Python can import these comma-separated modules.
-pub(crate) fn has_modules(modules: &str) -> bool {
-    let output = python().args(["-c", &format!("import {modules}")]).output();
-    output.is_ok_and(|output| output.status.success())
-}
-
 /// Long enough for a lease to expire or a database to start on a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);

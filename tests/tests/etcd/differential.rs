@@ -53,10 +53,8 @@ async fn etcd_and_holdfast_return_the_same_over_json_and_tls_1_2() -> anyhow::Re
 
 /// Shows that the comparison ignores no more than the differences between two etcd clusters.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: compares two etcd clusters"]
 async fn two_etcd_clusters_return_the_same() -> anyhow::Result<()> {
-    if nightly::skips() {
-        return Ok(());
-    }
     let (one, other) = (etcd().await?, etcd().await?);
     let one_side = Side::connect("one", &one.endpoints()).await?;
     let other_side = Side::connect("other", &other.endpoints()).await?;
@@ -82,10 +80,8 @@ async fn watches_on_etcd_and_holdfast_deliver_the_same() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: compares two etcd clusters"]
 async fn watches_on_two_etcd_clusters_deliver_the_same() -> anyhow::Result<()> {
-    if nightly::skips() {
-        return Ok(());
-    }
     let (one, other) = (etcd().await?, etcd().await?);
     let (one, other) = (one.endpoints(), other.endpoints());
     let one_side = Side::connect("one", &one).await?;

@@ -1,4 +1,4 @@
-//! `etcdctl` with the certificates of a context. Skipped if it is not installed (Debian: `etcd-client`).
+//! `etcdctl` with the certificates of a context.
 //!
 //! `HOLDFAST_ETCDCTL_PERF=1` adds `check perf`, which writes for a minute.
 
@@ -28,19 +28,13 @@ struct Etcdctl {
 }
 
 impl Etcdctl {
-    /// None if `etcdctl` is not installed.
-    fn new(cluster: &Cluster) -> Option<Self> {
-        let version = Command::new("etcdctl").arg("version").output();
-        if !version.is_ok_and(|output| output.status.success()) {
-            println!("skipped: there is no etcdctl (Debian: apt-get install etcd-client)");
-            return None;
-        }
+    fn new(cluster: &Cluster) -> Self {
         let context = cluster.context_file();
-        Some(Self {
+        Self {
             endpoints: cluster.etcd().unwrap().urls.join(","),
             certificates: context.parent().unwrap().to_owned(),
             folder: cluster.folder().path().to_owned(),
-        })
+        }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
@@ -105,11 +99,10 @@ fn text(value: &Value) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs etcdctl"]
 async fn etcdctl_works_as_with_etcd() {
     let cluster = cluster().await;
-    let Some(etcdctl) = Etcdctl::new(&cluster) else {
-        return;
-    };
+    let etcdctl = Etcdctl::new(&cluster);
     keys(&etcdctl).await;
     transactions(&etcdctl).await;
     watching(&etcdctl).await;

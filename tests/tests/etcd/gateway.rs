@@ -295,10 +295,8 @@ async fn a_failed_renewal_does_not_look_like_an_expired_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
 async fn only_the_etcd_port_accepts_tls_1_2_and_only_with_aead() {
-    if Command::new("openssl").arg("version").output().is_err() {
-        return println!("skipped: it needs openssl");
-    }
     let (cluster, gateway) = start(1).await;
     let etcd = gateway.url.trim_start_matches("https://");
     for (address, ciphers, code) in [
@@ -318,10 +316,8 @@ async fn only_the_etcd_port_accepts_tls_1_2_and_only_with_aead() {
 
 /// etcdctl 3.4 sends the URL as `:authority`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs etcdctl"]
 async fn etcdctl_works_with_a_plaintext_url() {
-    if Command::new("etcdctl").arg("version").output().is_err() {
-        return println!("skipped: there is no etcdctl (Debian: apt-get install etcd-client)");
-    }
     let (mut cluster, gateway) = start(1).await;
     cluster.stop(0).unwrap();
     let file = cluster.dir(0).join("node.toml");

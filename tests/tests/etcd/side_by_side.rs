@@ -40,10 +40,8 @@ fn rows(figures: &Value) -> &[Value] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: runs the benchmark"]
 async fn two_builds_of_kvd_are_compared_without_targets() {
-    if nightly::skips() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let (other, started) = (folder.path().join("other"), folder.path().join("started"));
     let script = format!(
@@ -67,10 +65,8 @@ async fn two_builds_of_kvd_are_compared_without_targets() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: runs the benchmark"]
 async fn the_ceiling_measures_servers_that_only_answer() {
-    if nightly::skips() {
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let figures = fanout(folder.path(), &["--ceiling"]).await.unwrap();
     assert_eq!(figures["sides"], json!(["etcd", "ceiling"]));

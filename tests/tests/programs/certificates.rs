@@ -121,14 +121,6 @@ impl Subject {
 const CA_SETTINGS: &str = "[ca]\ndefault_ca=ca_default\n[ca_default]\ndatabase=index.txt\nnew_certs_dir=.\n\
     serial=serial\npolicy=any\ndefault_md=sha256\nunique_subject=no\n[any]\ncommonName=supplied\n";
 
-fn has_openssl() -> bool {
-    let is_there = Command::new("openssl").arg("version").output().is_ok();
-    if !is_there {
-        eprintln!("skipped: openssl is not installed");
-    }
-    is_there
-}
-
 fn joined(files: &Path, names: &[&str], to: &str) {
     let parts = names
         .iter()
@@ -137,10 +129,8 @@ fn joined(files: &Path, names: &[&str], to: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl and keytool"]
 async fn certificates_of_openssl_are_imported_and_exported() {
-    if !has_openssl() {
-        return;
-    }
     let subject = Subject::start(1).await;
     subject.create_chain();
     fs::write(subject.files.join("password"), "hunter2\n").unwrap();
@@ -227,17 +217,14 @@ async fn certificates_of_openssl_are_imported_and_exported() {
     let keytool = Command::new("keytool")
         .args(["-list", "-keystore", &out, "-storepass", "hunter2"])
         .output();
-    if let Ok(listed) = keytool {
-        let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-        assert!(listed.contains("PrivateKeyEntry"), "{listed}");
-    }
+
+    let listed = String::from_utf8_lossy(&keytool.unwrap().stdout).into_owned();
+    assert!(listed.contains("PrivateKeyEntry"), "{listed}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
 async fn unusable_certificates_are_refused_with_the_reason() {
-    if !has_openssl() {
-        return;
-    }
     let subject = Subject::start(1).await;
     subject.create_chain();
     let files = &subject.files;
@@ -326,10 +313,8 @@ async fn unusable_certificates_are_refused_with_the_reason() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
 async fn answer_to_a_signing_request_completes_it() {
-    if !has_openssl() {
-        return;
-    }
     let subject = Subject::start(1).await;
     subject.create_chain();
     let request = ["certificate", "request", "shop", "--dns", "shop.example"];

@@ -68,20 +68,19 @@ impl Console {
 }
 
 impl Subject {
-    /// `None` if Chromium is not installed.
-    async fn start(nodes: usize) -> Option<Self> {
-        let browser = Browser::start()?;
+    async fn start(nodes: usize) -> Self {
+        let browser = Browser::start();
         let cluster = Cluster::of(nodes).await.unwrap();
         let client = cluster.client_waiting(TIMEOUT).await.unwrap();
         let console = Console::start(&cluster.context_file());
         browser.open(&format!("file://{}", console.sign_in_file().display()));
         browser.expect("h1", "Overview");
-        Some(Self {
+        Self {
             browser,
             console,
             client,
             cluster,
-        })
+        }
     }
 
     async fn kvctl(&self, line: &str) -> String {

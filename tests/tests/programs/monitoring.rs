@@ -6,15 +6,13 @@ use std::{
     time::Duration,
 };
 
-use holdfast_tests::harness::{Agent, Cluster, Process, http, ports, program, tools, wait};
+use holdfast_tests::harness::{Agent, Cluster, Process, http, ports, program, wait};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
 #[tokio::test]
+#[ignore = "ci: needs Prometheus"]
 async fn promtool_accepts_the_rules_and_their_unit_tests_pass() {
-    if !tools::are_installed(&["promtool"]) {
-        return;
-    }
     for arguments in [
         ["check", "config", "prometheus.yml"],
         ["test", "rules", "alerts.test.yml"],
@@ -27,10 +25,8 @@ async fn promtool_accepts_the_rules_and_their_unit_tests_pass() {
 }
 
 #[tokio::test]
+#[ignore = "ci: needs Prometheus"]
 async fn rules_and_dashboard_work_with_the_exported_metrics() {
-    if !tools::are_installed(&["prometheus"]) {
-        return;
-    }
     let mut cluster = Cluster::of(3).await.unwrap();
     let context = cluster.context_file();
     program::kvctl(&context, &["put", "motd/text", "hello"])

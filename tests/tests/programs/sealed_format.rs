@@ -1,8 +1,7 @@
 //! Another program decrypts what `store/seal` encrypts: `tests/openers/seal.py`, which was written from
 //! `docs/formats/seal.md` and uses other libraries.
 //!
-//! Needs Python with `cryptography` and PyNaCl (Debian: python3-cryptography, python3-nacl); the tests are skipped
-//! without them.
+//! Needs Python with `cryptography` and PyNaCl (Debian: python3-cryptography, python3-nacl).
 
 use std::{
     io::Write as _,
@@ -18,10 +17,10 @@ use holdfast_seal::{
 use serde_json::{Value, json};
 
 #[test]
+#[ignore = "ci: needs Python's cryptography and PyNaCl"]
 fn another_program_decrypts_every_documented_format() {
-    let Some(python) = python() else { return };
     let exported = Exported::new();
-    let output = run(python, &exported.request);
+    let output = run(&exported.request);
     let error = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{error}");
     let opened: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -29,8 +28,8 @@ fn another_program_decrypts_every_documented_format() {
 }
 
 #[test]
+#[ignore = "ci: needs Python's cryptography and PyNaCl"]
 fn another_program_refuses_changed_data() {
-    let Some(python) = python() else { return };
     let exported = Exported::new();
     for place in [
         "/envelopes/0/payload",
@@ -47,7 +46,7 @@ fn another_program_refuses_changed_data() {
         let mut bytes = hex::decode(value.as_str().unwrap()).unwrap();
         *bytes.last_mut().unwrap() ^= 1;
         *value = hex::encode(bytes).into();
-        let output = run(python, &request);
+        let output = run(&request);
         assert_eq!(output.status.code(), Some(1), "{place} was changed");
         assert!(output.stdout.is_empty(), "{place} was changed");
     }
@@ -195,28 +194,9 @@ fn typed(share: &Share) -> String {
     share.to_text().expose_text().unwrap().to_lowercase()
 }
 
-/// None if no Python has the needed libraries.
-fn python() -> Option<&'static str> {
-    // The first Python of the path may lack the libraries of the distribution.
-    let found = ["python3", "/usr/bin/python3"].into_iter().find(|python| {
-        let command = Command::new(python)
-            .args(["-c", "import cryptography, nacl"])
-            .stderr(Stdio::null())
-            .status();
-        command.is_ok_and(|status| status.success())
-    });
-    if found.is_none() {
-        println!(
-            "skipped: no python3 here has cryptography and PyNaCl (Debian: apt-get install \
-             python3-cryptography python3-nacl)"
-        );
-    }
-    found
-}
-
-fn run(python: &str, request: &Value) -> Output {
+fn run(request: &Value) -> Output {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("openers/seal.py");
-    let mut opener = Command::new(python)
+    let mut opener = Command::new("/usr/bin/python3")
         // No compiled files in the source folder.
         .args(["-B".as_ref(), script.as_os_str()])
         .stdin(Stdio::piped())

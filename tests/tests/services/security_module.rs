@@ -76,11 +76,8 @@ fn certificate(cluster: &Cluster, ca: &CertificateAuthority, number: u64, key: &
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs SoftHSM"]
 async fn service_signs_with_a_key_that_the_cluster_does_not_have() {
-    if !Path::new(LIBRARY).exists() {
-        println!("skipped: there is no SoftHSM here; apt-get install softhsm2");
-        return;
-    }
     let options = ClusterOptions {
         nodes: 1,
         ..ClusterOptions::default()

@@ -119,11 +119,8 @@ fn version_in_use_is_kept_if_the_record_is_lost() {
 }
 
 #[test]
+#[ignore = "ci: needs root"]
 fn missing_parent_folders_belong_to_the_agent() {
-    if !rustix::process::geteuid().is_root() {
-        println!("skipped: changing owners requires root");
-        return;
-    }
     let (_folder, root) = folder();
     let set = settings(
         &root.join("way/set"),

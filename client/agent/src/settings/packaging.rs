@@ -90,6 +90,7 @@ fn unit_timeouts_exceed_those_of_the_agent() {
 }
 
 #[test]
+#[ignore = "ci: needs systemd"]
 fn systemd_accepts_the_units_and_rates_them_as_secure() {
     let analyze = |arguments: &[&str], file: &Path| {
         Command::new("systemd-analyze")
@@ -97,10 +98,6 @@ fn systemd_accepts_the_units_and_rates_them_as_secure() {
             .arg(file)
             .output()
     };
-    if analyze(&["--version"], Path::new("")).is_err() {
-        eprintln!("skipped: systemd-analyze is not installed");
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let program = std::env::current_exe().unwrap();
     for name in ["kvagent.service", "exec-example.service"] {
@@ -122,10 +119,6 @@ fn systemd_accepts_the_units_and_rates_them_as_secure() {
     );
     let rated = rated.unwrap();
     let messages = String::from_utf8_lossy(&rated.stderr);
-    if messages.contains("unrecognized option") {
-        eprintln!("skipped: this systemd-analyze cannot rate files");
-        return;
-    }
     let report = String::from_utf8_lossy(&rated.stdout);
     assert!(rated.status.success(), "exposure above 3.0 of 10: {report}");
 }

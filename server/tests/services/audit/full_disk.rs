@@ -17,18 +17,17 @@ use crate::nodes::{Clients as _, Nodes, put, reason, restart, single};
 struct SmallDisk<'a>(&'a Path);
 
 impl<'a> SmallDisk<'a> {
-    /// Returns `None` if this user may not mount one.
-    fn mount(over: &'a Path) -> Option<Self> {
+    fn mount(over: &'a Path) -> Self {
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", "size=256k", "holdfast-test"])
             .arg(over)
             .stderr(Stdio::null())
             .status();
-        if mounted.is_ok_and(|status| status.success()) {
-            return Some(Self(over));
-        }
-        println!("skipped: this user may not mount a small disk");
-        None
+        assert!(
+            mounted.expect("mount runs").success(),
+            "mounting a disk needs root"
+        );
+        Self(over)
     }
 }
 
@@ -48,6 +47,7 @@ async fn set_retention(node: &Node) -> Result<(), tonic::Status> {
 }
 
 #[tokio::test]
+#[ignore = "ci: needs root"]
 async fn a_full_audit_disk_refuses_only_audited_requests() {
     let mut nodes = Nodes::one().await;
     let stopped = nodes.all.remove(0);
@@ -55,9 +55,7 @@ async fn a_full_audit_disk_refuses_only_audited_requests() {
     stopped.shutdown().await;
     let folder = dir.join("audit");
     fs::create_dir_all(&folder).unwrap();
-    let Some(disk) = SmallDisk::mount(&folder) else {
-        return;
-    };
+    let disk = SmallDisk::mount(&folder);
     let node = restart(&dir).await;
     set_retention(&node).await.unwrap();
 

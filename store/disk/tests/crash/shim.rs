@@ -12,12 +12,8 @@ pub(crate) struct Shim {
 }
 
 impl Shim {
-    /// `None`, with a word, where there is no C compiler or no way to put a library in between.
-    pub(crate) fn build() -> Option<Self> {
-        if !cfg!(all(target_os = "linux", target_env = "gnu")) {
-            println!("skipped: this needs Linux with glibc");
-            return None;
-        }
+    /// Needs a C compiler and glibc.
+    pub(crate) fn build() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let library = dir.path().join("interpose.so");
         let source = dir.path().join("interpose.c");
@@ -28,11 +24,8 @@ impl Shim {
             .arg(&source)
             .arg("-ldl")
             .status();
-        if !compiled.is_ok_and(|status| status.success()) {
-            println!("skipped: there is no C compiler");
-            return None;
-        }
-        Some(Self { library, _dir: dir })
+        assert!(compiled.unwrap().success());
+        Self { library, _dir: dir }
     }
 
     /// Records what `command` does to the files in `dir`.

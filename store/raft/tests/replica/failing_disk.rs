@@ -22,7 +22,7 @@ const PROMPT: Duration = Duration::from_secs(2);
 
 #[test]
 fn a_replica_stops_when_its_log_fails() {
-    let Some(shim) = Shim::build() else { return };
+    let shim = Shim::build();
     for (node, kind) in [(1, "write"), (1, "sync"), (2, "write"), (2, "sync")] {
         let dir = tempfile::tempdir().unwrap();
         let mut command = Command::new(env::current_exe().unwrap());
@@ -54,7 +54,7 @@ fn a_replica_stops_when_its_log_fails() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "started by the other test, with a failing disk"]
+#[ignore = "child: another test starts it"]
 async fn a_cluster_on_a_failing_disk() {
     let (Some(dir), Ok(failing)) = (
         env::var_os("HOLDFAST_FAILING_DIR"),

@@ -31,7 +31,7 @@ async fn of_one() -> Cluster {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "writes a new golden backup"]
+#[ignore = "manual: writes a new golden backup"]
 async fn write_a_golden_backup() {
     let target = golden().join(env!("CARGO_PKG_VERSION"));
     fs::create_dir_all(&target).unwrap();

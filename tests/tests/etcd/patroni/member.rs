@@ -16,7 +16,7 @@ use holdfast_tests::harness::{
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::application::{Store, TIMEOUT, Transport, has_modules, python, script};
+use crate::application::{Store, TIMEOUT, Transport, python, script};
 
 /// Dropping it ends all its processes.
 pub(super) struct Member {
@@ -154,10 +154,6 @@ impl Drop for Member {
     fn drop(&mut self) {
         self.crash();
     }
-}
-
-pub(super) fn is_installed() -> bool {
-    postgresql().is_some() && has_modules("patroni.dcs.etcd3, psycopg2")
 }
 
 /// The role, identity and settings of `docs/patroni.md`.

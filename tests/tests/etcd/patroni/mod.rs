@@ -1,4 +1,4 @@
-//! Debian's Patroni manages two PostgreSQL servers through the etcd API. Skipped if it is not installed.
+//! Debian's Patroni manages two PostgreSQL servers through the etcd API.
 
 mod member;
 mod observer;
@@ -9,22 +9,18 @@ use self::{member::Member, observer::Observer};
 use crate::application::{Store, TIMEOUT, Transport};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Patroni"]
 async fn patroni_keeps_one_primary_over_tls() {
     keeps_one_primary(Transport::Tls).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Patroni"]
 async fn patroni_keeps_one_primary_in_plaintext() {
     keeps_one_primary(Transport::Plaintext).await;
 }
 
 async fn keeps_one_primary(transport: Transport) {
-    if !member::is_installed() {
-        println!(
-            "skipped: there is no Patroni (Debian: apt-get install patroni python3-etcd postgresql)"
-        );
-        return;
-    }
     let mut scenario = Scenario::new(transport).await;
     scenario.start().await;
     scenario.switch_over().await;

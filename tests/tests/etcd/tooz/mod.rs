@@ -1,28 +1,24 @@
-//! Processes share a lock of OpenStack's tooz, with its etcd3gw driver. Skipped if it is not installed.
+//! Processes share a lock of OpenStack's tooz, with its etcd3gw driver.
 
 use std::{fs, time::Duration};
 
 use holdfast_tests::harness::{Process, wait};
 
-use crate::application::{Store, TIMEOUT, Transport, has_modules, script};
+use crate::application::{Store, TIMEOUT, Transport, script};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs tooz"]
 async fn a_tooz_lock_has_one_holder_over_tls() {
     has_one_holder(Transport::Tls).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs tooz"]
 async fn a_tooz_lock_has_one_holder_in_plaintext() {
     has_one_holder(Transport::Plaintext).await;
 }
 
 async fn has_one_holder(transport: Transport) {
-    if !has_modules("tooz, etcd3gw") {
-        println!(
-            "skipped: there is no tooz (Debian: apt-get install python3-tooz python3-etcd3gw)"
-        );
-        return;
-    }
     let mut store = Store::start(transport).await;
     // tooz connects to one node only, so none uses the node that is killed below.
     let mut contenders = [

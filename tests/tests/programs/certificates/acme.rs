@@ -9,7 +9,7 @@ use holdfast_tests::harness::{
 };
 use serde_json::json;
 
-use super::{Subject, TIMEOUT, has_openssl};
+use super::{Subject, TIMEOUT};
 
 const SCRIPT: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -17,12 +17,8 @@ const SCRIPT: &str = concat!(
 );
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs pebble and lego"]
 async fn acme_server_issues_and_renews_a_certificate() {
-    let is_there = |program: &str| Path::new("/usr/bin").join(program).exists();
-    if !has_openssl() || !is_there("pebble") || !is_there("lego") {
-        println!("skipped: it needs an ACME server and client; apt-get install pebble lego");
-        return;
-    }
     let subject = Subject::start(1).await;
     subject.openssl(
         "req -x509 -newkey rsa:2048 -nodes -keyout acme.key -out acme.crt -days 30 -subj /CN=localhost -addext \

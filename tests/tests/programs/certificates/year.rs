@@ -73,14 +73,9 @@ impl Clock {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: needs libfaketime"]
 async fn certificates_are_renewed_for_a_year_without_a_failed_request() {
-    if nightly::skips() {
-        return;
-    }
-    let Some(library) = library() else {
-        println!("skipped: there is no libfaketime here; apt-get install faketime");
-        return;
-    };
+    let library = library().unwrap();
     let folder = tempfile::tempdir().unwrap();
     let mut clock = Clock::new(&library, &folder.path().join("clock"));
     let options = ClusterOptions {

@@ -9,10 +9,9 @@ use serde_json::json;
 use super::{Console, HTML, Subject, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
 async fn secret_is_revealed_on_record_and_is_in_no_page() {
-    let Some(subject) = Subject::start(1).await else {
-        return;
-    };
+    let subject = Subject::start(1).await;
     let browser = &subject.browser;
     subject.enable_secrets().await;
     let secrets = subject.client.secrets();
@@ -79,10 +78,9 @@ async fn secret_is_revealed_on_record_and_is_in_no_page() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
 async fn installed_certificate_is_shown_and_backup_is_tested_and_downloaded() {
-    let Some(subject) = Subject::start(1).await else {
-        return;
-    };
+    let subject = Subject::start(1).await;
     let browser = &subject.browser;
     subject.enable_secrets().await;
     subject
@@ -134,10 +132,9 @@ async fn installed_certificate_is_shown_and_backup_is_tested_and_downloaded() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
 async fn forbidden_actions_are_neither_offered_nor_possible() {
-    let Some(subject) = Subject::start(1).await else {
-        return;
-    };
+    let subject = Subject::start(1).await;
     let browser = &subject.browser;
     subject.enable_secrets().await;
     let folder = subject.cluster.folder().join("clerk");

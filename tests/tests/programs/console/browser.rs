@@ -23,11 +23,8 @@ pub(super) struct Browser {
 }
 
 impl Browser {
-    pub(super) fn start() -> Option<Self> {
-        let (Some(chromium), Some(driver)) = (find("chromium"), find("chromedriver")) else {
-            eprintln!("skipped: chromium or chromedriver is not installed");
-            return None;
-        };
+    pub(super) fn start() -> Self {
+        let [chromium, driver] = ["chromium", "chromedriver"].map(|name| find(name).expect(name));
         let (folder, [port]) = (Folder::new().unwrap(), ports::free());
         let mut command = Command::new(driver);
         command.arg(format!("--port={port}")).process_group(0);
@@ -56,7 +53,7 @@ impl Browser {
             json!({ "capabilities": { "alwaysMatch": wanted } }),
         );
         browser.session = format!("/session/{}", session["sessionId"].as_str().unwrap());
-        Some(browser)
+        browser
     }
 
     /// Loads a URL, which may be relative to the current page.

@@ -3,10 +3,9 @@
 use super::{Subject, until};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
 async fn open_page_shows_traffic_and_failures() {
-    let Some(mut subject) = Subject::start(3).await else {
-        return;
-    };
+    let mut subject = Subject::start(3).await;
     let browser = &subject.browser;
     browser.expect("#summary", "3 of 3");
     browser.expect("#nodes", "leader");

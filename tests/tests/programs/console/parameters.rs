@@ -9,10 +9,9 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
 async fn edit_is_validated_reviewed_and_refused_after_a_concurrent_change() {
-    let Some(subject) = Subject::start(1).await else {
-        return;
-    };
+    let subject = Subject::start(1).await;
     let browser = &subject.browser;
     browser.open("parameters-new?prefix=shop/");
     browser.fill("key", "shop/timeout");
@@ -70,10 +69,9 @@ async fn edit_is_validated_reviewed_and_refused_after_a_concurrent_change() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
 async fn any_key_and_value_is_escaped_and_passes_the_editor_unchanged() {
-    let Some(subject) = Subject::start(1).await else {
-        return;
-    };
+    let subject = Subject::start(1).await;
     let Subject {
         browser, client, ..
     } = &subject;
@@ -115,10 +113,9 @@ async fn any_key_and_value_is_escaped_and_passes_the_editor_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
 async fn dropped_file_is_imported_as_its_dry_run_has_shown() {
-    let Some(subject) = Subject::start(1).await else {
-        return;
-    };
+    let subject = Subject::start(1).await;
     let browser = &subject.browser;
     subject.enable_secrets().await;
     subject.kvctl("put shop/mode closed").await;

@@ -2,20 +2,13 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
-use holdfast_tests::harness::tools;
 use tokio::process::Command;
 
 use super::{pack, repository, run};
 
 #[tokio::test]
+#[ignore = "nightly: lintian takes minutes"]
 async fn lintian_accepts_the_package() {
-    if std::env::var_os("HOLDFAST_NIGHTLY").is_none() {
-        eprintln!("skipped: lintian takes minutes; set HOLDFAST_NIGHTLY=1");
-        return;
-    }
-    if !tools::are_installed(&["dh", "lintian"]) {
-        return;
-    }
     let out = tempfile::tempdir().unwrap();
     let deb = pack(out.path(), &["--only", "deb"]).await;
     let mut lintian = Command::new("lintian");

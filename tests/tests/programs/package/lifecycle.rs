@@ -1,17 +1,11 @@
 //! Installation, operation, upgrade and removal under systemd. The steps share one system, which is slow to create.
 
-use holdfast_tests::harness::tools;
-
 use super::{machine::Machine, pack};
 
 #[tokio::test]
+#[ignore = "ci: needs root, debhelper, mmdebstrap and systemd-nspawn"]
 async fn packages_install_run_upgrade_and_uninstall_on_a_new_system() {
-    if !tools::are_installed(&["dh"]) {
-        return;
-    }
-    let Some(machine) = Machine::boot().await else {
-        return;
-    };
+    let machine = Machine::boot().await;
     pack(&machine.home(), &[]).await;
     pack(&machine.home(), &["--only", "deb", "--revision", "2"]).await;
     for step in [

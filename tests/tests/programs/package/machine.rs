@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use holdfast_tests::harness::{Process, reaper, tools, wait};
+use holdfast_tests::harness::{Process, reaper, wait};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -22,16 +22,11 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    /// Returns `None`, with a message, if this machine cannot run containers.
-    pub(super) async fn boot() -> Option<Self> {
-        if !tools::are_installed(&["mmdebstrap", "systemd-nspawn"]) {
-            return None;
-        }
+    pub(super) async fn boot() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let Some(cgroup) = Cgroup::create().await else {
-            eprintln!("skipped: a container needs root, namespaces and a writable cgroup v2");
-            return None;
-        };
+        let cgroup = Cgroup::create()
+            .await
+            .expect("a container needs root, namespaces and a writable cgroup v2");
         let (root, log) = (folder.path().join("root"), folder.path().join("boot.log"));
         bootstrap(&root).await;
 
@@ -48,7 +43,7 @@ impl Machine {
         machine
             .run("eventually systemctl is-active multi-user.target")
             .await;
-        Some(machine)
+        machine
     }
 
     /// The home folder of its root user, where scripts run.

@@ -92,6 +92,7 @@ fn keystore_has_the_same_source_although_its_bytes_differ() {
 }
 
 #[test]
+#[ignore = "ci: needs keytool"]
 fn keytool_reads_the_keystore() {
     let mut content = read(SHOP.pem, SHOP.key).unwrap();
     content.password = Some(Zeroizing::new("changeit".to_owned()));
@@ -104,10 +105,7 @@ fn keytool_reads_the_keystore() {
         .args(list)
         .arg(path)
         .output();
-    let Ok(listed) = listed else {
-        eprintln!("skipped: keytool is not installed");
-        return;
-    };
+    let listed = listed.unwrap();
     let text = String::from_utf8_lossy(&listed.stdout);
     for expected in [
         "Alias name: web",

@@ -142,19 +142,15 @@ fn sample(count: usize) -> Entries {
     entries
 }
 
-/// What a program prints, or `None` if it is not installed.
-fn output(program: &str, arguments: &[&str]) -> Option<String> {
-    let Ok(output) = Command::new(program).args(arguments).output() else {
-        println!("skipped: {program} is not installed");
-        return None;
-    };
+/// What a program prints.
+fn output(program: &str, arguments: &[&str]) -> String {
+    let output = Command::new(program)
+        .args(arguments)
+        .output()
+        .expect(program);
     let said = String::from_utf8_lossy(&output.stderr);
-    if said.contains("No module named") {
-        println!("skipped: {said}");
-        return None;
-    }
     assert!(output.status.success(), "{program}: {said}");
-    Some(String::from_utf8(output.stdout).unwrap())
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Compares values that a program printed as a JSON object.
@@ -170,6 +166,7 @@ fn shown(value: &Value) -> String {
 }
 
 #[test]
+#[ignore = "ci: needs Java"]
 fn java_reads_exported_properties_identically() {
     let entries = sample(400);
     let file = written(&entries, FileFormat::Properties);
@@ -185,12 +182,10 @@ fn java_reads_exported_properties_identically() {
         static String hex(String s) { StringBuilder b = new StringBuilder();
             for (byte x : s.getBytes(StandardCharsets.UTF_8)) b.append(String.format("%02x", x)); return b.toString(); } }"#;
     std::fs::write(at("Read.java"), program).unwrap();
-    let Some(printed) = output(
+    let printed = output(
         "java",
         &["-Xshare:auto", &at("Read.java"), &at("a.properties")],
-    ) else {
-        return;
-    };
+    );
     let hex = |text: &str| {
         text.bytes()
             .map(|byte| format!("{byte:02x}"))
@@ -208,6 +203,7 @@ fn java_reads_exported_properties_identically() {
 }
 
 #[test]
+#[ignore = "ci: needs Python"]
 fn configparser_reads_exported_ini_files_identically() {
     let mut entries = sample(400);
     // Line breaks and blanks at the ends have no form that both read.
@@ -220,9 +216,7 @@ fn configparser_reads_exported_ini_files_identically() {
     let program = "import configparser, json, sys\nc = configparser.RawConfigParser(strict=False)\n\
         c.optionxform = str\nc.read(sys.argv[1], 'utf-8')\n\
         print(json.dumps({s + '/' + n: v for s in c.sections() for n, v in c.items(s)}))";
-    let Some(printed) = output("python3", &["-c", program, &path]) else {
-        return;
-    };
+    let printed = output("python3", &["-c", program, &path]);
     let quoted = |text: &str| file.contains(&format!("=\"{text}\"\n"));
     let expected = entries
         .iter()
@@ -233,6 +227,7 @@ fn configparser_reads_exported_ini_files_identically() {
 }
 
 #[test]
+#[ignore = "ci: needs Node.js 20 and python-dotenv"]
 fn shells_node_and_python_read_exported_env_files_identically() {
     let mut entries = sample(400);
     entries.retain(|key, value| {
@@ -261,16 +256,15 @@ fn shells_node_and_python_read_exported_env_files_identically() {
     for (program, arguments) in [
         ("sh", &["-c", &shell][..]),
         ("node", &[&format!("--env-file={path}"), "-e", node]),
-        ("python3", &["-c", python, &path]),
+        ("/usr/bin/python3", &["-c", python, &path]),
     ] {
-        if let Some(printed) = output(program, arguments) {
-            assert_read(program, &printed, &expected);
-        }
+        assert_read(program, &output(program, arguments), &expected);
     }
 }
 
 /// systemd's parser, in the program that reads `environment.d`. It also replaces variables there.
 #[test]
+#[ignore = "ci: needs systemd"]
 fn systemd_reads_exported_env_files_identically() {
     const GENERATOR: &str =
         "/usr/lib/systemd/user-environment-generators/30-systemd-environment-d-generator";
@@ -284,10 +278,10 @@ fn systemd_reads_exported_env_files_identically() {
     let file = written(&entries, Format::Env.into());
     std::fs::write(folder.path().join("environment.d/a.conf"), &file).unwrap();
     let mut generator = Command::new(GENERATOR);
-    let Ok(output) = generator.env("XDG_CONFIG_HOME", folder.path()).output() else {
-        println!("skipped: systemd is not installed");
-        return;
-    };
+    let output = generator
+        .env("XDG_CONFIG_HOME", folder.path())
+        .output()
+        .unwrap();
     let printed = String::from_utf8(output.stdout).unwrap();
     let found: BTreeMap<&str, String> = printed
         .lines()

@@ -14,24 +14,26 @@ use serde_json::{Value as Json, json};
 
 use super::super::to_yaml;
 
-/// What PyYAML reads, or `None` without Python and PyYAML.
-fn read_by_pyyaml(text: &str) -> Option<Json> {
+/// What PyYAML reads.
+fn read_by_pyyaml(text: &str) -> Json {
     let script = "import json, sys, yaml; json.dump(yaml.safe_load(sys.stdin.buffer), sys.stdout)";
-    let mut python = Command::new("python3")
+    let mut python = Command::new("/usr/bin/python3")
         .args(["-c", script])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
-        .ok()?;
-    python.stdin.take()?.write_all(text.as_bytes()).ok()?;
-    let output = python.wait_with_output().ok()?;
+        .unwrap();
+    python
+        .stdin
+        .take()
+        .unwrap()
+        .write_all(text.as_bytes())
+        .unwrap();
+    let output = python.wait_with_output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
-    if said.contains("No module named") {
-        return None;
-    }
     assert!(output.status.success(), "{said}\n{text}");
-    Some(serde_json::from_slice(&output.stdout).unwrap())
+    serde_json::from_slice(&output.stdout).unwrap()
 }
 
 fn any_scalar() -> impl Strategy<Value = Json> {
@@ -90,6 +92,7 @@ fn any_scalar() -> impl Strategy<Value = Json> {
 }
 
 #[test]
+#[ignore = "ci: needs PyYAML"]
 fn pyyaml_reads_the_same_values() {
     let mut runner = TestRunner::deterministic();
     let values = prop::collection::vec(any_scalar(), 1_000)
@@ -103,10 +106,7 @@ fn pyyaml_reads_the_same_values() {
         .collect();
     let all = json!({"values": values, "names": table, "empty": [{}, [], null]});
     let text = to_yaml(&all).unwrap();
-    let Some(read) = read_by_pyyaml(&text) else {
-        println!("skipped: python3 with PyYAML is not installed");
-        return;
-    };
+    let read = read_by_pyyaml(&text);
     let found = read["values"].as_array().unwrap();
     assert_eq!(found.len(), values.len());
     for (found, value) in found.iter().zip(&values) {
