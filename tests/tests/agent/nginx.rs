@@ -1,7 +1,6 @@
 //! nginx under load while the agent replaces its files, with the settings of the example.
 
 use std::{
-    path::Path,
     process::Command,
     sync::{
         Arc,

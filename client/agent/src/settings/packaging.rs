@@ -118,7 +118,6 @@ fn systemd_accepts_the_units_and_rates_them_as_secure() {
         &file,
     );
     let rated = rated.unwrap();
-    let messages = String::from_utf8_lossy(&rated.stderr);
     let report = String::from_utf8_lossy(&rated.stdout);
     assert!(rated.status.success(), "exposure above 3.0 of 10: {report}");
 }

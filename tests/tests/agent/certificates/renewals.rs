@@ -1,7 +1,6 @@
 //! Renewals while leaders and agents are killed: nginx and a Rust service never fail a handshake.
 
 use std::{
-    path::Path,
     process::Command,
     sync::{
         Arc,

@@ -1,6 +1,6 @@
 //! Certificates of an ACME server, obtained by the script for `lego`.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, process::Command};
 
 use holdfast_tests::harness::{
     Process, ports,

@@ -6,13 +6,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_tests::{
-    harness::{
-        Cluster, ClusterOptions, binaries,
-        program::{ProgramOutput, run},
-        wait,
-    },
-    nightly,
+use holdfast_tests::harness::{
+    Cluster, ClusterOptions, binaries,
+    program::{ProgramOutput, run},
+    wait,
 };
 use serde_json::Value as Json;
 
