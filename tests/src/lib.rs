@@ -10,6 +10,7 @@
 
 pub mod checker;
 pub mod etcd;
+pub mod figures;
 pub mod harness;
 pub mod history;
 pub mod leak;

@@ -11,7 +11,7 @@ pub fn describe() -> String {
         .map_or(0, |kilobytes| kilobytes / 1024 / 1024);
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     let file_system = file_system(&std::env::temp_dir().display().to_string());
-    let kernel = kernel.trim();
+    let kernel = kernel.split(['-', '\n']).next().unwrap_or_default();
     format!("{processor}, {cores} cores, {memory} GiB, Linux {kernel}, {file_system}")
 }
 

@@ -2,10 +2,7 @@
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
 
-use holdfast_tests::{
-    harness::{binaries, program},
-    nightly,
-};
+use holdfast_tests::harness::{binaries, program};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
@@ -41,7 +38,7 @@ fn rows(figures: &Value) -> &[Value] {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: runs the benchmark"]
-async fn two_builds_of_kvd_are_compared_without_targets() {
+async fn two_builds_of_kvd_are_compared() {
     let folder = tempfile::tempdir().unwrap();
     let (other, started) = (folder.path().join("other"), folder.path().join("started"));
     let script = format!(
@@ -56,21 +53,10 @@ async fn two_builds_of_kvd_are_compared_without_targets() {
         .await
         .unwrap();
     assert_eq!(figures["sides"], json!(["that kvd", "this kvd"]));
-    for row in rows(&figures) {
-        assert!(row["met"].is_null(), "{row}");
-    }
+    assert_eq!(rows(&figures).len(), 3);
     let started = fs::read_to_string(started).unwrap();
     let runs = started.lines().filter(|line| line.starts_with("run "));
     assert_eq!(runs.count(), 3, "its own three nodes: {started}");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: runs the benchmark"]
-async fn the_ceiling_measures_servers_that_only_answer() {
-    let folder = tempfile::tempdir().unwrap();
-    let figures = fanout(folder.path(), &["--ceiling"]).await.unwrap();
-    assert_eq!(figures["sides"], json!(["etcd", "ceiling"]));
-    rows(&figures);
 }
 
 #[tokio::test]
@@ -78,9 +64,6 @@ async fn invalid_arguments_are_refused_at_once() {
     let nowhere = ["--against", "/nowhere/kvd"];
     let ran = program::run(side_by_side().args(nowhere)).await;
     ran.fails(1, &["/nowhere/kvd", "give the file"]);
-    let idle = ["failover", "--ceiling"];
-    let ran = program::run(side_by_side().args(idle)).await;
-    ran.fails(1, &["no failover", "do nothing"]);
 }
 
 const TIMEOUT: Duration = Duration::from_secs(300);

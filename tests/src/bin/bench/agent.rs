@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use holdfast_tests::harness::{Agent, Cluster, http, ports, wait};
 
-use crate::report::{Report, Target, megabytes};
+use crate::report::{self, megabytes};
 
 /// Resident memory of an idle agent.
-pub(crate) async fn measure(report: &mut Report) -> anyhow::Result<()> {
-    report.title("kvagent: two sets of files, a socket, HTTP; 200 keys of 64 B");
+pub(crate) async fn measure() -> anyhow::Result<()> {
     let cluster = Cluster::start().await?;
     let client = cluster.client().await?;
     for number in 0..KEYS {
@@ -27,7 +26,11 @@ pub(crate) async fn measure(report: &mut Report) -> anyhow::Result<()> {
     // A fixed time, because an idle agent still checks for changes.
     tokio::time::sleep(Duration::from_secs(10)).await;
     let idle = megabytes(agent.process().resident_bytes()?);
-    report.add("agent", "resident, idle", idle, "MB", Target::AtMost(25.0));
+    report::add(
+        "memory of an idle `kvagent` with two sets of files, a socket and HTTP",
+        idle,
+        "MB",
+    );
     Ok(())
 }
 

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::{
     fill,
-    report::{Report, Target, histogram, quantile_ms},
+    report::{self, histogram, quantile_ms},
 };
 
 #[derive(Deserialize)]
@@ -21,18 +21,17 @@ struct Shop {
 type All = BTreeMap<String, Vec<u8>>;
 
 /// Nanoseconds of a load, milliseconds from a put to 1,000 subscribers, and milliseconds of a start.
-pub(crate) async fn measure(report: &mut Report, rounds: usize) -> anyhow::Result<()> {
-    report.title("Typed configuration");
+pub(crate) async fn measure(rounds: usize) -> anyhow::Result<()> {
     let mut cluster = Cluster::start().await?;
     let client = cluster.client().await?;
     client.put("shop/number", Value::Integer(0)).await?;
     let config: Config<Shop> = client.config("shop/").open().await?;
-    loads(report, &config);
-    subscribers(report, &client, &config, rounds).await?;
-    start(report, &mut cluster, &client).await
+    loads(&config);
+    subscribers(&client, &config, rounds).await?;
+    start(&mut cluster, &client).await
 }
 
-fn loads(report: &mut Report, config: &Config<Shop>) {
+fn loads(config: &Config<Shop>) {
     let mut nanoseconds: Vec<f64> = (0..ROUNDS)
         .map(|_| {
             let began = Instant::now();
@@ -44,15 +43,10 @@ fn loads(report: &mut Report, config: &Config<Shop>) {
         .collect();
     nanoseconds.sort_unstable_by(f64::total_cmp);
     let median = nanoseconds[ROUNDS / 2];
-    report.add("config", "load, median", median, "ns", Target::AtMost(20.0));
+    report::add("read of a typed configuration", median, "ns");
 }
 
-async fn subscribers(
-    report: &mut Report,
-    client: &Client,
-    config: &Config<Shop>,
-    rounds: usize,
-) -> anyhow::Result<()> {
+async fn subscribers(client: &Client, config: &Config<Shop>, rounds: usize) -> anyhow::Result<()> {
     let mut latencies = histogram();
     for round in 1..=rounds as u64 {
         let seen = (0..SUBSCRIBERS).map(|_| {
@@ -73,12 +67,12 @@ async fn subscribers(
         latencies.saturating_record(returned.elapsed().as_micros() as u64);
     }
     let p50 = quantile_ms(&latencies, 0.5);
-    let name = "seen by the last of 1,000 subscribers, p50";
-    report.add("config", name, p50, "ms", Target::AtMost(10.0));
+    let name = "from a put's answer to the last of its 1,000 subscribers";
+    report::add(name, p50, "ms");
     Ok(())
 }
 
-async fn start(report: &mut Report, cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
+async fn start(cluster: &mut Cluster, client: &Client) -> anyhow::Result<()> {
     fill::fill(client, 0..KEYS, 256).await?;
     let folder = cluster.folder().join("cache");
     let context = cluster.context()?;
@@ -101,14 +95,8 @@ async fn start(report: &mut Report, cluster: &mut Cluster, client: &Client) -> a
         anyhow::ensure!(config.load().len() == KEYS as usize, "keys are missing");
     }
     took.sort_unstable_by(f64::total_cmp);
-    let name = "start from the disk with 10,000 keys, median";
-    report.add(
-        "config",
-        name,
-        took[STARTS / 2],
-        "ms",
-        Target::AtMost(100.0),
-    );
+    let name = "its start from disk with 10,000 keys, all servers down";
+    report::add(name, took[STARTS / 2], "ms");
     Ok(())
 }
 

@@ -5,11 +5,10 @@ use std::{fs, process::Command};
 use anyhow::Context as _;
 use holdfast_tests::harness::{Cluster, binaries};
 
-use crate::report::{Report, Target};
+use crate::report;
 
 /// The average of many runs of `kvctl get`.
-pub(crate) async fn measure(report: &mut Report, rounds: usize) -> anyhow::Result<()> {
-    report.title("The first connection of a process");
+pub(crate) async fn measure(rounds: usize) -> anyhow::Result<()> {
     let cluster = Cluster::start().await?;
     cluster
         .client()
@@ -27,7 +26,7 @@ pub(crate) async fn measure(report: &mut Report, rounds: usize) -> anyhow::Resul
     }
     let average = (children_ms()? - before) / rounds as f64;
     let name = "CPU time of `kvctl get`";
-    report.add("connect", name, average, "ms", Target::AtMost(20.0));
+    report::add(name, average, "ms");
     Ok(())
 }
 

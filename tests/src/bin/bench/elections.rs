@@ -4,25 +4,24 @@ use holdfast_client::Client;
 use holdfast_tests::harness::Cluster;
 
 use crate::{
-    fill,
-    report::{Report, Target},
+    fill, report,
     throughput::{Request, run},
 };
 
 /// Counts the terms that passed in each case.
-pub(crate) async fn measure(report: &mut Report, seconds: u64) -> anyhow::Result<()> {
-    report.title("Elections without a cause");
-    archives(report, seconds).await?;
-    thousand_clients(report, seconds).await
+pub(crate) async fn measure(seconds: u64) -> anyhow::Result<()> {
+    report::title("Elections without a cause");
+    snapshots(seconds).await?;
+    thousand_clients(seconds).await
 }
 
-async fn archives(report: &mut Report, seconds: u64) -> anyhow::Result<()> {
+async fn snapshots(seconds: u64) -> anyhow::Result<()> {
     let cluster = Cluster::start().await?;
     let client = cluster.client().await?;
     fill::fill(&client, 0..100_000, 300).await?;
     let first = client.cluster().status().await?;
     // A snapshot is written after 64 MiB of log, which values of 8 KiB reach soon.
-    let mut archives = 0;
+    let mut snapshots = 0;
     let mut last = first.snapshot;
     for _ in 0..20 {
         run(
@@ -36,23 +35,23 @@ async fn archives(report: &mut Report, seconds: u64) -> anyhow::Result<()> {
         )
         .await?;
         let snapshot = client.cluster().status().await?.snapshot;
-        archives += u32::from(snapshot != last);
+        snapshots += u32::from(snapshot != last);
         last = snapshot;
-        if archives >= 2 {
+        if snapshots >= 2 {
             break;
         }
     }
     let elections = term(&client).await? - first.term;
-    let name = format!("{archives} archives of 100,000 keys written under load");
-    report.add("elections", name, elections as f64, "", Target::AtMost(0.0));
+    let name = format!("while {snapshots} snapshots of 100,000 keys are written under load");
+    report::add(name, elections as f64, "");
     Ok(())
 }
 
-async fn thousand_clients(report: &mut Report, seconds: u64) -> anyhow::Result<()> {
+async fn thousand_clients(seconds: u64) -> anyhow::Result<()> {
     let cluster = Cluster::start().await?;
     let client = cluster.client().await?;
     let before = term(&client).await?;
-    let figures = run(
+    run(
         &cluster,
         1_000,
         seconds,
@@ -63,8 +62,8 @@ async fn thousand_clients(report: &mut Report, seconds: u64) -> anyhow::Result<(
     )
     .await?;
     let elections = term(&client).await? - before;
-    let name = format!("1,000 clients write 1 KiB ({:.0}/s)", figures.rate);
-    report.add("elections", name, elections as f64, "", Target::AtMost(0.0));
+    let name = "while 1,000 clients write 1 KiB";
+    report::add(name, elections as f64, "");
     Ok(())
 }
 

@@ -16,14 +16,10 @@ use holdfast_tests::harness::{Cluster, wait};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
-use crate::{
-    fill,
-    report::{Report, Target},
-};
+use crate::{fill, report};
 
 /// Kills the leader.
-pub(crate) async fn killed(report: &mut Report, rounds: usize) -> anyhow::Result<()> {
-    report.title("Gap between acknowledged writes after SIGKILL of the leader");
+pub(crate) async fn killed(rounds: usize) -> anyhow::Result<()> {
     let mut cluster = Cluster::start().await?;
     let client = cluster.client().await?;
     let writers = Writers::start(&cluster).await?;
@@ -38,13 +34,12 @@ pub(crate) async fn killed(report: &mut Report, rounds: usize) -> anyhow::Result
         cluster.run(leader)?;
         cluster.wait_until_caught_up(&client).await?;
     }
-    report.gaps("failover", &mut gaps, 420.0, 900.0);
-    writers.finish(report, "failover").await
+    report::gaps("leader killed", &mut gaps);
+    writers.finish("leader killed").await
 }
 
 /// Transfers leadership.
-pub(crate) async fn handed_over(report: &mut Report, rounds: usize) -> anyhow::Result<()> {
-    report.title("Gap between acknowledged writes in a planned transfer");
+pub(crate) async fn handed_over(rounds: usize) -> anyhow::Result<()> {
     let cluster = Cluster::start().await?;
     let client = cluster.client().await?;
     let writers = Writers::start(&cluster).await?;
@@ -56,8 +51,8 @@ pub(crate) async fn handed_over(report: &mut Report, rounds: usize) -> anyhow::R
         writers.flow().await?;
         gaps.push(writers.longest_gap_since(before));
     }
-    report.gaps("transfer", &mut gaps, 100.0, 100.0);
-    writers.finish(report, "transfer").await
+    report::gaps("planned transfer", &mut gaps);
+    writers.finish("planned transfer").await
 }
 
 struct Writers {
@@ -111,19 +106,13 @@ impl Writers {
         pairs.max().unwrap_or_default()
     }
 
-    async fn finish(self, report: &mut Report, bench: &'static str) -> anyhow::Result<()> {
+    async fn finish(self, name: &str) -> anyhow::Result<()> {
         self.stop.store(true, Ordering::Relaxed);
         let mut failed = 0;
         for task in self.tasks {
             failed += task.await?;
         }
-        report.add(
-            bench,
-            "requests that failed",
-            failed as f64,
-            "",
-            Target::AtMost(0.0),
-        );
+        report::add(format!("{name}: failed requests"), failed as f64, "");
         Ok(())
     }
 }

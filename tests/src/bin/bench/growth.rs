@@ -1,17 +1,25 @@
 //! Throughput and memory with a growing number of keys.
 
-use holdfast_tests::harness::Cluster;
+use holdfast_tests::{
+    figures::{grouped, rounded, row, table},
+    harness::Cluster,
+};
 
 use crate::{
     fill,
-    memory::resident,
-    report::{Report, Target, megabytes, quantile_ms},
+    report::megabytes,
     throughput::{Request, run},
 };
 
 /// Writes of 300 B to random keys by 64 clients, at 1k, 10k, 100k and 1M keys.
-pub(crate) async fn measure(report: &mut Report, seconds: u64, most: u64) -> anyhow::Result<()> {
-    report.title("Growth: 64 clients write 300 B to random keys");
+pub(crate) async fn measure(seconds: u64, most: u64) -> anyhow::Result<()> {
+    let columns = [
+        "keys",
+        "puts of 300 B by 64 clients",
+        "p99",
+        "memory, with the history of these puts",
+    ];
+    table("Growth", &columns);
     let mut cluster = Cluster::start().await?;
     let client = cluster.client().await?;
     let mut there = 0;
@@ -22,29 +30,15 @@ pub(crate) async fn measure(report: &mut Report, seconds: u64, most: u64) -> any
         fill::fill(&client, there..keys, 300).await?;
         there = keys;
         let figures = run(&cluster, 64, seconds, Request::Put { keys, bytes: 300 }).await?;
-        let p99 = quantile_ms(&figures.latencies, 0.99);
-        let memory = megabytes(resident(&mut cluster)?);
-        report.add(
-            "growth",
-            format!("{keys} keys: rate"),
-            figures.rate,
-            "/s",
-            Target::None,
+        let mut memory = 0;
+        for node in cluster.running() {
+            memory = memory.max(cluster.process(node).resident_bytes()?);
+        }
+        let (rate, memory) = (
+            rounded(figures.rate, "/s"),
+            rounded(megabytes(memory), "MB"),
         );
-        report.add(
-            "growth",
-            format!("{keys} keys: p99"),
-            p99,
-            "ms",
-            Target::None,
-        );
-        report.add(
-            "growth",
-            format!("{keys} keys: resident"),
-            memory,
-            "MB",
-            Target::None,
-        );
+        row(&[&grouped(keys), &rate, &figures.latency(0.99), &memory]);
     }
     Ok(())
 }

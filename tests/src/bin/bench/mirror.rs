@@ -4,14 +4,10 @@ use std::{hint::black_box, time::Instant};
 
 use holdfast_tests::harness::Cluster;
 
-use crate::{
-    fill,
-    report::{Report, Target},
-};
+use crate::{fill, report};
 
 /// Nanoseconds of a get, on one thread, over a thousand keys.
-pub(crate) async fn measure(report: &mut Report) -> anyhow::Result<()> {
-    report.title("Mirror reads");
+pub(crate) async fn measure() -> anyhow::Result<()> {
     let cluster = Cluster::start().await?;
     let client = cluster.client().await?;
     fill::fill(&client, 0..KEYS, 256).await?;
@@ -27,16 +23,8 @@ pub(crate) async fn measure(report: &mut Report) -> anyhow::Result<()> {
         nanoseconds.push(began.elapsed().as_secs_f64() * 1e9 / KEYS as f64);
     }
     nanoseconds.sort_unstable_by(f64::total_cmp);
-    let name = "one read and get, median";
-    report.add(
-        "mirror",
-        name,
-        nanoseconds[ROUNDS / 2],
-        "ns",
-        Target::AtMost(200.0),
-    );
-    let p99 = nanoseconds[ROUNDS * 99 / 100];
-    report.add("mirror", "one read and get, p99", p99, "ns", Target::None);
+    let name = "read of a mirror";
+    report::add(name, nanoseconds[ROUNDS / 2], "ns");
     Ok(())
 }
 

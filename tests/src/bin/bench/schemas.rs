@@ -4,14 +4,11 @@ use holdfast_client::{Client, ConfigSchema, Value};
 use holdfast_tests::harness::Cluster;
 use serde_json::json;
 
-use crate::{
-    report::{Report, Target},
-    throughput::{KEYS, Request, run},
-};
+use crate::throughput::{KEYS, Request, row, title};
 
 /// Puts next to a schema, and below it.
-pub(crate) async fn measure(report: &mut Report, seconds: u64) -> anyhow::Result<()> {
-    report.title("Writes with schemas");
+pub(crate) async fn measure(seconds: u64) -> anyhow::Result<()> {
+    title("Small puts with schemas");
     let cluster = Cluster::start().await?;
     let client = cluster.client().await?;
     let plain = Request::Put {
@@ -23,11 +20,7 @@ pub(crate) async fn measure(report: &mut Report, seconds: u64) -> anyhow::Result
         ("a schema for other keys", plain),
         ("checked, a configuration of 20 fields", Request::PutField),
     ] {
-        for clients in [1, 64] {
-            let figures = run(&cluster, clients, seconds, request).await?;
-            let name = format!("{clients} clients, {what}");
-            figures.add(report, "schemas", &name, Target::None, Target::None);
-        }
+        row(&cluster, seconds, what, request).await?;
         publish(&client).await?;
     }
     Ok(())

@@ -4,70 +4,58 @@ use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use holdfast_client::{Client, Consistency, ReadOptions};
-use holdfast_tests::harness::Cluster;
+use holdfast_tests::{figures, harness::Cluster};
 use rand::RngExt as _;
 
 use crate::{
     fill,
-    report::{Report, Target, histogram, quantile_ms},
+    report::{histogram, quantile_ms},
     schemas,
 };
 
-/// Puts of 256 B.
-pub(crate) async fn writes(report: &mut Report, seconds: u64) -> anyhow::Result<()> {
-    report.title("Writes of 256 B");
+/// Starts a table for [`row`].
+pub(crate) fn title(title: &str) {
+    let columns = ["", "1 client: median", "p99", "64 clients: rate", "p99"];
+    figures::table(title, &columns);
+}
+
+/// Measures and prints one kind of request.
+pub(crate) async fn row(
+    cluster: &Cluster,
+    seconds: u64,
+    name: &str,
+    request: Request,
+) -> anyhow::Result<()> {
+    let one = run(cluster, 1, seconds, request).await?;
+    let many = run(cluster, 64, seconds, request).await?;
+    let rate = figures::rounded(many.rate, "/s");
+    figures::row(&[
+        name,
+        &one.latency(0.5),
+        &one.latency(0.99),
+        &rate,
+        &many.latency(0.99),
+    ]);
+    Ok(())
+}
+
+/// Puts and gets of 256 B.
+pub(crate) async fn measure(seconds: u64) -> anyhow::Result<()> {
+    title("Values of 256 B");
     let cluster = Cluster::start().await?;
-    for clients in [1, 64, 256] {
-        let figures = run(
-            &cluster,
-            clients,
-            seconds,
+    fill::fill(&cluster.client().await?, 0..KEYS, 256).await?;
+    for (name, request) in [
+        ("linearizable get", Request::Get(Consistency::Linearizable)),
+        ("local get", Request::Get(Consistency::Local)),
+        (
+            "put",
             Request::Put {
                 keys: KEYS,
                 bytes: 256,
             },
-        )
-        .await?;
-        let (rate, p50) = match clients {
-            1 => (Target::None, Target::AtMost(1.3)),
-            64 => (Target::AtLeast(8_000.0), Target::None),
-            _ => (Target::None, Target::None),
-        };
-        figures.add(report, "writes", &format!("{clients} clients"), rate, p50);
-    }
-    Ok(())
-}
-
-/// Gets of existing keys.
-pub(crate) async fn reads(report: &mut Report, seconds: u64) -> anyhow::Result<()> {
-    report.title("Reads of 256 B");
-    let cluster = Cluster::start().await?;
-    fill::fill(&cluster.client().await?, 0..KEYS, 256).await?;
-    for clients in [1, 64] {
-        let figures = run(
-            &cluster,
-            clients,
-            seconds,
-            Request::Get(Consistency::Linearizable),
-        )
-        .await?;
-        let rate = if clients == 64 {
-            Target::AtLeast(12_000.0)
-        } else {
-            Target::None
-        };
-        figures.add(
-            report,
-            "reads",
-            &format!("{clients} clients, linearizable"),
-            rate,
-            Target::None,
-        );
-    }
-    for clients in [1, 64] {
-        let figures = run(&cluster, clients, seconds, Request::Get(Consistency::Local)).await?;
-        let name = format!("{clients} clients, local");
-        figures.add(report, "reads", &name, Target::None, Target::None);
+        ),
+    ] {
+        row(&cluster, seconds, name, request).await?;
     }
     Ok(())
 }
@@ -77,40 +65,13 @@ pub(crate) struct Figures {
     /// Requests per second.
     pub(crate) rate: f64,
     /// The latencies in microseconds.
-    pub(crate) latencies: Histogram<u64>,
-    failed: u64,
+    latencies: Histogram<u64>,
 }
 
 impl Figures {
-    /// Prints them, with targets for the rate and the median.
-    pub(crate) fn add(
-        &self,
-        report: &mut Report,
-        bench: &'static str,
-        name: &str,
-        rate: Target,
-        p50: Target,
-    ) {
-        let quantile = |quantile| quantile_ms(&self.latencies, quantile);
-        report.add(bench, format!("{name}: rate"), self.rate, "/s", rate);
-        report.add(bench, format!("{name}: p50"), quantile(0.5), "ms", p50);
-        report.add(
-            bench,
-            format!("{name}: p99"),
-            quantile(0.99),
-            "ms",
-            Target::None,
-        );
-        if self.failed > 0 {
-            let failed = self.failed as f64;
-            report.add(
-                bench,
-                format!("{name}: failed"),
-                failed,
-                "",
-                Target::AtMost(0.0),
-            );
-        }
+    /// A quantile of the latencies, with its unit.
+    pub(crate) fn latency(&self, quantile: f64) -> String {
+        figures::rounded(quantile_ms(&self.latencies, quantile), "ms")
     }
 }
 
@@ -209,12 +170,11 @@ pub(crate) async fn run(
     let mut figures = Figures {
         rate: 0.0,
         latencies: histogram(),
-        failed: 0,
     };
     for task in tasks {
         let (latencies, failed) = task.await?;
         figures.latencies.add(latencies)?;
-        figures.failed += failed;
+        anyhow::ensure!(failed == 0, "{failed} requests of a client failed");
     }
     figures.rate = figures.latencies.len() as f64 / seconds as f64;
     Ok(figures)
@@ -222,4 +182,4 @@ pub(crate) async fn run(
 
 /// Number of keys.
 pub(crate) const KEYS: u64 = 1_000;
-const WARM_UP: Duration = Duration::from_secs(2);
+const WARM_UP: Duration = Duration::from_secs(1);

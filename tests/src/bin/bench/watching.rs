@@ -7,14 +7,10 @@ use holdfast_client::{KeyRange, WatchItem, WatchOptions};
 use holdfast_tests::harness::Cluster;
 use tokio::sync::mpsc;
 
-use crate::{
-    fill,
-    report::{Report, Target},
-};
+use crate::{fill, report};
 
-/// Delivery to each of 100 clients, from the response to the put.
-pub(crate) async fn measure(report: &mut Report, puts: usize) -> anyhow::Result<()> {
-    report.title("A put seen by 100 watching clients, after the put returned");
+/// Delivery to the last of 100 clients, from the response to the put.
+pub(crate) async fn measure(puts: usize) -> anyhow::Result<()> {
     let cluster = Cluster::start().await?;
     let writer = cluster.client().await?;
     let (seen, mut sightings) = mpsc::unbounded_channel();
@@ -35,7 +31,7 @@ pub(crate) async fn measure(report: &mut Report, puts: usize) -> anyhow::Result<
             }
         }));
     }
-    let (mut each, mut last) = (Vec::new(), Vec::new());
+    let mut last = Vec::new();
     for number in 0..puts as u64 {
         let written = writer
             .put(fill::key(number).as_str(), fill::value(256))
@@ -54,7 +50,6 @@ pub(crate) async fn measure(report: &mut Report, puts: usize) -> anyhow::Result<
             );
             // A watcher may get the change before the writer gets its response.
             let after = at.saturating_duration_since(returned).as_secs_f64() * 1e3;
-            each.push(after);
             slowest = slowest.max(after);
         }
         last.push(slowest);
@@ -62,37 +57,9 @@ pub(crate) async fn measure(report: &mut Report, puts: usize) -> anyhow::Result<
     for task in tasks {
         task.abort();
     }
-    each.sort_unstable_by(f64::total_cmp);
     last.sort_unstable_by(f64::total_cmp);
-    let quantile = |of: &[f64], percent: usize| of[(of.len() - 1) * percent / 100];
-    report.add(
-        "fanout",
-        "each watcher: p50",
-        quantile(&each, 50),
-        "ms",
-        Target::AtMost(3.0),
-    );
-    report.add(
-        "fanout",
-        "each watcher: p99",
-        quantile(&each, 99),
-        "ms",
-        Target::None,
-    );
-    report.add(
-        "fanout",
-        "the last of 100: p50",
-        quantile(&last, 50),
-        "ms",
-        Target::None,
-    );
-    report.add(
-        "fanout",
-        "the last of 100: p99",
-        quantile(&last, 99),
-        "ms",
-        Target::None,
-    );
+    let name = "from a put's answer to the last of 100 watching clients";
+    report::add(name, last[last.len() / 2], "ms");
     Ok(())
 }
 

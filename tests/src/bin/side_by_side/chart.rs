@@ -6,8 +6,9 @@
 use std::fmt::Write as _;
 
 use anyhow::Context as _;
+use holdfast_tests::figures;
 
-use crate::report::{Report, Row, short};
+use crate::report::{Report, Row};
 
 /// Draws the chart of a complete report.
 pub(crate) fn draw(report: &Report) -> anyhow::Result<String> {
@@ -58,8 +59,8 @@ fn pair(body: &mut String, y: f64, label: &str, row: &Row) {
             body,
             r#"<rect class="{class}" x="{BARS}" y="{y:.1}" width="{width:.1}" height="13" rx="2"/>"#
         );
-        let figure = format!("{} {}", with_thousands(value), row.unit);
-        text(body, BARS + width + 7.0, y + 10.5, "figure", figure.trim());
+        let figure = figures::rounded(value, row.unit);
+        text(body, BARS + width + 7.0, y + 10.5, "figure", &figure);
     }
     let ratio = format!("{:.2}×", row.ratio);
     text(body, RIGHT, y + 21.0, "ratio end", &ratio);
@@ -75,22 +76,6 @@ fn text(body: &mut String, x: f64, y: f64, class: &str, words: &str) {
         body,
         r#"<text x="{x:.1}" y="{y:.1}" class="{class}">{words}</text>"#
     );
-}
-
-/// `12345` as `12,345`.
-fn with_thousands(value: f64) -> String {
-    let digits = short(value);
-    if value < 1_000.0 {
-        return digits;
-    }
-    let mut grouped = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) {
-            grouped.push(',');
-        }
-        grouped.push(digit);
-    }
-    grouped
 }
 
 /// A label, and the subject and name of its row.
@@ -110,13 +95,13 @@ const SECTIONS: [(&str, &[Pair]); 2] = [
             ),
             (
                 "Linearizable gets, 64 clients",
-                "gets",
-                "64 clients, linearizable: rate",
+                "Linearizable gets",
+                "64 clients: rate",
             ),
             (
                 "Serializable gets, 64 clients",
-                "gets",
-                "64 clients, serializable: rate",
+                "Serializable gets",
+                "64 clients: rate",
             ),
         ],
     ),
@@ -168,16 +153,16 @@ text { font: 13px system-ui, -apple-system, 'Segoe UI', Helvetica, Arial, sans-s
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{pair::Side, report::Target, samples::Samples};
+    use crate::{pair::Side, samples::Samples};
 
     fn report() -> Report {
-        let mut report = Report::new("a <machine>".into(), ["etcd", "Holdfast"], true);
+        let mut report = Report::new("a <machine>".into(), ["etcd", "Holdfast"]);
         for (_, pairs) in SECTIONS {
             for (_, subject, name) in pairs {
                 let mut samples = Samples::default();
                 samples.push(Side::Etcd, 1_000.0);
                 samples.push(Side::Holdfast, 12_345.0);
-                report.add(subject, *name, "/s", samples, Target::None);
+                report.add(subject, *name, "/s", samples);
             }
         }
         report
@@ -190,13 +175,13 @@ mod tests {
         assert_eq!(drawn.matches("width=\"400.0\"").count(), pairs);
         assert_eq!(drawn.matches("width=\"32.4\"").count(), pairs);
         assert_eq!(drawn.matches(">12.35×<").count(), pairs);
-        assert_eq!(drawn.matches(">12,345 /s<").count(), pairs);
+        assert_eq!(drawn.matches(">12,300/s<").count(), pairs);
         assert!(drawn.contains("a &lt;machine&gt;"), "text is escaped");
     }
 
     #[test]
     fn missing_rows_are_an_error() {
-        let missing = draw(&Report::new(String::new(), ["etcd", "Holdfast"], true)).unwrap_err();
+        let missing = draw(&Report::new(String::new(), ["etcd", "Holdfast"])).unwrap_err();
         assert!(missing.to_string().contains("puts, 64 clients: rate"));
     }
 }

@@ -7,7 +7,10 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use holdfast_tests::harness::{ClusterOptions, fabric::Link, vm};
+use holdfast_tests::{
+    figures,
+    harness::{ClusterOptions, fabric::Link, vm},
+};
 use tokio::time::{sleep, timeout};
 
 use crate::{
@@ -31,7 +34,7 @@ enum Condition {
 
 /// Prints the table.
 pub(crate) async fn measure([theirs, ours]: [&str; 2], with: Match<'_>) -> anyhow::Result<()> {
-    println!("\n| condition | {ours} | {theirs} |\n|---|---|---|");
+    figures::table("Slow links and disks", &["condition", ours, theirs]);
     for (condition, failure) in ROWS {
         let pair = Pair::start_with(with, &condition.options()).await?;
         let busy = match condition {

@@ -19,7 +19,7 @@ use crate::{
     load::{key, value},
     members::Members,
     pair::{MEMBERS, Match, Pair, Side},
-    report::{Report, Target},
+    report::Report,
     samples::Samples,
 };
 
@@ -40,14 +40,8 @@ pub(crate) async fn measure(
         }
     }
     let worst = gaps.worst();
-    report.add(
-        "failover",
-        "gap: median",
-        "ms",
-        gaps,
-        Target::AtMost(1.0 / 3.0),
-    );
-    report.add("failover", "gap: worst", "ms", worst, Target::None);
+    report.add("failover", "gap: median", "ms", gaps);
+    report.add("failover", "gap: worst", "ms", worst);
     Ok(())
 }
 

@@ -10,41 +10,35 @@ use tokio::{sync::mpsc, task::JoinSet};
 use crate::{
     load::{key, value},
     pair::{Pair, Side},
-    report::{Report, Target},
+    report::Report,
     samples::Samples,
 };
 
 /// Measures the delivery to each of 100 watchers, and to the last one.
 pub(crate) async fn measure(report: &mut Report, pair: &Pair, rounds: usize) -> anyhow::Result<()> {
     report.title("A put of 256 B until each of 100 watching clients has it");
-    let mut audiences = Vec::new();
+    let mut watchers = Vec::new();
     for side in Side::in_round(0) {
-        audiences.push(Audience::gather(pair, side).await?);
+        watchers.push(Watchers::connect(pair, side).await?);
     }
     let (mut p50, mut p99, mut last) = Default::default();
     for round in 0..=rounds {
         for side in Side::in_round(round) {
-            let told = audiences[side as usize].tell().await?;
+            let delays = watchers[side as usize].put().await?;
             // The first round is a warm-up.
             if round > 0 {
-                told.add(side, &mut p50, &mut p99, &mut last);
+                delays.add(side, &mut p50, &mut p99, &mut last);
             }
         }
     }
-    report.add(
-        "fanout",
-        "each watcher: p50",
-        "ms",
-        p50,
-        Target::AtMost(0.5),
-    );
-    report.add("fanout", "each watcher: p99", "ms", p99, Target::None);
-    report.add("fanout", "the last of 100: p50", "ms", last, Target::None);
+    report.add("fanout", "each watcher: p50", "ms", p50);
+    report.add("fanout", "each watcher: p99", "ms", p99);
+    report.add("fanout", "the last of 100: p50", "ms", last);
     Ok(())
 }
 
 /// The watchers of a side, and a client that writes.
-struct Audience {
+struct Watchers {
     writer: etcd_client::Client,
     sightings: mpsc::UnboundedReceiver<(i64, Instant)>,
     /// Dropping it stops the watchers.
@@ -52,13 +46,13 @@ struct Audience {
 }
 
 /// In milliseconds.
-struct Told {
+struct Delays {
     each: Vec<f64>,
     last: Vec<f64>,
 }
 
-impl Audience {
-    async fn gather(pair: &Pair, side: Side) -> anyhow::Result<Self> {
+impl Watchers {
+    async fn connect(pair: &Pair, side: Side) -> anyhow::Result<Self> {
         let endpoints = pair.endpoints(side)?;
         let (seen, sightings) = mpsc::unbounded_channel();
         let mut watchers = JoinSet::new();
@@ -89,8 +83,8 @@ impl Audience {
         })
     }
 
-    async fn tell(&mut self) -> anyhow::Result<Told> {
-        let mut told = Told {
+    async fn put(&mut self) -> anyhow::Result<Delays> {
+        let mut delays = Delays {
             each: Vec::new(),
             last: Vec::new(),
         };
@@ -104,20 +98,20 @@ impl Audience {
                 let next = tokio::time::timeout(TIMEOUT, self.sightings.recv());
                 let (seen, at) = next
                     .await
-                    .context("a watcher was not told")?
+                    .context("a watcher got nothing")?
                     .context("watchers")?;
-                anyhow::ensure!(seen == revision, "a watcher was told of something else");
+                anyhow::ensure!(seen == revision, "a watcher got another put");
                 let after = (at - sent).as_secs_f64() * 1e3;
-                told.each.push(after);
+                delays.each.push(after);
                 slowest = slowest.max(after);
             }
-            told.last.push(slowest);
+            delays.last.push(slowest);
         }
-        Ok(told)
+        Ok(delays)
     }
 }
 
-impl Told {
+impl Delays {
     fn add(mut self, side: Side, p50: &mut Samples, p99: &mut Samples, last: &mut Samples) {
         self.each.sort_unstable_by(f64::total_cmp);
         let quantile = |percent: usize| self.each[(self.each.len() - 1) * percent / 100];

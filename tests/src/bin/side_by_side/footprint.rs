@@ -10,7 +10,7 @@ use crate::{
     load,
     pair::{MEMBERS, Match, Pair, Side},
     process::{disk_megabytes, processor_time, resident_megabytes},
-    report::{Report, Target},
+    report::Report,
     samples::Samples,
 };
 
@@ -31,14 +31,8 @@ pub(crate) async fn measure(
         }
         idle(&mut pair, &mut memory, &mut processor).await?;
     }
-    report.add(
-        "footprint",
-        "memory, idle",
-        "MB",
-        memory,
-        Target::AtMost(0.5),
-    );
-    report.add("footprint", "processor, idle", "%", processor, Target::None);
+    report.add("footprint", "memory, idle", "MB", memory);
+    report.add("footprint", "processor, idle", "%", processor);
 
     load::fill(&pair, KEYS, 256).await?;
     let (mut memory, mut disk) = (Samples::default(), Samples::default());
@@ -51,20 +45,8 @@ pub(crate) async fn measure(
         }
         disk.push(side, most);
     }
-    report.add(
-        "footprint",
-        "memory, 100,000 keys of 256 B",
-        "MB",
-        memory,
-        Target::None,
-    );
-    report.add(
-        "footprint",
-        "disk, 100,000 keys of 256 B",
-        "MB",
-        disk,
-        Target::None,
-    );
+    report.add("footprint", "memory, 100,000 keys of 256 B", "MB", memory);
+    report.add("footprint", "disk, 100,000 keys of 256 B", "MB", disk);
 
     let mut restart = Samples::default();
     for round in 0..rounds.clamp(1, RESTARTS) {
@@ -77,7 +59,6 @@ pub(crate) async fn measure(
         "all killed and started: first put",
         "s",
         restart,
-        Target::None,
     );
 
     let mut program = Samples::default();
@@ -85,7 +66,7 @@ pub(crate) async fn measure(
         let bytes = std::fs::metadata(pair.side(side).program()?)?.len();
         program.push(side, bytes as f64 / 1e6);
     }
-    report.add("footprint", "program file", "MB", program, Target::None);
+    report.add("footprint", "program file", "MB", program);
     Ok(())
 }
 

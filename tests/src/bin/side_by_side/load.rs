@@ -1,5 +1,4 @@
-//! Throughput and latency of clients with their own connections, with joined writes, and of many tasks that share
-//! a client.
+//! Throughput and latency of clients with their own connections, and of tasks that share some.
 
 use std::{
     sync::Arc,
@@ -13,10 +12,9 @@ use holdfast_tests::etcd::Endpoints;
 use rand::RngExt as _;
 
 use crate::{
-    joined,
     pair::{Pair, Side},
     process::processor_time,
-    report::{Report, Target},
+    report::Report,
     samples::Samples,
 };
 
@@ -27,7 +25,7 @@ pub(crate) struct Turns {
     pub(crate) rounds: usize,
     /// The length of a measurement in a round.
     pub(crate) length: Duration,
-    /// Number of clients or tasks instead of the default ones.
+    /// Number of clients instead of the default ones.
     pub(crate) clients: Option<usize>,
     /// Only this side.
     pub(crate) only: Option<Side>,
@@ -36,30 +34,20 @@ pub(crate) struct Turns {
 /// Puts of 256 B to one of 10,000 keys.
 pub(crate) async fn puts(report: &mut Report, pair: &mut Pair, turns: Turns) -> anyhow::Result<()> {
     report.title("Puts of 256 B");
-    for clients in turns.of([1, 64, 256]) {
-        let (rate, p50) = match clients {
-            1 => (Target::None, Target::AtMost(0.5)),
-            _ => (Target::AtLeast(3.0), Target::None),
-        };
-        let figures = compare(pair, turns, Senders::Clients(clients), Request::Put).await?;
-        figures.add(report, "puts", &in_words(clients), rate, p50);
+    for senders in turns.of(&[1, 64, 256]) {
+        let figures = compare(pair, turns, senders, Request::Put).await?;
+        figures.add(report, "puts", senders);
     }
     Ok(())
 }
 
 /// Gets of 256 B.
 pub(crate) async fn gets(report: &mut Report, pair: &mut Pair, turns: Turns) -> anyhow::Result<()> {
-    report.title("Gets of 256 B");
-    for (serializable, kind, least) in [(false, "linearizable", 3.0), (true, "serializable", 3.5)] {
-        for clients in turns.of([1, 64]) {
-            let rate = match clients {
-                1 => Target::None,
-                _ => Target::AtLeast(least),
-            };
-            let (senders, request) = (Senders::Clients(clients), Request::Get { serializable });
-            let figures = compare(pair, turns, senders, request).await?;
-            let name = format!("{}, {kind}", in_words(clients));
-            figures.add(report, "gets", &name, rate, Target::None);
+    for (serializable, subject) in [(false, "Linearizable gets"), (true, "Serializable gets")] {
+        report.title(subject);
+        for senders in turns.of(&[1, 64]) {
+            let figures = compare(pair, turns, senders, Request::Get { serializable }).await?;
+            figures.add(report, subject, senders);
         }
     }
     Ok(())
@@ -71,60 +59,10 @@ pub(crate) async fn transactions(
     pair: &mut Pair,
     turns: Turns,
 ) -> anyhow::Result<()> {
-    report.title("Transactions: compare, then get and put 256 B");
-    for clients in turns.of([64]) {
-        let senders = Senders::Clients(clients);
-        let figures = compare(pair, turns, senders, Request::Transaction).await?;
-        let name = in_words(clients);
-        figures.add(report, "transactions", &name, Target::None, Target::None);
-    }
-    Ok(())
-}
-
-/// The same puts and gets from many tasks that share one client.
-pub(crate) async fn shared(
-    report: &mut Report,
-    pair: &mut Pair,
-    turns: Turns,
-) -> anyhow::Result<()> {
-    report.title("Puts and gets of 256 B through one client that tasks share");
-    for tasks in turns.of([64, 256]) {
-        let figures = compare(pair, turns, Senders::Tasks(tasks), Request::Put).await?;
-        let name = format!("{tasks} tasks, puts");
-        figures.add(report, "shared", &name, Target::AtLeast(3.0), Target::None);
-    }
-    for (serializable, kind, least) in [(false, "linearizable", 3.0), (true, "serializable", 3.5)] {
-        for tasks in turns.of([64]) {
-            let (senders, request) = (Senders::Tasks(tasks), Request::Get { serializable });
-            let figures = compare(pair, turns, senders, request).await?;
-            let name = format!("{tasks} tasks, {kind} gets");
-            let rate = Target::AtLeast(least);
-            figures.add(report, "shared", &name, rate, Target::None);
-        }
-    }
-    Ok(())
-}
-
-/// The same puts and gets from clients that send each request in one write.
-pub(crate) async fn joined(
-    report: &mut Report,
-    pair: &mut Pair,
-    turns: Turns,
-) -> anyhow::Result<()> {
-    report.title("Puts and gets of 256 B, each sent in one write");
-    for clients in turns.of([64, 256]) {
-        let figures = compare(pair, turns, Senders::Joined(clients), Request::Put).await?;
-        let name = format!("{}, puts", in_words(clients));
-        figures.add(report, "joined", &name, Target::None, Target::None);
-    }
-    for (serializable, kind) in [(false, "linearizable"), (true, "serializable")] {
-        for clients in turns.of([64]) {
-            let (senders, request) = (Senders::Joined(clients), Request::Get { serializable });
-            let figures = compare(pair, turns, senders, request).await?;
-            let name = format!("{}, {kind} gets", in_words(clients));
-            figures.add(report, "joined", &name, Target::None, Target::None);
-        }
-    }
+    report.title("Transactions: compare, then get and put");
+    let senders = Senders::Clients(turns.clients.unwrap_or(64));
+    let figures = compare(pair, turns, senders, Request::Transaction).await?;
+    figures.add(report, "transactions", senders);
     Ok(())
 }
 
@@ -162,13 +100,6 @@ pub(crate) fn value(bytes: usize) -> Vec<u8> {
     value
 }
 
-fn in_words(clients: usize) -> String {
-    match clients {
-        1 => "1 client".into(),
-        many => format!("{many} clients"),
-    }
-}
-
 /// What the clients send.
 #[derive(Clone, Copy)]
 enum Request {
@@ -182,10 +113,8 @@ enum Request {
 enum Senders {
     /// Clients with their own connections.
     Clients(usize),
-    /// Clients that send each request in one write.
-    Joined(usize),
-    /// Tasks that share one client.
-    Tasks(usize),
+    /// 64 tasks that share 8 connections, which are spread over the members.
+    Tasks,
 }
 
 /// The results of both sides.
@@ -194,53 +123,30 @@ struct Figures {
     rate: Samples,
     p50: Samples,
     p99: Samples,
-    /// Processor time of all servers and of the client, in microseconds per request.
+    /// Processor time of all servers, in microseconds per request.
     servers: Samples,
-    client: Samples,
 }
 
 impl Turns {
-    fn of<const COUNT: usize>(self, clients: [usize; COUNT]) -> Vec<usize> {
+    fn of(self, clients: &[usize]) -> Vec<Senders> {
+        let clients = clients.iter().copied().map(Senders::Clients);
         match self.clients {
-            Some(only) => vec![only],
-            None => clients.to_vec(),
+            Some(only) => vec![Senders::Clients(only)],
+            None => clients.chain([Senders::Tasks]).collect(),
         }
     }
 }
 
 impl Figures {
-    fn add(
-        self,
-        report: &mut Report,
-        subject: &'static str,
-        name: &str,
-        rate: Target,
-        p50: Target,
-    ) {
-        report.add(subject, format!("{name}: rate"), "/s", self.rate, rate);
-        report.add(subject, format!("{name}: p50"), "ms", self.p50, p50);
-        report.add(
-            subject,
-            format!("{name}: p99"),
-            "ms",
-            self.p99,
-            Target::None,
-        );
-        let (servers, client) = (self.servers, self.client);
-        report.add(
-            subject,
-            format!("{name}: servers' processor time"),
-            "µs",
-            servers,
-            Target::None,
-        );
-        report.add(
-            subject,
-            format!("{name}: the client's"),
-            "µs",
-            client,
-            Target::None,
-        );
+    fn add(self, report: &mut Report, subject: &'static str, senders: Senders) {
+        let name = match senders {
+            Senders::Clients(1) => return report.add(subject, "1 client: p50", "ms", self.p50),
+            Senders::Clients(count) => format!("{count} clients"),
+            Senders::Tasks => "64 tasks on 8 connections".to_owned(),
+        };
+        report.add(subject, format!("{name}: rate"), "/s", self.rate);
+        report.add(subject, format!("{name}: p99"), "ms", self.p99);
+        report.add(subject, format!("{name}: CPU time"), "µs", self.servers);
     }
 }
 
@@ -254,11 +160,11 @@ impl Senders {
                 }
                 Ok(clients)
             }
-            Self::Joined(count) => {
-                let clients = (0..count).map(|_| joined::client(endpoints));
-                futures::future::try_join_all(clients).await
+            Self::Tasks => {
+                let connect = |number| endpoints.client_of(number % endpoints.urls.len());
+                let clients = futures::future::try_join_all((0..8).map(connect)).await?;
+                Ok(clients.into_iter().cycle().take(64).collect())
             }
-            Self::Tasks(count) => Ok(vec![endpoints.client().await?; count]),
         }
     }
 }
@@ -285,8 +191,8 @@ async fn compare(
                 continue;
             }
             let clients = &sides[side as usize];
-            let (servers, client) = (pair.pids(side), [std::process::id()]);
-            let before = (processor_time(&servers)?, processor_time(&client)?);
+            let servers = pair.pids(side);
+            let before = processor_time(&servers)?;
             let began = Instant::now();
             let latencies = run(clients, &keys, turns.length, request).await?;
             let took = began.elapsed().as_secs_f64();
@@ -294,11 +200,8 @@ async fn compare(
             figures.rate.push(side, rate);
             // Includes the warm-up and its requests.
             let each = |used: Duration| used.as_secs_f64() * 1e6 / (rate * took);
-            let used = processor_time(&servers)? - before.0;
+            let used = processor_time(&servers)? - before;
             figures.servers.push(side, each(used));
-            figures
-                .client
-                .push(side, each(processor_time(&client)? - before.1));
             let quantile = |quantile| latencies.value_at_quantile(quantile) as f64 / 1e3;
             figures.p50.push(side, quantile(0.5));
             figures.p99.push(side, quantile(0.99));

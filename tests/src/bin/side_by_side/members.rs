@@ -73,13 +73,6 @@ impl Members {
         }
     }
 
-    pub(crate) fn folder(&self) -> &Path {
-        match self {
-            Self::Etcd(etcd) => etcd.folder().path(),
-            Self::Kvd { cluster, .. } => cluster.folder().path(),
-        }
-    }
-
     pub(crate) fn dir(&self, member: usize) -> &Path {
         match self {
             Self::Etcd(etcd) => etcd.dir(member),

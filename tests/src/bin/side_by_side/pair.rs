@@ -4,7 +4,7 @@ use std::path::Path;
 
 use holdfast_tests::{etcd::Endpoints, harness::ClusterOptions};
 
-use crate::{ceiling::Ceiling, members::Members};
+use crate::members::Members;
 
 /// One of the two clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -19,7 +19,6 @@ pub(crate) enum Side {
 pub(crate) struct Pair {
     pub(crate) theirs: Members,
     pub(crate) ours: Members,
-    ceiling: Option<Ceiling>,
 }
 
 /// What is compared.
@@ -27,8 +26,6 @@ pub(crate) struct Pair {
 pub(crate) enum Match<'a> {
     /// etcd and Holdfast.
     Usual,
-    /// Instead of Holdfast, servers that only respond. `tells`: whether watchers get puts.
-    Ceiling { tells: bool },
     /// Instead of etcd, another `kvd`.
     Against(&'a Path),
 }
@@ -44,7 +41,7 @@ impl Side {
 }
 
 impl Pair {
-    /// Starts both and waits until all members serve. In a `--ceiling` run, the Holdfast cluster is idle.
+    /// Starts both and waits until all members serve.
     pub(crate) async fn start(with: Match<'_>) -> anyhow::Result<Self> {
         Self::start_with(with, &ClusterOptions::default()).await
     }
@@ -57,18 +54,9 @@ impl Pair {
         let ours = Members::kvd(options, None).await?;
         let theirs = match with {
             Match::Against(program) => Members::kvd(options, Some(program)).await?,
-            Match::Usual | Match::Ceiling { .. } => Members::etcd(options).await?,
+            Match::Usual => Members::etcd(options).await?,
         };
-        let nodes = std::array::from_fn(|member| ours.dir(member));
-        let ceiling = match with {
-            Match::Ceiling { tells } => Some(Ceiling::start(nodes, ours.endpoints()?, tells)?),
-            Match::Usual | Match::Against(_) => None,
-        };
-        Ok(Self {
-            theirs,
-            ours,
-            ceiling,
-        })
+        Ok(Self { theirs, ours })
     }
 
     /// The members of a side.
@@ -89,10 +77,7 @@ impl Pair {
 
     /// The addresses of a side.
     pub(crate) fn endpoints(&self, side: Side) -> anyhow::Result<Endpoints> {
-        match (side, &self.ceiling) {
-            (Side::Holdfast, Some(ceiling)) => Ok(ceiling.endpoints()),
-            _ => self.side(side).endpoints(),
-        }
+        self.side(side).endpoints()
     }
 
     /// The data folders of the members.
@@ -102,9 +87,6 @@ impl Pair {
 
     /// The processes of a side. All must run.
     pub(crate) fn pids(&mut self, side: Side) -> [u32; MEMBERS] {
-        if let (Side::Holdfast, Some(ceiling)) = (side, &self.ceiling) {
-            return ceiling.pids();
-        }
         std::array::from_fn(|member| self.side_mut(side).process(member).pid())
     }
 }
