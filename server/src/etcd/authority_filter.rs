@@ -207,5 +207,7 @@ const END_HEADERS: u8 = 0x4;
 const PADDED: u8 = 0x8;
 const PRIORITY: u8 = 0x20;
 
+// With its path, because tests/fuzz includes this file.
 #[cfg(test)]
+#[path = "authority_filter/tests.rs"]
 mod tests;
