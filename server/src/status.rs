@@ -188,7 +188,7 @@ pub fn invalid(message: impl std::fmt::Display) -> Status {
 
 /// What a replicated command answered instead of doing it.
 pub(crate) fn refused(refusal: &Refusal) -> Status {
-    let mut status = Reason::from(refusal.reason).status(&*refusal.message);
+    let mut status = Reason::from(refusal.reason).status(refusal.to_string());
     let metadata = status.metadata_mut();
     if refusal.reason == refusal::Reason::Conflict {
         metadata.insert(FOUND, number(refusal.found));

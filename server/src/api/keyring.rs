@@ -261,7 +261,7 @@ fn problems(state: &State, holders: &[v1::HolderStatus]) -> Vec<String> {
 /// Returns why secrets are not accepted, if so.
 fn gate(state: &State) -> Option<String> {
     let refusal = state.check_keyring().err()?;
-    Some(refusal.message.to_string())
+    Some(refusal.to_string())
 }
 
 /// How long a challenge is valid.

@@ -185,7 +185,7 @@ pub(super) fn refused(refusal: &Refusal) -> Status {
         Reason::TooLarge => too_large(),
         Reason::IsSecret => permission_denied(),
         Reason::TooMany | Reason::TooManySessions => too_many_requests(),
-        _ => Status::new(Code::InvalidArgument, &*refusal.message),
+        _ => Status::new(Code::InvalidArgument, refusal.to_string()),
     }
 }
 

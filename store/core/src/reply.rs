@@ -4,6 +4,7 @@
 //! shared with the state.
 
 mod row;
+mod wording;
 
 use std::sync::Arc;
 
@@ -114,7 +115,7 @@ pub struct Refusal {
     /// Explanation and advice for operators. Never contains a value.
     ///
     /// Stored with the request and part of the state hash: to change a text makes members that run different
-    /// versions diverge.
+    /// versions diverge. `Display` gives the text to show.
     pub message: Arc<str>,
     /// The affected key.
     pub key: Option<Key>,

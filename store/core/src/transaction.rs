@@ -342,11 +342,19 @@ impl Execution<'_> {
     /// Only checks that the revision can be read, and counts the keys.
     fn range_at(&self, range: &KeyRange, revision: Revision) -> Result<RangeResult, Refusal> {
         let refusal = |error: ReadError| {
-            let (reason, found) = match error {
-                ReadError::Compacted { oldest } => (Reason::Compacted, oldest),
-                ReadError::Future { newest } => (Reason::FutureRevision, newest),
+            let (reason, found, message) = match error {
+                ReadError::Compacted { oldest } => (
+                    Reason::Compacted,
+                    oldest,
+                    "that revision is no longer known in whole; the oldest readable here is",
+                ),
+                ReadError::Future { newest } => (
+                    Reason::FutureRevision,
+                    newest,
+                    "that revision is not there yet; the newest is",
+                ),
             };
-            Refusal::new(reason, error.to_string()).numbers(found, revision.get())
+            Refusal::new(reason, format!("{message} {found}")).numbers(found, revision.get())
         };
         let found = self.state.range_at(range, revision).map_err(refusal)?;
         Ok(RangeResult {

@@ -113,7 +113,7 @@ async fn a_witness_holds_no_key_and_serves_no_client() {
     let lead = client.cluster().transfer_leader(Some(id)).await;
     assert!(matches!(lead, Err(WriteError::Refused { .. })), "{lead:?}");
     let vote = client.cluster().promote(id).await.unwrap_err();
-    assert!(vote.to_string().contains("join it anew"), "{vote}");
+    assert!(vote.to_string().contains("join it again"), "{vote}");
     let token = client
         .cluster()
         .create_token(Role::Learner, Duration::ZERO, None)

@@ -196,7 +196,7 @@ async fn join_tokens_work_once_before_expiry_and_for_the_named_node() {
         .unwrap();
     join(&dir("n8"), "n8", &late.token)
         .await
-        .fails(1, &["token", "ran out"]);
+        .fails(1, &["token", "expired"]);
 
     let taken = tokens
         .create_token(Role::Voter, Duration::ZERO, None)

@@ -130,8 +130,9 @@ pub(super) async fn join(
     }) {
         // Not a repeated request of a member. Strangers cannot write to the log, and a node can try again once the token
         // is registered: the log would keep the first refusal as the answer to its request.
-        return Err(Reason::TokenInvalid
-            .status("the token is unknown, was used, or ran out; ask an operator for a new one"));
+        return Err(Reason::TokenInvalid.status(
+            "the token is unknown, was used, or has expired; ask an operator for a new one",
+        ));
     }
     let reply = service
         .propose(request.request, author, body, deadline)

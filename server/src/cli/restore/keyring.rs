@@ -143,7 +143,7 @@ fn apply_command(state: &mut State, body: Body) -> Result<(), KeyringError> {
     };
     let outcome = apply(state, context, Command::internal("restore", body));
     match outcome.reply.refusal() {
-        Some(refusal) => Err(KeyringError::Refused(refusal.message.to_string())),
+        Some(refusal) => Err(KeyringError::Refused(refusal.to_string())),
         None => Ok(()),
     }
 }
