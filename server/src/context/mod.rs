@@ -14,6 +14,7 @@ pub(crate) mod instance;
 pub(crate) mod leader;
 pub(crate) mod outage;
 pub(crate) mod peers;
+pub(crate) mod range_counts;
 pub(crate) mod renewals;
 pub(crate) mod reverts;
 pub(crate) mod session;
@@ -95,6 +96,7 @@ pub(crate) struct NodeContext {
     /// What needed attention a moment ago.
     pub(crate) findings: Findings,
     pub(crate) traffic: Traffic,
+    pub(crate) range_counts: range_counts::RangeCounts,
     pub(crate) reverts: reverts::Reverts,
     /// The schemas that services published, ready to check changes.
     pub(crate) schemas: Schemas,

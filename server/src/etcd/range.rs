@@ -3,13 +3,13 @@
 //! Filters and sorting apply to the whole range, and the limit applies last. Without filters and
 //! sorting, the limit applies while reading, like in etcd.
 
-use std::{cmp::Ordering, time::Instant};
+use std::{cmp::Ordering, sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use holdfast_core::{AtRevision, State, ValueLocation};
+use holdfast_core::{State, ValueLocation, VersionAt};
 use holdfast_disk::{HistoryError, Store};
 use holdfast_proto::{
-    KeyRange, Revision, ValueKind,
+    Revision,
     etcd::{
         etcdserverpb::{
             RangeRequest, RangeResponse, ResponseHeader,
@@ -23,6 +23,7 @@ use tonic::Status;
 use super::{EtcdApi, check, convert, error, permit, secret_filter};
 use crate::{
     api::{access::Permit, caller::Caller, kv::on_blocking_thread},
+    context::{NodeContext, range_counts::Visible},
     status,
 };
 
@@ -66,10 +67,10 @@ impl EtcdApi {
         request: &RangeRequest,
     ) -> Result<RangeResponse, Status> {
         match older_revision(request, &state) {
-            None => Ok(now(&state, request)),
+            None => at(&self.context, &state, request, state.revision()),
             Some(revision) => {
-                let (store, request) = (self.context.replica.store().clone(), request.clone());
-                on_blocking_thread(move || at(&state, &store, &request, revision)).await
+                let (context, request) = (Arc::clone(&self.context), request.clone());
+                on_blocking_thread(move || at(&context, &state, &request, revision.get())).await
             }
         }
     }
@@ -96,69 +97,58 @@ fn single(state: &State, request: RangeRequest) -> Option<Option<KeyValue>> {
     Some(shown.then(|| convert::pair(request.key, entry, !request.keys_only)))
 }
 
-fn now(state: &State, request: &RangeRequest) -> RangeResponse {
-    let range = convert::range(&request.key, &request.range_end);
-    // Secrets are not counted, so a range with secrets has to be read.
-    let has_secrets = secret_filter::is_over(state, &range);
-    if request.count_only && !has_secrets {
-        return counted(state.count(&range));
-    }
-    let (most, with_values) = (most_rows(request), needs_values(request));
-    let mut count = 0;
-    let mut pairs = Vec::new();
-    for (key, entry) in state.range(&range) {
-        if has_secrets && secret_filter::hides(entry) {
-            continue;
-        }
-        count += 1;
-        if pairs.len() < most {
-            pairs.push(convert::pair(key.to_bytes(), entry, with_values));
-        } else if range == KeyRange::all() && !has_secrets {
-            count = state.count(&range);
-            break;
-        }
-    }
-    if request.count_only {
-        return counted(count);
-    }
-    arrange(pairs, count, request)
-}
-
-/// Reads at an older revision. Blocks on the disk.
+/// Blocks on the disk if the revision is not the current one.
 fn at(
+    context: &NodeContext,
     state: &State,
-    store: &Store,
     request: &RangeRequest,
-    revision: Revision,
+    revision: u64,
 ) -> Result<RangeResponse, Status> {
     let range = convert::range(&request.key, &request.range_end);
-    let mut rows = state
-        .range_at(&range, revision)
-        .map_err(|error| error::not_readable(&error))?;
-    rows.retain(|row| row.meta.kind != Some(ValueKind::Sealed));
-    let count = rows.len() as u64;
+    let unreadable = |error| error::not_readable(&error);
+    // Counting is faster without a filter.
+    let secrets = revision == state.revision() && !state.has_secrets();
+    let visible = Visible { revision, secrets };
+    let count = || {
+        context
+            .range_counts
+            .count(state, &range, visible)
+            .map_err(unreadable)
+    };
+    let rows = state.versions_at(&range, revision).map_err(unreadable)?;
     if request.count_only {
-        return Ok(counted(count));
+        return count().map(counted);
     }
-    let with_values = needs_values(request);
-    let pairs = rows
-        .iter()
-        .take(most_rows(request))
-        .map(|row| older(store, row, with_values))
-        .collect::<Result<Vec<_>, _>>()?;
+    let (most, with_values) = (most_rows(request), needs_values(request));
+    let mut pairs = Vec::new();
+    for row in rows {
+        let row = row.map_err(unreadable)?;
+        if pairs.len() == most {
+            return Ok(arrange(pairs, count()?, request));
+        }
+        if visible.includes(row.meta) {
+            pairs.push(pair(state, context.replica.store(), row, with_values)?);
+        }
+    }
+    let count = pairs.len() as u64;
     Ok(arrange(pairs, count, request))
 }
 
-fn older(store: &Store, row: &AtRevision, with_value: bool) -> Result<KeyValue, Status> {
+fn pair(
+    state: &State,
+    store: &Store,
+    row: VersionAt<'_>,
+    with_value: bool,
+) -> Result<KeyValue, Status> {
     let key = row.key.to_bytes();
     if !with_value {
-        return Ok(convert::version(key, &row.meta, None));
+        return Ok(convert::version(key, row.meta, None));
     }
-    match &row.value {
-        ValueLocation::Memory(entry) => Ok(convert::version(key, &row.meta, Some(&entry.value))),
+    match &state.value_of(row) {
+        ValueLocation::Memory(entry) => Ok(convert::version(key, row.meta, Some(&entry.value))),
         ValueLocation::Disk(id) => {
             let value = store.value(id).map_err(|error| unreadable_value(&error))?;
-            Ok(convert::version(key, &row.meta, Some(&value)))
+            Ok(convert::version(key, row.meta, Some(&value)))
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) fn hides(entry: &Entry) -> bool {
 }
 
 /// Returns whether a range contains a secret. O(1) in a store without secrets.
-pub(super) fn is_over(state: &State, range: &KeyRange) -> bool {
+fn is_over(state: &State, range: &KeyRange) -> bool {
     state.has_secrets() && state.range(range).any(|(_, entry)| hides(entry))
 }
 

@@ -9,7 +9,8 @@ use crate::context::findings::{Finding, Visibility};
 /// Prometheus' text format. The port has no authentication, so prefixes and identities are left out of subjects; the
 /// other subjects need no escaping.
 pub(super) fn render(findings: &[Finding]) -> String {
-    let mut text = "# TYPE holdfast_findings gauge\n".to_owned();
+    let mut text = "# HELP holdfast_findings current findings by severity\n".to_owned();
+    text += "# TYPE holdfast_findings gauge\n";
     for severity in Severity::ALL {
         let count = findings
             .iter()
@@ -27,7 +28,8 @@ pub(super) fn render(findings: &[Finding]) -> String {
             .entry((finding.id, finding.severity, subject))
             .or_insert(0) += 1;
     }
-    text += "\n# TYPE holdfast_finding gauge\n";
+    text += "\n# HELP holdfast_finding current findings by id and subject\n";
+    text += "# TYPE holdfast_finding gauge\n";
     for ((id, severity, subject), count) in series {
         text += &format!(
             "holdfast_finding{{id=\"{id}\",severity=\"{severity}\",subject=\"{subject}\"}} {count}\n"

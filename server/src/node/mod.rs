@@ -7,6 +7,7 @@ mod bootstrap;
 mod clones;
 mod connection;
 mod health;
+mod metric_help;
 mod runtime;
 mod services;
 
@@ -38,7 +39,8 @@ use crate::{
     context::{
         NodeContext, ca_keys::CaKeys, clocks::Clocks, clones::RefusedClones, failures::Failures,
         fence::Fence, findings::Findings, instance::Instance, outage::Outage, peers::Peers,
-        renewals::Renewals, session::Session, stalls::Stalls, traffic::Traffic,
+        range_counts::RangeCounts, renewals::Renewals, session::Session, stalls::Stalls,
+        traffic::Traffic,
     },
     dir::{DirError, NodeDir, commands::Commands, configuration::NodeConfiguration},
     etcd,
@@ -126,6 +128,7 @@ impl Node {
     /// Starts the node of a folder: opens its files, binds its ports and starts its services. The first node of a cluster
     /// forms the cluster on its first start. Returns before there is a leader; see [`Node::ready`].
     pub async fn start(dir: NodeDir) -> Result<Self, StartError> {
+        metric_help::describe();
         let services = |error: &dyn std::fmt::Display| StartError::Services(error.to_string());
         let runtime = NodeRuntime::new(dir.configuration().worker_threads);
         let runtime = runtime.map_err(|error| services(&error))?;
@@ -200,6 +203,7 @@ impl Node {
             stalls: Stalls::default(),
             findings: Findings::default(),
             traffic: Traffic::default(),
+            range_counts: RangeCounts::default(),
             reverts: Default::default(),
             schemas: Schemas::default(),
             closing: CancellationToken::new(),

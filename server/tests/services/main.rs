@@ -16,5 +16,6 @@ mod kv;
 mod lease;
 mod lock;
 mod nodes;
+mod paging;
 mod secrets;
 mod watch;

@@ -375,6 +375,32 @@ impl Keyspace {
             .map(|(key, present)| (key, &present.entry))
     }
 
+    /// The keys of a range, by key, each with its current entry and its history.
+    pub(crate) fn known<'a>(
+        &'a self,
+        range: &KeyRange,
+        with_deleted: bool,
+    ) -> impl Iterator<Item = (&'a Key, Option<&'a Arc<Entry>>, Option<&'a History>)> + use<'a>
+    {
+        let known = range.bounds().map(|bounds| {
+            let present = self.present.range::<_, [u8]>(bounds);
+            let mut present = present
+                .map(|(key, present)| (key, Some(&present.entry), present.history.as_deref()))
+                .peekable();
+            let deleted = self.deleted.range::<_, [u8]>(bounds);
+            let mut deleted = deleted
+                .take_while(move |_| with_deleted)
+                .map(|(key, history)| (key, None, Some(&**history)))
+                .peekable();
+            std::iter::from_fn(move || match (present.peek(), deleted.peek()) {
+                (Some((one, ..)), Some((other, ..))) if other < one => deleted.next(),
+                (None, _) => deleted.next(),
+                _ => present.next(),
+            })
+        });
+        known.into_iter().flatten()
+    }
+
     /// The newest deletion in a range, considering only keys that do not exist now.
     pub(crate) fn last_deletion(&self, range: &KeyRange) -> u64 {
         let bounds = range.bounds().into_iter();

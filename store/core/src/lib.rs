@@ -87,7 +87,7 @@ pub use operation::{
     Compare, DeleteOperation, LeaseChoice, Operation, PutOperation, RangeOperation, Relation,
     Target, Transaction,
 };
-pub use range::{AtRevision, OlderValue, ReadError};
+pub use range::{AtRevision, OlderValue, ReadError, VersionAt};
 pub use recent::{Change, ChangeEvent, ChangeEvents, Changes};
 pub use reply::{
     DeleteResult, OperationResult, PutResult, RangeResult, Reason, Refusal, Reply, ReplyBody,

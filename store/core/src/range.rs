@@ -23,6 +23,17 @@ pub struct AtRevision {
     pub value: ValueLocation,
 }
 
+/// The version that a key had at a revision.
+#[derive(Clone, Copy, Debug)]
+pub struct VersionAt<'a> {
+    /// The key.
+    pub key: &'a Key,
+    /// Metadata of the version.
+    pub meta: &'a VersionMeta,
+    /// Set if it is still the current version.
+    entry: Option<&'a Arc<Entry>>,
+}
+
 /// An older version with a value.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OlderValue {
@@ -38,13 +49,13 @@ pub struct OlderValue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// Some of its versions were pruned.
-    #[error("that revision is no longer known in whole; the oldest readable here is {oldest}")]
+    #[error("that revision was compacted; the oldest readable revision is {oldest}")]
     Compacted {
         /// The oldest revision at which the range can be read.
         oldest: u64,
     },
     /// The revision does not exist yet.
-    #[error("that revision is not there yet; the newest is {newest}")]
+    #[error("that revision does not exist yet; the newest is {newest}")]
     Future {
         /// The newest revision.
         newest: u64,
@@ -58,65 +69,58 @@ impl State {
         range: &KeyRange,
         revision: Revision,
     ) -> Result<Vec<AtRevision>, ReadError> {
-        let at = revision.get();
+        let found = |version: VersionAt<'_>| AtRevision {
+            key: version.key.clone(),
+            meta: version.meta.clone(),
+            value: self.value_of(version),
+        };
+        let versions = self.versions_at(range, revision.get())?;
+        versions.map(|version| version.map(found)).collect()
+    }
+
+    /// Like [`State::range_at`], but visits only as many keys as the caller takes. Ends with an error at the first key
+    /// whose version was pruned.
+    pub fn versions_at<'a>(
+        &'a self,
+        range: &KeyRange,
+        at: u64,
+    ) -> Result<impl Iterator<Item = Result<VersionAt<'a>, ReadError>> + use<'a>, ReadError> {
         self.check_readable(range, at)?;
-        let mut found = Vec::new();
-        if at == self.revision {
-            found.extend(
-                self.keys
-                    .range(range)
-                    .map(|(key, entry)| in_memory(key, entry)),
-            );
-            return Ok(found);
-        }
-        let mut current = self.keys.range(range).peekable();
-        let mut older = self.keys.older_range(range).peekable();
-        let mut oldest_needed = 0;
-        loop {
-            let key = match (current.peek(), older.peek()) {
-                (Some((one, _)), Some((other, _))) => (*one).min(*other),
-                (Some((key, _)), None) => *key,
-                (None, Some((key, _))) => *key,
-                (None, None) => break,
-            };
-            let entry = current
-                .next_if(|(next, _)| *next == key)
-                .map(|(_, entry)| entry);
-            let mut version = None;
-            let mut first = None;
-            while let Some((_, meta)) = older.next_if(|(next, _)| *next == key) {
-                first.get_or_insert(meta.revision.get());
-                if meta.revision <= revision {
-                    version = Some(meta);
-                }
+        let known = self.keys.known(range, at < self.revision);
+        let mut versions = known.filter_map(move |(key, entry, history)| {
+            let current = entry.map(|entry| &entry.meta);
+            if let Some(meta) = current.filter(|meta| meta.revision.get() <= at) {
+                return Some(Ok(VersionAt { key, meta, entry }));
             }
-            match (
-                entry.filter(|entry| entry.meta.revision <= revision),
-                version,
-            ) {
-                (Some(entry), _) => found.push(in_memory(key, entry)),
-                (None, Some(meta)) if meta.is_deletion() => {}
-                (None, Some(meta)) => found.push(AtRevision {
-                    key: key.clone(),
-                    meta: VersionMeta::clone(meta),
-                    value: self.locate_older(key, meta.revision),
-                }),
+            let history = history?;
+            match history.at(at) {
+                Some(meta) if meta.is_deletion() => None,
+                Some(meta) => Some(Ok(VersionAt {
+                    key,
+                    meta,
+                    entry: None,
+                })),
                 // The key did not exist at that revision, unless its oldest versions were pruned.
-                (None, None) => {
-                    let first = first.or(entry.map(|entry| entry.meta.revision.get()));
-                    let history = self.keys.history(key.as_bytes());
-                    if history.is_some_and(|history| history.pruned_until > 0) {
-                        oldest_needed = oldest_needed.max(first.unwrap_or(0));
-                    }
-                }
+                None if history.pruned_until == 0 => None,
+                None => Some(Err(history.oldest().or(current)?.revision.get())),
             }
+        });
+        Ok(std::iter::from_fn(move || {
+            Some(versions.next()?.map_err(|oldest| {
+                let others = versions.by_ref().filter_map(Result::err);
+                ReadError::Compacted {
+                    oldest: others.fold(oldest, u64::max),
+                }
+            }))
+        }))
+    }
+
+    /// Where the value of a version is stored.
+    pub fn value_of(&self, version: VersionAt<'_>) -> ValueLocation {
+        match version.entry {
+            Some(entry) => ValueLocation::Memory(Arc::clone(entry)),
+            None => self.locate_older(version.key, version.meta.revision),
         }
-        if oldest_needed > 0 {
-            return Err(ReadError::Compacted {
-                oldest: oldest_needed,
-            });
-        }
-        Ok(found)
     }
 
     /// All older versions that have a value, in the order in which they were replaced. The values were written to
@@ -185,13 +189,5 @@ impl State {
             return Err(ReadError::Compacted { oldest });
         }
         Ok(())
-    }
-}
-
-fn in_memory(key: &Key, entry: &Arc<Entry>) -> AtRevision {
-    AtRevision {
-        key: key.clone(),
-        meta: VersionMeta::clone(&entry.meta),
-        value: ValueLocation::Memory(Arc::clone(entry)),
     }
 }

@@ -78,6 +78,35 @@ async fn rules_and_dashboard_work_with_the_exported_metrics() {
         .await;
 }
 
+#[tokio::test]
+async fn every_metric_has_a_help_text() {
+    let cluster = Cluster::of(2).await.unwrap();
+    let context = cluster.context_file();
+    program::kvctl(&context, &["put", "motd/text", "hello"])
+        .await
+        .success();
+    program::kvctl(&context, &["backup", "create"])
+        .await
+        .success();
+    let [address] = ports::free().map(|port| format!("127.0.0.1:{port}"));
+    let settings = format!("[http]\nlisten = {address:?}\n{AGENT_SET}");
+    let mut agent = Agent::new(&cluster, "agent", &settings).unwrap();
+    agent.start().unwrap();
+    let complete = || async {
+        let mut text = String::new();
+        for address in [cluster.http(0), cluster.http(1), &address] {
+            text += &http::page(address, "/metrics").await.ok()?;
+        }
+        let late = ["_watchers", "_peer_lag_", "_backups_total", "_set_age_"];
+        late.iter().all(|name| text.contains(name)).then_some(text)
+    };
+    let text = wait::until("all metrics", TIMEOUT, complete).await.unwrap();
+    for line in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
+        let (name, _) = line.split_once(' ').unwrap();
+        assert!(text.contains(&format!("# HELP {name} ")), "{name}");
+    }
+}
+
 struct Prometheus {
     address: String,
     _process: Process,

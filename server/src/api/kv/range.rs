@@ -3,14 +3,13 @@
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{Entry, State, ValueLocation};
-use holdfast_disk::Store;
 use holdfast_proto::{Key, KeyRange, Revision, ValueKind, v1};
 use tonic::Status;
 
 use super::history;
 use crate::{
     api::{access::Permit, caller::Caller, convert},
-    context::NodeContext,
+    context::{NodeContext, range_counts::Visible},
     status,
 };
 
@@ -53,11 +52,13 @@ pub(super) async fn range(
         let state = context.replica.store().view();
         match Revision::new(request.revision) {
             Some(revision) if revision.get() != state.revision() => {
-                let store = context.replica.store().clone();
-                history::on_blocking_thread(move || then(&state, &store, &range, revision, wanted))
-                    .await?
+                let context = Arc::clone(context);
+                history::on_blocking_thread(move || {
+                    then(&context, &state, &range, revision, wanted)
+                })
+                .await?
             }
-            _ => now(&state, &range, wanted),
+            _ => now(context, &state, &range, wanted)?,
         }
     };
     answer.header = context.header_now();
@@ -98,8 +99,13 @@ fn one(state: &State, key: &[u8], wanted: Wanted) -> v1::RangeResponse {
     answer
 }
 
-fn now(state: &State, range: &KeyRange, wanted: Wanted) -> v1::RangeResponse {
-    let mut page = Page::new(state.revision(), state.count(range));
+fn now(
+    context: &NodeContext,
+    state: &State,
+    range: &KeyRange,
+    wanted: Wanted,
+) -> Result<v1::RangeResponse, Status> {
+    let mut page = Page::new(state.revision());
     if !wanted.count_only {
         for (key, entry) in state.range(range) {
             if !page.has_room(wanted.limit) {
@@ -109,35 +115,36 @@ fn now(state: &State, range: &KeyRange, wanted: Wanted) -> v1::RangeResponse {
             page.push(key, wanted.entry(key, entry));
         }
     }
-    page.answer
+    page.finish(context, state, range, wanted)
 }
 
 fn then(
+    context: &NodeContext,
     state: &State,
-    store: &Store,
     range: &KeyRange,
     revision: Revision,
     wanted: Wanted,
 ) -> Result<v1::RangeResponse, Status> {
     let rows = state
-        .range_at(range, revision)
+        .versions_at(range, revision.get())
         .map_err(|error| status::not_readable(&error))?;
-    let mut page = Page::new(revision.get(), rows.len() as u64);
+    let mut page = Page::new(revision.get());
     if !wanted.count_only {
-        for row in &rows {
+        for row in rows {
+            let row = row.map_err(|error| status::not_readable(&error))?;
             if !page.has_room(wanted.limit) {
-                page.continue_at(&row.key);
+                page.continue_at(row.key);
                 break;
             }
-            let value = match &row.value {
+            let value = match state.value_of(row) {
                 _ if wanted.keys_only => None,
                 ValueLocation::Memory(entry) => Some(entry.value.clone()),
-                ValueLocation::Disk(id) => Some(history::value(store, id)?),
+                ValueLocation::Disk(id) => Some(history::value(context.replica.store(), &id)?),
             };
-            page.push(&row.key, convert::version(&row.key, &row.meta, value));
+            page.push(row.key, convert::version(row.key, row.meta, value));
         }
     }
-    Ok(page.answer)
+    page.finish(context, state, range, wanted)
 }
 
 /// A response that is being filled.
@@ -149,16 +156,35 @@ struct Page {
 }
 
 impl Page {
-    fn new(revision: u64, count: u64) -> Self {
+    fn new(revision: u64) -> Self {
         Self {
             answer: v1::RangeResponse {
                 revision,
-                count,
                 ..v1::RangeResponse::default()
             },
             bytes: 0,
             full: false,
         }
+    }
+
+    /// Adds the number of keys in the whole range.
+    fn finish(
+        mut self,
+        context: &NodeContext,
+        state: &State,
+        range: &KeyRange,
+        wanted: Wanted,
+    ) -> Result<v1::RangeResponse, Status> {
+        self.answer.count = self.answer.entries.len() as u64;
+        if self.answer.more || wanted.count_only {
+            let visible = Visible {
+                revision: self.answer.revision,
+                secrets: true,
+            };
+            let count = context.range_counts.count(state, range, visible);
+            self.answer.count = count.map_err(|error| status::not_readable(&error))?;
+        }
+        Ok(self.answer)
     }
 
     fn has_room(&self, limit: u64) -> bool {

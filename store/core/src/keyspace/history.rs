@@ -30,6 +30,10 @@ impl History {
         self.versions.len() as u64
     }
 
+    pub(crate) fn oldest(&self) -> Option<&Arc<VersionMeta>> {
+        self.versions.front()
+    }
+
     pub(crate) fn newest(&self) -> Option<&Arc<VersionMeta>> {
         self.versions.back()
     }
@@ -40,7 +44,7 @@ impl History {
     }
 
     /// The newest version whose revision is at most `revision`.
-    pub(super) fn at(&self, revision: u64) -> Option<&Arc<VersionMeta>> {
+    pub(crate) fn at(&self, revision: u64) -> Option<&Arc<VersionMeta>> {
         self.versions
             .get(self.count_until(revision).checked_sub(1)?)
     }
