@@ -26,7 +26,11 @@ pub(crate) fn root() -> &'static Path {
 
 /// All pages, README first.
 pub(crate) fn all() -> Vec<Page> {
-    let mut paths = vec!["README.md".into(), "CONTRIBUTING.md".into()];
+    let mut paths = vec![
+        "README.md".into(),
+        "CONTRIBUTING.md".into(),
+        "SECURITY.md".into(),
+    ];
     for folder in ["docs", "docs/formats"] {
         let files = fs::read_dir(root().join(folder)).unwrap();
         let names = files.map(|file| file.unwrap().file_name());

@@ -41,6 +41,13 @@ async fn the_tarball_has_man_pages_completions_examples_and_rules() {
         ("holdfast/monitoring/alerts.yml", "holdfast_finding"),
         ("holdfast/monitoring/dashboard.json", "holdfast_finding"),
         ("doc/holdfast/LICENSE", "Apache"),
+        ("doc/holdfast/SECURITY.md", "vulnerability"),
+        ("holdfast/REQUIREMENTS", "glibc 2."),
+        ("holdfast/THIRD-PARTY-NOTICES", "= openraft "),
+        ("holdfast/THIRD-PARTY-NOTICES", "= minijinja "),
+        ("holdfast/THIRD-PARTY-NOTICES", "= comfy-table "),
+        ("holdfast/THIRD-PARTY-NOTICES", "- aws-lc/LICENSE"),
+        ("holdfast/THIRD-PARTY-NOTICES", "Mozilla Public License"),
     ] {
         let text = fs::read_to_string(out.path().join("share").join(file)).expect(file);
         assert!(text.contains(content), "no {content} in {file}");

@@ -33,6 +33,7 @@ const INSTALLATION_STARTS_NOTHING: &str = r#"
     fails systemctl is-active holdfast kvagent
     fails systemctl start holdfast
     test "$(stat -c '%U %a' /var/lib/holdfast)" = 'holdfast 700'
+    dpkg-query -W -f '${Depends}' holdfast | grep -F "libc6 (>= $(grep -o '2\.[0-9]*' /usr/share/holdfast/REQUIREMENTS))"
 "#;
 
 const INIT_AND_ENABLE_START_A_CLUSTER: &str = r#"
@@ -69,10 +70,14 @@ const AGENT_RUNS_WITH_THE_EXAMPLE_SETTINGS: &str = r#"
     cp /usr/share/holdfast/examples/kvagent.toml /etc/holdfast
     systemctl enable --now kvagent
     eventually grep -R hello /var/lib/kvagent/sets/motd
+    touch /run/kvagent/kept
+    systemctl restart kvagent
+    rm /run/kvagent/kept
 "#;
 
 const MAINTENANCE_AS_ROOT_KEEPS_THE_OWNER: &str = r#"
     systemctl stop holdfast
+    chown root /var/lib/holdfast/node.toml
     kvd set-address --dir /var/lib/holdfast n1=127.0.0.1:7101
     test -z "$(find /var/lib/holdfast ! -user holdfast)"
 
