@@ -5,7 +5,9 @@ mod exec;
 mod render;
 mod run;
 
-use std::process::ExitCode;
+use std::{path::Path, process::ExitCode};
+
+use holdfast_client::guarded_fs;
 
 use crate::{
     arguments::{Arguments, Command},
@@ -13,10 +15,27 @@ use crate::{
 };
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> {
+    match &arguments.command {
+        Command::Run(run) => warn_if_shared(&run.config),
+        Command::Render(render) => warn_if_shared(&render.config),
+        Command::Check(check) => warn_if_shared(&check.config),
+        Command::Exec(_) => {}
+    }
     match arguments.command {
         Command::Run(run) => run::run(&run).await,
         Command::Render(render) => render::run(&render).await,
         Command::Exec(exec) => exec::run(exec).await,
         Command::Check(check) => check::run(&check).await,
+    }
+}
+
+/// Settings name hooks, so no check of paths can limit their author.
+fn warn_if_shared(settings: &Path) {
+    if settings.is_file() && guarded_fs::is_shared(settings) {
+        anstream::eprintln!(
+            "warning: another user can change {}, and so act as root; keep the settings where only root \
+             can change them",
+            settings.display()
+        );
     }
 }

@@ -53,6 +53,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_client::guarded_fs;
 use serde::Deserialize;
 
 pub(crate) use self::{
@@ -144,7 +145,7 @@ impl Settings {
             path: path.to_owned(),
             source,
         };
-        let text = std::fs::read_to_string(path).map_err(unreadable)?;
+        let text = guarded_fs::read_to_string(path).map_err(unreadable)?;
         let mut settings: Self =
             toml::from_str(&text).map_err(|error| SettingsError::Malformed {
                 path: path.to_owned(),

@@ -7,7 +7,7 @@ use std::{
     path::Path,
 };
 
-use holdfast_client::{Secret, limits};
+use holdfast_client::{Secret, guarded_fs, limits};
 use zeroize::Zeroizing;
 
 use crate::error::CommandError;
@@ -44,7 +44,7 @@ impl fmt::Debug for SecretArgument {
 
 /// Reads a whole file.
 pub(crate) fn read_file(path: &Path) -> Result<Secret, CommandError> {
-    File::open(path)
+    guarded_fs::open(path)
         .and_then(|file| read(file, limits::VALUE_BYTES))
         .map_err(|error| unread(path.display(), &error))?
         .ok_or_else(|| too_large(path.display()))
@@ -96,7 +96,7 @@ pub(crate) fn write_output(bytes: &[u8]) -> Result<(), CommandError> {
 
 /// Creates a file that only its owner can read. Fails if it exists.
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
-    platform::private(path)
+    platform::private(guarded_fs::entry(path)?.as_ref())
 }
 
 /// Writes a new file that only its owner can read.

@@ -54,6 +54,7 @@ async fn renew(
     if !own.allowed {
         return Ok(None);
     }
+    Context::check_renewable(file)?;
     let failed = |error: rcgen::Error| CommandError::failed(error.to_string());
     let key = std::str::from_utf8(&context.key).unwrap_or_default();
     let key = KeyPair::from_pem(key).map_err(failed)?;

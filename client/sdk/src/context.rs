@@ -16,8 +16,7 @@
 //! ```
 
 use std::{
-    env, fmt,
-    io::{self, Write as _},
+    env, fmt, io,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -25,7 +24,10 @@ use std::{
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use serde::{Deserialize, Serialize};
 
-use crate::transport::discovery::{is_dns_name, srv_name};
+use crate::{
+    guarded_fs::{Access, Location, Writers},
+    transport::discovery::{is_dns_name, srv_name},
+};
 
 /// The cluster, its addresses and this client's credentials. `Debug` omits the private key.
 #[derive(Clone, Default)]
@@ -125,6 +127,8 @@ struct ContextFile {
     cert: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<PathBuf>,
+    #[serde(skip)]
+    writers: Writers,
 }
 
 /// The fields of a context that connects to servers directly.
@@ -133,10 +137,13 @@ struct Direct {
     ca: PathBuf,
     cert: PathBuf,
     key: PathBuf,
+    writers: Writers,
 }
 
 impl Context {
     /// Loads a context and the files it refers to.
+    ///
+    /// If another user can change the context, root reads only files of that user and files that all may read.
     pub fn load(path: impl AsRef<Path>) -> Result<Self, ContextError> {
         let path = path.as_ref();
         let file = ContextFile::read(path)?;
@@ -178,13 +185,15 @@ impl Context {
             return Err(malformed(why));
         }
         let read = |field: &'static str, name: &Path| {
-            let file = folder.join(name);
-            std::fs::read(&file).map_err(|source| ContextError::Missing {
-                path: path.to_owned(),
-                field,
-                file,
-                source,
-            })
+            let (writers, file) = (&file.writers, folder.join(name));
+            let read = Location::named_by(writers, &file, Access::Read).and_then(Location::read);
+            read.map(|(content, _)| content)
+                .map_err(|source| ContextError::Missing {
+                    path: path.to_owned(),
+                    field,
+                    file,
+                    source,
+                })
         };
         Ok(Self {
             ca: read("ca", &file.ca)?,
@@ -209,13 +218,33 @@ impl Context {
 
     /// Replaces the CA and the certificate (PEM) in the files that the context at `path` refers to,
     /// each atomically. The key stays.
+    ///
+    /// If another user can change the context, root replaces only files of that user.
     pub fn renew(path: impl AsRef<Path>, ca: &str, cert: &str) -> Result<(), ContextError> {
-        let path = path.as_ref();
-        let file = ContextFile::read(path)?.direct(path)?;
+        Self::check_renewable(path.as_ref())?;
+        Self::with_certificate_files(path.as_ref(), [cert, ca], |file, pem| {
+            file.replace(pem.as_bytes())
+        })
+    }
+
+    /// Fails if [`Context::renew`] would refuse a file because another user chose it.
+    #[doc(hidden)]
+    pub fn check_renewable(path: &Path) -> Result<(), ContextError> {
+        Self::with_certificate_files(path, ["", ""], |_, _| Ok(()))
+    }
+
+    fn with_certificate_files(
+        path: &Path,
+        [cert, ca]: [&str; 2],
+        run: impl Fn(Location, &str) -> io::Result<()>,
+    ) -> Result<(), ContextError> {
+        let context = ContextFile::read(path)?.direct(path)?;
         let folder = path.parent().unwrap_or(Path::new(""));
-        for (field, name, pem) in [("cert", &file.cert, cert), ("ca", &file.ca, ca)] {
+        for (field, name, pem) in [("cert", &context.cert, cert), ("ca", &context.ca, ca)] {
             let file = folder.join(name);
-            replace_file(&file, pem).map_err(|source| ContextError::Unwritable {
+            let location = Location::named_by(&context.writers, &file, Access::Entry);
+            let done = location.and_then(|location| run(location, pem));
+            done.map_err(|source| ContextError::Unwritable {
                 path: path.to_owned(),
                 field,
                 file,
@@ -244,8 +273,8 @@ impl Context {
         file.endpoints = Some(endpoints.to_vec());
         let text = toml::to_string(&file).expect("a table of strings is TOML");
         // A symbolic link keeps pointing to it.
-        let target = path.canonicalize();
-        let replaced = target.and_then(|target| replace_file(&target, &text));
+        let target = Location::named_by(&file.writers, path, Access::Write);
+        let replaced = target.and_then(|target| target.replace(text.as_bytes()));
         replaced.map_err(|source| ContextError::Unwritable {
             path: path.to_owned(),
             field: "endpoints",
@@ -296,6 +325,7 @@ impl Context {
             ca: Some(ca.into()),
             cert: Some(cert.into()),
             key: Some(key.into()),
+            writers: Writers::default(),
         };
         toml::to_string(&file).expect("a table of strings is TOML")
     }
@@ -303,14 +333,16 @@ impl Context {
 
 impl ContextFile {
     fn read(path: &Path) -> Result<Self, ContextError> {
-        let text = std::fs::read_to_string(path).map_err(|source| ContextError::Unreadable {
+        let read = Location::of(path, Access::Read).and_then(Location::read);
+        let (text, writers) = read.map_err(|source| ContextError::Unreadable {
             path: path.to_owned(),
             source,
         })?;
-        toml::from_str(&text).map_err(|error| ContextError::Malformed {
+        let file = toml::from_slice(&text).map_err(|error| ContextError::Malformed {
             path: path.to_owned(),
             why: error.to_string(),
-        })
+        })?;
+        Ok(Self { writers, ..file })
     }
 
     fn has_direct_fields(&self) -> bool {
@@ -335,24 +367,9 @@ impl ContextFile {
             ca: self.ca.ok_or_else(|| missing("ca"))?,
             cert: self.cert.ok_or_else(|| missing("cert"))?,
             key: self.key.ok_or_else(|| missing("key"))?,
+            writers: self.writers,
         })
     }
-}
-
-/// Replaces a file atomically.
-fn replace_file(file: &Path, text: &str) -> io::Result<()> {
-    let mut name = file.file_name().unwrap_or_default().to_owned();
-    name.push(".new");
-    let new = file.with_file_name(name);
-    // The folder may belong to another user, so a link in this place must not be followed.
-    drop(std::fs::remove_file(&new));
-    let mut out = std::fs::File::create_new(&new)?;
-    if let Ok(old) = std::fs::metadata(file) {
-        out.set_permissions(old.permissions())?;
-    }
-    out.write_all(text.as_bytes())?;
-    out.sync_all()?;
-    std::fs::rename(&new, file)
 }
 
 impl fmt::Debug for Context {
@@ -486,15 +503,5 @@ mod tests {
         let (_folder, path) = folder_with(&(good() + "kay = \"x\"\n"));
         let error = Context::load(&path).unwrap_err().to_string();
         assert!(error.contains("kay"), "{error}");
-    }
-
-    #[cfg(unix)]
-    #[test]
-    fn replacing_a_file_follows_no_link() {
-        let folder = tempfile::tempdir().unwrap();
-        let at = |name| folder.path().join(name);
-        std::os::unix::fs::symlink(at("other"), at("context.new")).unwrap();
-        replace_file(&at("context"), "text").unwrap();
-        assert!(at("context").is_file() && !at("other").exists());
     }
 }

@@ -80,6 +80,8 @@ mod core_dump;
 mod error;
 #[cfg(feature = "formats")]
 pub mod formats;
+#[doc(hidden)]
+pub mod guarded_fs;
 mod kv;
 mod options;
 mod reason;

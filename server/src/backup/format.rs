@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_client::guarded_fs;
 use holdfast_proto::log::v1::{BackupBody, BackupHeader, BackupSignature};
 use holdfast_seal::{
     Lineage, OsRandom, StreamOpener, StreamSealer,
@@ -112,7 +113,7 @@ impl BackupReader {
     /// Opens a file and reads its header.
     pub fn open(path: &Path) -> Result<Self, BackupError> {
         let failed = |error| BackupError::io(path, "read", error);
-        let mut file = File::open(path).map_err(failed)?;
+        let mut file = guarded_fs::open(path).map_err(failed)?;
         let bytes = file.metadata().map_err(failed)?.len();
         let bytes = without_etcd_checksum(&mut file, bytes).map_err(failed)?;
         let mut start = [0; START_BYTES as usize];

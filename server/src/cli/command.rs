@@ -29,6 +29,7 @@ use crate::{
         dev::{self, DevOptions},
         init::{InitOptions, init},
         join::{JoinOptions, join},
+        owner::{self, AsOwner},
         run::{self, RunOptions},
         service_dir,
         telemetry::{LogFormat, LogLevel},
@@ -233,7 +234,12 @@ impl Arguments {
             Command::SetAddress(arguments) => arguments.execute(),
             Command::Operator(arguments) => arguments.execute(),
             Command::Run(arguments) => run::run(&arguments.options()).map_err(Into::into),
-            Command::Dev(arguments) => dev::run(&arguments.options()).map_err(Into::into),
+            Command::Dev(arguments) => {
+                if let Some(dir) = &arguments.dir {
+                    owner::warn_if_shared(dir);
+                }
+                dev::run(&arguments.options()).map_err(Into::into)
+            }
             Command::Demo => match demo::run() {
                 Ok(true) => Ok(()),
                 Ok(false) => return ExitCode::FAILURE,
@@ -252,8 +258,9 @@ impl Arguments {
 
 impl InitArguments {
     fn execute(self) -> Result<(), Box<dyn Error>> {
+        let owner = AsOwner::of_new(&self.dir.path)?;
         let options = InitOptions {
-            dir: self.dir.path,
+            dir: owner.path().to_owned(),
             name: self.name,
             cluster_name: self.cluster,
             listen: self.listen,
@@ -263,23 +270,23 @@ impl InitArguments {
             key_protector: self.addresses.key_protector,
         };
         let dir = init(&options, SystemTime::now())?;
-        service_dir::restore_owner(dir.path())?;
         let configuration = dir.configuration();
         anstream::println!(
             "Created cluster {} with its first node {} in {}.\n",
             configuration.cluster_name,
             configuration.name,
-            dir.path().display()
+            self.dir.path.display()
         );
-        print_next_steps(&dir);
+        print_next_steps(&dir, &self.dir.path);
         Ok(())
     }
 }
 
 impl JoinArguments {
     fn execute(self) -> Result<(), Box<dyn Error>> {
+        let owner = AsOwner::of_new(&self.dir.path)?;
         let options = JoinOptions {
-            dir: self.dir.path,
+            dir: owner.path().to_owned(),
             name: self.name,
             listen: self.listen,
             advertise: self.addresses.advertise,
@@ -293,7 +300,6 @@ impl JoinArguments {
             .enable_all()
             .build()?;
         let dir = runtime.block_on(join(&options, SystemTime::now()))?;
-        service_dir::restore_owner(dir.path())?;
         let configuration = dir.configuration();
         anstream::println!(
             "{} joined as node {} of cluster {}.\n",
@@ -301,7 +307,7 @@ impl JoinArguments {
             configuration.id,
             configuration.cluster_id
         );
-        print_next_steps(&dir);
+        print_next_steps(&dir, &self.dir.path);
         Ok(())
     }
 }
@@ -333,13 +339,15 @@ impl DevArguments {
     }
 }
 
-fn print_next_steps(dir: &NodeDir) {
-    let start = match service_dir::is(dir.path()) {
+/// `path` is the folder as the user named it.
+fn print_next_steps(dir: &NodeDir, path: &Path) {
+    let start = match service_dir::is(path) {
         true => "systemctl enable --now holdfast".to_owned(),
-        false => format!("kvd run --dir {}", absolute(dir.path()).display()),
+        false => format!("kvd run --dir {}", absolute(path).display()),
     };
     anstream::println!("Next:\n\n  {start}");
     if let Some(context) = dir.context() {
+        let context = path.join(context.strip_prefix(dir.path()).unwrap_or(&context));
         anstream::println!(
             "  export HOLDFAST_CONTEXT={}\n  kvctl status",
             absolute(&context).display()

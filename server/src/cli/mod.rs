@@ -15,6 +15,8 @@ pub mod join;
 pub mod operator;
 #[cfg(feature = "programs")]
 mod orphan;
+#[cfg(feature = "programs")]
+mod owner;
 pub mod restore;
 #[cfg(feature = "programs")]
 pub mod run;

@@ -49,22 +49,47 @@ pub fn renew(
     out: Option<&Path>,
     now: SystemTime,
 ) -> Result<PathBuf, OperatorError> {
-    let configuration = read_configuration(dir)?;
-    let tls = dir.join(TLS);
-    if !tls.join(CA_KEY).is_file() {
-        return Err(OperatorError::NoAuthority {
-            path: dir.to_owned(),
-        });
-    }
-    let read = |name| files::read(&tls.join(name));
-    let authority = CertificateAuthority::load(&read(CA_CERTIFICATE)?, &read(CA_KEY)?)?;
     let folder = out.map_or_else(|| dir.join(CONTEXT), Path::to_owned);
-    let known = Context::load(folder.join(format!("{name}.toml")));
-    let endpoints = match known {
-        Ok(known) if !known.endpoints.is_empty() => known.endpoints,
-        _ => vec![configuration.advertise],
-    };
-    write_context(&folder, &authority, name, &endpoints, now)
+    Issuer::load(dir)?.renew(&folder, name, now)
+}
+
+/// The cluster CA and the address of a voter.
+pub(crate) struct Issuer {
+    authority: CertificateAuthority,
+    address: String,
+}
+
+impl Issuer {
+    pub(crate) fn load(dir: &Path) -> Result<Self, OperatorError> {
+        let configuration = read_configuration(dir)?;
+        let tls = dir.join(TLS);
+        if !tls.join(CA_KEY).is_file() {
+            return Err(OperatorError::NoAuthority {
+                path: dir.to_owned(),
+            });
+        }
+        let read = |name| files::read(&tls.join(name));
+        let authority = CertificateAuthority::load(&read(CA_CERTIFICATE)?, &read(CA_KEY)?)?;
+        Ok(Self {
+            authority,
+            address: configuration.advertise,
+        })
+    }
+
+    /// Writes a context into `folder`. An existing one keeps its endpoints.
+    pub(crate) fn renew(
+        self,
+        folder: &Path,
+        name: &str,
+        now: SystemTime,
+    ) -> Result<PathBuf, OperatorError> {
+        let known = Context::load(folder.join(format!("{name}.toml")));
+        let endpoints = match known {
+            Ok(known) if !known.endpoints.is_empty() => known.endpoints,
+            _ => vec![self.address],
+        };
+        write_context(folder, &self.authority, name, &endpoints, now)
+    }
 }
 
 /// Writes `NAME.toml`, `NAME.crt`, `NAME.key` and `ca.crt` into `folder`, with a new key, and returns the path of

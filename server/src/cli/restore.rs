@@ -104,6 +104,15 @@ impl From<holdfast_disk::SnapshotError> for RestoreError {
 /// Verifies the backup, then creates the cluster CA, the node's folder and an operator context. Refuses a folder that
 /// already has a node.
 pub fn restore(options: &RestoreOptions, now: SystemTime) -> Result<Restored, RestoreError> {
+    restore_into(options, || Ok(options.dir.clone()), now)
+}
+
+/// Like [`restore`]. Calls `folder` for the path of the node's folder when the backup is open.
+pub(crate) fn restore_into(
+    options: &RestoreOptions,
+    folder: impl FnOnce() -> Result<PathBuf, DirError>,
+    now: SystemTime,
+) -> Result<Restored, RestoreError> {
     let mut backup = BackupReader::open(&options.from)?;
     backup.check(&options.trust)?;
     let header = backup.header().clone();
@@ -113,7 +122,7 @@ pub fn restore(options: &RestoreOptions, now: SystemTime) -> Result<Restored, Re
     };
     let archive = backup.archive(&lock)?;
     // Only now, so that an invalid backup or a wrong key leaves no files behind.
-    let unfinished = UnfinishedDir::begin(&options.dir, Maker::Restore)?;
+    let unfinished = UnfinishedDir::begin(&folder()?, Maker::Restore)?;
     let cluster_id = new_cluster_id();
     let advertise = options.advertise.as_ref().unwrap_or(&options.listen);
     let node_key = NodeKey::generate(&mut OsRandom);

@@ -5,6 +5,7 @@ use std::{io, path::PathBuf, sync::Arc, time::Duration};
 use crate::{
     cli::{
         orphan,
+        owner::AsOwner,
         signals::StopSignals,
         systemd,
         telemetry::{self, LogFormat, LogLevel, TelemetryError},
@@ -70,7 +71,8 @@ pub fn run(options: &RunOptions) -> Result<(), RunError> {
         orphan::follow_parent()?;
     }
     telemetry::start_logs(&options.log, options.log_format)?;
-    let mut dir = NodeDir::open(&options.dir)?;
+    let mut owner = AsOwner::of(&options.dir)?;
+    let mut dir = NodeDir::open(owner.path())?;
     dir.configure(|configuration| {
         configuration.http = options.http.clone().or(configuration.http.take());
         configuration.etcd = options.etcd.clone().or(configuration.etcd.take());
@@ -79,8 +81,9 @@ pub fn run(options: &RunOptions) -> Result<(), RunError> {
     })?;
     forbid_core_dumps()?;
     if !dir.configuration().witness {
-        dir.unlock_with(node_key::unlock(&dir, options.passphrase_fd)?);
+        dir.unlock_with(owner.as_caller(|| node_key::unlock(&dir, options.passphrase_fd))??);
     }
+    owner.make_permanent()?;
     // The node has threads of its own; this one serves metrics and waits for signals.
     tokio::runtime::Builder::new_current_thread()
         .enable_all()

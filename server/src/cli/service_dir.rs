@@ -4,14 +4,6 @@ use std::{io, os::fd::OwnedFd, path::Path};
 
 use rustix::fs::{self, AtFlags, Dir, FileType, Gid, Mode, OFlags, Uid};
 
-/// Files that root created in the folder still belong to root.
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the command succeeded, but the service may be unable to open its files; \
-     run `chown -R holdfast: {PATH}`"
-)]
-pub(crate) struct OwnerError(#[source] io::Error);
-
 /// The default of `--dir`: the folder, if this machine has it.
 pub(crate) fn existing() -> Option<&'static str> {
     Path::new(PATH).is_dir().then_some(PATH)
@@ -28,22 +20,15 @@ pub(crate) fn is(dir: &Path) -> bool {
     }
 }
 
-/// Gives the files that root created in the service's folder to the owner of that folder. Does nothing for other
-/// folders and users.
-pub(crate) fn restore_owner(dir: &Path) -> Result<(), OwnerError> {
-    if !rustix::process::geteuid().is_root() || !is(dir) {
-        return Ok(());
-    }
-    let restore = || {
-        let folder = fs::open(PATH, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
-        let stat = fs::fstat(&folder)?;
-        change_owner(
-            &folder,
-            Uid::from_raw(stat.st_uid),
-            Gid::from_raw(stat.st_gid),
-        )
-    };
-    restore().map_err(OwnerError)
+/// Gives the files that root has left in the folder, for instance with an editor, to the folder's owner.
+pub(crate) fn restore_owner() -> io::Result<()> {
+    let folder = fs::open(PATH, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
+    let stat = fs::fstat(&folder)?;
+    change_owner(
+        &folder,
+        Uid::from_raw(stat.st_uid),
+        Gid::from_raw(stat.st_gid),
+    )
 }
 
 /// The service's user controls the folder. So this works on open descriptors and skips symbolic and hard links, which

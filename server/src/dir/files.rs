@@ -23,7 +23,7 @@ pub fn write_atomically(path: &Path, content: &[u8], mode: Mode) -> Result<(), D
     name.push(".new");
     let new = path.with_file_name(name);
     let write = || -> io::Result<()> {
-        // Root runs commands in the service's folder, so a link in this place must not be followed.
+        // A link in this place must not be followed.
         drop(fs::remove_file(&new));
         let mut file = options(mode).open(&new)?;
         file.write_all(content)?;

@@ -278,7 +278,7 @@ fn data_mark(configuration: &NodeConfiguration) -> String {
     )
 }
 
-const CONFIGURATION: &str = "node.toml";
+pub(crate) const CONFIGURATION: &str = "node.toml";
 const LOCK: &str = "lock";
 pub(crate) const TLS: &str = "tls";
 pub(crate) const CA_CERTIFICATE: &str = "ca.crt";
@@ -289,7 +289,7 @@ pub(crate) const CONTEXT: &str = "context";
 const AUDIT: &str = "audit";
 const KEYRING: &str = "keyring";
 const BACKUPS: &str = "backups";
-const DATA: &str = "data";
+pub(crate) const DATA: &str = "data";
 const DATA_MARK: &str = "node";
 const STARTED: &str = "started";
 const FENCED: &str = "fenced";

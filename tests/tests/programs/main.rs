@@ -15,6 +15,7 @@ mod kvctl_safety;
 mod kvctl_secrets;
 mod monitoring;
 mod operator_certificates;
+mod other_users;
 mod package;
 mod sealed_format;
 mod settings_files;

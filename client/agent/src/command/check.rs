@@ -2,6 +2,8 @@
 
 use std::{process::ExitCode, sync::Arc};
 
+use holdfast_client::guarded_fs;
+
 use crate::{
     agent::Agent,
     arguments::Check,
@@ -46,7 +48,7 @@ fn check_set(set: &SetSettings) -> Vec<String> {
     let certificate = set.certificate.as_ref();
     if let Some(PasswordSource::File(path)) =
         certificate.and_then(|certificate| certificate.password.as_ref())
-        && let Err(error) = std::fs::File::open(path)
+        && let Err(error) = guarded_fs::open(path)
     {
         let (table, path) = (set.table(), path.display());
         problems.push(format!(

@@ -6,10 +6,11 @@
 use std::{
     fs::{File, OpenOptions, TryLockError},
     io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _},
+    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
 };
 
+use holdfast_client::guarded_fs;
 use serde::{Deserialize, Serialize};
 
 use super::DesiredSet;
@@ -175,15 +176,10 @@ impl RecordFile {
         let folder = Self::folder(state);
         // The state folder may contain folders of sets, which services read; the records are private.
         for (folder, mode) in [(state, 0o755), (&folder, 0o700)] {
-            let created = std::fs::DirBuilder::new()
-                .recursive(true)
-                .mode(mode)
-                .create(folder);
-            created.map_err(failed(folder, "create"))?;
+            guarded_fs::create_dir_all(folder, mode).map_err(failed(folder, "create"))?;
         }
         let lock_path = folder.join(format!("{set}.lock"));
-        let lock = private()
-            .open(&lock_path)
+        let lock = guarded_fs::open_to_write(&lock_path, &mut private())
             .map_err(failed(&lock_path, "open"))?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -215,21 +211,28 @@ impl RecordFile {
         let new = self.path.with_extension("new");
         let text = serde_json::to_vec_pretty(&record).map_err(io::Error::from);
         let text = text.map_err(failed(&new, "write"))?;
-        let written = private().truncate(true).open(&new).and_then(|mut file| {
-            file.write_all(&text)?;
-            file.sync_all()
-        });
+        let written =
+            guarded_fs::open_to_write(&new, private().truncate(true)).and_then(|mut file| {
+                file.write_all(&text)?;
+                file.sync_all()
+            });
         written.map_err(failed(&new, "write"))?;
         crate::fault::crash_at("record written");
-        std::fs::rename(&new, &self.path).map_err(failed(&self.path, "replace"))?;
+        guarded_fs::rename(&new, &self.path).map_err(failed(&self.path, "replace"))?;
         let folder = self.path.parent().unwrap_or(Path::new("/"));
         let synced = File::open(folder).and_then(|folder| folder.sync_all());
         synced.map_err(failed(folder, "sync"))
     }
 
     fn read(path: &Path) -> Record {
-        let text = match std::fs::read(path) {
-            Ok(text) => text,
+        let location = guarded_fs::Location::of(path, guarded_fs::Access::Read);
+        let text = match location.and_then(guarded_fs::Location::read) {
+            Ok((text, writers)) if writers.is_empty() => text,
+            // A record names files that the agent deletes.
+            Ok(_) => {
+                tracing::warn!(path = %path.display(), "ignoring a record that another user can change; give its folder to root");
+                return Record::default();
+            }
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Record::default(),
             Err(error) => {
                 tracing::warn!(path = %path.display(), %error, "cannot read the record of a set");

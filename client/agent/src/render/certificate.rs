@@ -8,6 +8,7 @@ use holdfast_client::{
         CertificateChain, CertificateError, CertificateFile, CertificateName, CertificatePart,
         KeyedCertificate, keystore,
     },
+    guarded_fs,
 };
 use zeroize::Zeroizing;
 
@@ -282,7 +283,7 @@ fn password(
 ) -> Result<Zeroizing<String>, CertificateProblem> {
     let text = match source {
         PasswordSource::File(path) => {
-            let text = std::fs::read_to_string(path);
+            let text = guarded_fs::read_to_string(path);
             Zeroizing::new(text.map_err(|source| CertificateProblem::PasswordFile {
                 path: path.clone(),
                 source,

@@ -8,9 +8,8 @@ mod secret_value;
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use minijinja::{
-    AutoEscape, Environment, Error, UndefinedBehavior, path_loader, syntax::SyntaxConfig,
-};
+use holdfast_client::guarded_fs;
+use minijinja::{AutoEscape, Environment, Error, UndefinedBehavior, syntax::SyntaxConfig};
 use parking_lot::Mutex;
 
 use super::{Content, RenderError, SecretMode, limited_buffer::LimitedBuffer};
@@ -69,7 +68,7 @@ pub(super) fn check(path: &Path) -> Result<(), RenderError> {
 }
 
 fn read(path: &Path) -> Result<String, RenderError> {
-    std::fs::read_to_string(path).map_err(|source| RenderError::Unreadable {
+    guarded_fs::read_to_string(path).map_err(|source| RenderError::Unreadable {
         path: path.to_owned(),
         source,
     })
@@ -91,9 +90,25 @@ fn environment(path: &Path) -> Environment<'_> {
         environment.set_syntax(syntax);
     }
     if let Some(folder) = path.parent() {
-        environment.set_loader(path_loader(folder));
+        let folder = folder.to_owned();
+        environment.set_loader(move |name| include(&folder, name));
     }
     environment
+}
+
+/// Loads a template below `folder`. Hidden files and parent folders count as missing.
+fn include(folder: &Path, name: &str) -> Result<Option<String>, Error> {
+    if name.split('/').any(|part| part.starts_with('.')) {
+        return Ok(None);
+    }
+    match guarded_fs::read_to_string(folder.join(name.trim_start_matches('/'))) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(Error::new(
+            minijinja::ErrorKind::InvalidOperation,
+            format!("could not read the template: {error}"),
+        )),
+    }
 }
 
 /// The position and kind of an error. After a secret was read, details are left out because they may quote it.

@@ -2,9 +2,12 @@
 
 use std::{
     fs, io,
-    os::unix::{
-        fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _},
-        net::UnixStream as BlockingStream,
+    os::{
+        fd::AsRawFd as _,
+        unix::{
+            fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _},
+            net::UnixStream as BlockingStream,
+        },
     },
     path::{Path, PathBuf},
     pin::Pin,
@@ -14,6 +17,8 @@ use std::{
 };
 
 use futures::Stream;
+use holdfast_client::guarded_fs;
+use rustix::fs::{Mode, OFlags};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{UnixListener, UnixStream},
@@ -59,15 +64,15 @@ impl Listener {
         if let Some(folder) = path.parent()
             && !folder.exists()
         {
-            fs::create_dir_all(folder).map_err(failed("create the folder of"))?;
-            let open = fs::Permissions::from_mode(0o755);
-            fs::set_permissions(folder, open).map_err(failed("create the folder of"))?;
+            guarded_fs::create_dir_all(folder, 0o777)
+                .and_then(|()| set_mode(&guarded_fs::entry(folder)?, fs::FileType::is_dir, 0o755))
+                .map_err(failed("create the folder of"))?;
         }
         check_unused(&path)?;
         // Created under a temporary name, so that the socket never exists with other permissions.
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".new");
-        let new = path.with_file_name(name);
+        let new = guarded_fs::entry(path.with_file_name(name)).map_err(failed("create"))?;
         match fs::remove_file(&new) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 return Err(failed("create")(error));
@@ -75,10 +80,11 @@ impl Listener {
             _ => {}
         }
         let listener = UnixListener::bind(&new).map_err(failed("create"))?;
-        let mode = fs::Permissions::from_mode(settings.mode.bits());
-        fs::set_permissions(&new, mode).map_err(failed("set the mode of"))?;
-        let inode = fs::metadata(&new).map_err(failed("inspect"))?.ino();
-        fs::rename(&new, &path).map_err(failed("rename"))?;
+        let inode = set_mode(&new, fs::FileType::is_socket, settings.mode.bits())
+            .map_err(failed("set the mode of"))?;
+        guarded_fs::entry(&path)
+            .and_then(|path| fs::rename(&new, path))
+            .map_err(failed("rename"))?;
         Ok(Self {
             listener,
             path,
@@ -90,7 +96,7 @@ impl Listener {
     pub(super) fn remove(&self) {
         if fs::symlink_metadata(&self.path).is_ok_and(|metadata| metadata.ino() == self.inode) {
             // Fails only if it was already deleted.
-            let _ = fs::remove_file(&self.path);
+            let _ = guarded_fs::entry(&self.path).and_then(fs::remove_file);
         }
     }
 
@@ -159,6 +165,24 @@ async fn authenticate(
         caller,
         _permit: permit,
     })
+}
+
+/// Sets the mode of a new entry, unless the folder's owner has replaced it with a link. Returns its inode.
+fn set_mode(
+    entry: &guarded_fs::Location,
+    is_expected: fn(&fs::FileType) -> bool,
+    mode: u32,
+) -> io::Result<u64> {
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let file = fs::File::from(rustix::fs::open(entry.as_ref(), flags, Mode::empty())?);
+    let metadata = file.metadata()?;
+    if !is_expected(&metadata.file_type()) {
+        return Err(io::Error::other("another process has replaced it"));
+    }
+    // A socket cannot be opened for `fchmod`.
+    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
+    fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
+    Ok(metadata.ino())
 }
 
 /// Fails if another process is listening, or if the path is not a socket.

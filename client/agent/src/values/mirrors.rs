@@ -5,8 +5,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs::DirBuilder,
-    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
     sync::Arc,
     time::Duration,
@@ -14,7 +12,7 @@ use std::{
 
 use holdfast_client::{
     Client, FleetEntry, HistoryOptions, KeptMirror, KeptMirrorError, Key, Mirror, MirrorOptions,
-    MirrorReveal, ReadError, StartPolicy,
+    MirrorReveal, ReadError, StartPolicy, guarded_fs,
 };
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -163,7 +161,7 @@ impl MirrorPool {
         start: StartPolicy,
     ) -> Result<KeptMirror, KeptMirrorError> {
         // Services may need to pass through the state folder. If this fails, opening the cache fails as well.
-        let _ = DirBuilder::new().recursive(true).mode(0o755).create(state);
+        let _ = guarded_fs::create_dir_all(state, 0o755);
         let folder = match key.reveals {
             true => "cache/revealed",
             false => "cache/plain",

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::context::is_host_and_port;
+use crate::{context::is_host_and_port, guarded_fs};
 
 /// A file with one address per line, in one of several folders.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl MemberFile {
                 .ok()
                 .filter(fs::Metadata::is_file)?;
             let mut text = String::new();
-            let mut file = fs::File::open(path).ok()?.take(MAX_BYTES);
+            let mut file = guarded_fs::open(path).ok()?.take(MAX_BYTES);
             file.read_to_string(&mut text).ok()?;
             Some((meta.modified().ok()?, text))
         });
@@ -61,7 +61,12 @@ impl MemberFile {
             return;
         }
         let text = addresses.join("\n") + "\n";
-        for path in self.paths.iter().filter(|path| is_safe(path)) {
+        // Root leaves no files where another user could redirect them.
+        for path in self
+            .paths
+            .iter()
+            .filter(|path| !guarded_fs::is_shared(path))
+        {
             match replace(path, &text) {
                 Ok(()) => return,
                 Err(error) => tracing::debug!(%error, "the members could not be saved"),
@@ -72,48 +77,11 @@ impl MemberFile {
 
 /// Atomic, also among concurrent processes. Not synced: a lost file is written again.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let mut folder = fs::DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut folder, 0o755);
-    folder.recursive(true).create(path.with_file_name(""))?;
+    guarded_fs::create_dir_all(&path.with_file_name(""), 0o755)?;
     let new = path.with_extension(format!("{:x}", rand::random::<u64>()));
     let written = fs::File::create_new(&new)?.write_all(text.as_bytes());
     let replaced = written.and_then(|()| fs::rename(&new, path));
     replaced.inspect_err(|_| drop(fs::remove_file(&new)))
-}
-
-/// Root does not write where another user could redirect it.
-#[cfg(unix)]
-fn is_safe(path: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt as _;
-    // From the top: what is in a checked folder cannot be exchanged afterwards.
-    fn only_root_controls(folder: &Path, links: u32) -> bool {
-        let parent = folder.parent();
-        if !parent.is_none_or(|parent| only_root_controls(parent, links)) {
-            return false;
-        }
-        let is_private = |meta: &fs::Metadata| meta.mode() & 0o022 == 0;
-        let parent = parent.unwrap_or(folder);
-        match fs::symlink_metadata(folder) {
-            Ok(meta) if meta.uid() != 0 => false,
-            Ok(meta) if meta.is_symlink() => fs::read_link(folder).is_ok_and(|target| {
-                links > 0 && only_root_controls(&parent.join(target), links - 1)
-            }),
-            Ok(meta) => is_private(&meta) || meta.mode() & STICKY != 0,
-            // In a folder like /tmp, somebody else could create it first.
-            Err(_) => fs::metadata(parent).ok().as_ref().is_none_or(is_private),
-        }
-    }
-    const STICKY: u32 = 0o1000;
-    !rustix::process::geteuid().is_root()
-        || path
-            .parent()
-            .is_some_and(|folder| only_root_controls(folder, 8))
-}
-
-#[cfg(not(unix))]
-fn is_safe(_: &Path) -> bool {
-    true
 }
 
 const MAX_BYTES: u64 = 16 * 1024;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use clap::Args;
+use holdfast_client::guarded_fs;
 use holdfast_proto::NodeName;
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 
@@ -15,11 +16,11 @@ use super::{Addresses, NewDir, address, print_next_steps};
 use crate::{
     backup::{self, BackupReader, Lock, Trust},
     cli::{
-        restore::{Holder, RestoreOptions, restore},
+        owner::AsOwner,
+        restore::{Holder, RestoreOptions, restore_into},
         run::forbid_core_dumps,
-        service_dir,
     },
-    dir::node_key,
+    dir::{NodeDir, node_key},
 };
 
 /// The CA that a backup is checked against, and the key that opens it.
@@ -90,8 +91,14 @@ impl RestoreArguments {
             etcd: self.addresses.etcd_listen,
         };
         let is_checked = self.key.authority.is_some();
-        let restored = restore(&options, SystemTime::now())?;
-        service_dir::restore_owner(restored.dir.path())?;
+        let mut owner = None;
+        let folder = || {
+            Ok(owner
+                .insert(AsOwner::of_new(&options.dir)?)
+                .path()
+                .to_owned())
+        };
+        let restored = restore_into(&options, folder, SystemTime::now())?;
         let configuration = restored.dir.configuration();
         anstream::println!(
             "Restored cluster {} as a new cluster, {}.\n\
@@ -102,7 +109,7 @@ impl RestoreArguments {
             configuration.cluster_name,
             configuration.cluster_id,
             configuration.name,
-            restored.dir.path().display(),
+            options.dir.display(),
             restored.keys,
             restored.past_rows,
             restored.old_revision,
@@ -116,7 +123,7 @@ impl RestoreArguments {
             );
         }
         anstream::println!();
-        print_next_steps(&restored.dir);
+        print_next_steps(&restored.dir, &options.dir);
         Ok(())
     }
 }
@@ -170,7 +177,9 @@ impl BackupKey {
         let Some(path) = &self.authority else {
             return Ok(Trust::AsItSays);
         };
-        let certificate = CertificateDer::from_pem_file(path)
+        let certificate = guarded_fs::open(path)
+            .map_err(rustls_pki_types::pem::Error::Io)
+            .and_then(CertificateDer::from_pem_reader)
             .map_err(|error| format!("{} is not a certificate: {error}", path.display()))?;
         Ok(Trust::Authority(certificate))
     }
@@ -178,7 +187,10 @@ impl BackupKey {
     /// The key that opens the backup. Prompts for shares at a terminal if the backup is encrypted and no key was given.
     fn holder(&self, backup: &Path) -> Result<Option<Holder>, Box<dyn Error>> {
         if let Some(path) = &self.node_dir {
-            return Ok(Some(Holder::of_folder(path)?));
+            let owner = AsOwner::of(path)?;
+            let dir = NodeDir::open_without_data(owner.path())?;
+            let unlock = owner.as_caller(|| node_key::unlock(&dir, None))??;
+            return Ok(Some(Holder::of_node(&dir, &unlock)?));
         }
         match &self.shares_file {
             Some(path) => Ok(Some(Holder::of_shares_file(path)?)),

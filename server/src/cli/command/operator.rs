@@ -5,9 +5,12 @@ use std::{error::Error, path::PathBuf, time::SystemTime};
 use clap::{Args, Subcommand};
 
 use super::absolute;
-use crate::cli::{
-    operator::{self, ADMIN},
-    service_dir,
+use crate::{
+    cli::{
+        operator::{ADMIN, Issuer},
+        owner::AsOwner,
+    },
+    dir::CONTEXT,
 };
 
 #[derive(Debug, Args)]
@@ -38,8 +41,18 @@ enum Action {
 impl OperatorArguments {
     pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
         let Action::Renew { dir, name, out } = self.action;
-        let context = operator::renew(&dir, &name, out.as_deref(), SystemTime::now())?;
-        service_dir::restore_owner(&dir)?;
+        let mut owner = AsOwner::of(&dir)?;
+        let issuer = Issuer::load(owner.path())?;
+        let mut folder = owner.path().join(CONTEXT);
+        if let Some(out) = &out {
+            drop(owner);
+            owner = AsOwner::of_new(out)?;
+            folder = owner.path().to_owned();
+        }
+        issuer.renew(&folder, &name, SystemTime::now())?;
+        let context = out
+            .unwrap_or_else(|| dir.join(CONTEXT))
+            .join(format!("{name}.toml"));
         anstream::println!(
             "client/{name} has a new certificate.\n\n  export HOLDFAST_CONTEXT={}\n  kvctl status",
             absolute(&context).display()

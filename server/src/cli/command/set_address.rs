@@ -6,7 +6,7 @@ use clap::Args;
 use holdfast_proto::NodeName;
 
 use super::{address, reachable};
-use crate::{cli::service_dir, dir::NodeDir};
+use crate::{cli::owner::AsOwner, dir::NodeDir};
 
 #[derive(Debug, Args)]
 pub(super) struct SetAddressArguments {
@@ -33,7 +33,8 @@ impl SetAddressArguments {
                 return Err(why.into());
             }
         }
-        let mut dir = NodeDir::open(&self.dir)?;
+        let owner = AsOwner::of(&self.dir)?;
+        let mut dir = NodeDir::open(owner.path())?;
         let own = dir.configuration().name.clone();
         if self.listen.is_some() && !addresses.contains_key(&own) {
             let why = format!(
@@ -42,7 +43,6 @@ impl SetAddressArguments {
             return Err(why.into());
         }
         dir.move_to(&addresses, self.listen.as_deref())?;
-        service_dir::restore_owner(&self.dir)?;
         for (name, address) in &addresses {
             match *name == own {
                 true => anstream::println!(

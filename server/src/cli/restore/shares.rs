@@ -5,10 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_client::guarded_fs;
 use holdfast_seal::{RecoveryError, SecretBytes, Share, ShareCollector, ShareTextError};
 
 use super::Holder;
-use crate::dir::{DirError, NodeDir, NodeKeyFileError, node_key};
+use crate::dir::{DirError, KeyUnlock, NodeDir, NodeKeyFileError, node_key};
 
 /// Why no key could be read.
 #[derive(Debug, thiserror::Error)]
@@ -53,7 +54,7 @@ impl Holder {
         let mut text = Vec::new();
         let read = match path == Path::new("-") {
             true => std::io::stdin().lock().read_to_end(&mut text),
-            false => std::fs::File::open(path).and_then(|mut file| file.read_to_end(&mut text)),
+            false => guarded_fs::open(path).and_then(|mut file| file.read_to_end(&mut text)),
         };
         // Zeroized on drop, also after an error.
         let text = SecretBytes::new(text);
@@ -94,8 +95,12 @@ impl Holder {
     pub fn of_folder(path: &Path) -> Result<Self, HolderError> {
         let dir = NodeDir::open_without_data(path)?;
         let unlock = node_key::unlock(&dir, None)?;
-        let key = node_key::open(&dir, &unlock)?.ok_or_else(|| HolderError::NoKey {
-            path: path.to_owned(),
+        Self::of_node(&dir, &unlock)
+    }
+
+    pub(crate) fn of_node(dir: &NodeDir, unlock: &KeyUnlock) -> Result<Self, HolderError> {
+        let key = node_key::open(dir, unlock)?.ok_or_else(|| HolderError::NoKey {
+            path: dir.path().to_owned(),
         })?;
         Ok(Self::Member(dir.configuration().id, key))
     }

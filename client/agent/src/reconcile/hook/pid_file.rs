@@ -7,6 +7,7 @@ use std::{
     path::Path,
 };
 
+use holdfast_client::guarded_fs;
 use rustix::{
     io::Errno,
     process::{Pid, PidfdFlags, pidfd_open, pidfd_send_signal},
@@ -57,10 +58,12 @@ pub(super) fn signal(to: &PidFileSignal) -> Result<(), HookError> {
 
 /// Reads the process id. A file that any user can write is rejected.
 fn read(path: &Path) -> Result<i32, String> {
-    let opened = OpenOptions::new()
-        .read(true)
-        .custom_flags(rustix::fs::OFlags::NONBLOCK.bits().cast_signed())
-        .open(path);
+    let opened = guarded_fs::Location::of(path, guarded_fs::Access::Read).and_then(|location| {
+        OpenOptions::new()
+            .read(true)
+            .custom_flags(location.flags() | rustix::fs::OFlags::NONBLOCK.bits().cast_signed())
+            .open(&location)
+    });
     let file = opened.map_err(|error| format!("cannot be read: {error}"))?;
     let about = file
         .metadata()

@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::Subcommand;
-use holdfast_client::Override;
+use holdfast_client::{Override, guarded_fs};
 use serde_json::{Map, Value as Json, json};
 
 use crate::{
@@ -65,7 +65,7 @@ fn read(path: &Path) -> Result<String, CommandError> {
             let mut text = String::new();
             io::stdin().lock().read_to_string(&mut text).map(|_| text)
         }
-        false => std::fs::read_to_string(path),
+        false => guarded_fs::read_to_string(path),
     };
     text.map_err(|error| CommandError::usage(format!("could not read {}: {error}", path.display())))
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use holdfast_client::{
     Entry, KeyRange, RangeOptions, Revision, Value,
     formats::{self, FileFormat, import_prefix},
+    guarded_fs,
 };
 
 use crate::{
@@ -76,7 +77,7 @@ impl Export {
             .map_err(|error| CommandError::from(error).context("nothing was exported"))?;
         match &self.file {
             None => session.output.bytes(&written)?,
-            Some(path) => std::fs::write(path, &written).map_err(|error| {
+            Some(path) => guarded_fs::write(path, &written).map_err(|error| {
                 CommandError::failed(format!("could not write {}: {error}", path.display()))
             })?,
         }

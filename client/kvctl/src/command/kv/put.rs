@@ -3,7 +3,7 @@
 use std::{io::Read as _, path::PathBuf};
 
 use holdfast_client::{
-    Client, Key, PutOptions, ReadError, Reason, Value, ValueKind, WriteError, formats,
+    Client, Key, PutOptions, ReadError, Reason, Value, ValueKind, WriteError, formats, guarded_fs,
 };
 use serde_json::json;
 
@@ -153,9 +153,11 @@ impl Put {
 
     fn raw_value(&self) -> Result<RawValue, CommandError> {
         match (&self.file, &self.value) {
-            (Some(path), _) => std::fs::read(path).map(RawValue::Bytes).map_err(|error| {
-                CommandError::usage(format!("could not read {}: {error}", path.display()))
-            }),
+            (Some(path), _) => guarded_fs::read(path)
+                .map(RawValue::Bytes)
+                .map_err(|error| {
+                    CommandError::usage(format!("could not read {}: {error}", path.display()))
+                }),
             (None, Some(text)) if text == "-" => {
                 let mut bytes = Vec::new();
                 std::io::stdin().read_to_end(&mut bytes).map_err(|error| {

@@ -4,7 +4,7 @@ mod file;
 
 use std::{io::Read as _, path::PathBuf};
 
-use holdfast_client::{OperationResult, Transacted};
+use holdfast_client::{OperationResult, Transacted, guarded_fs};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -66,7 +66,7 @@ impl Txn {
         let mut text = String::new();
         let read = match self.file.as_os_str() == "-" {
             true => std::io::stdin().read_to_string(&mut text).map(|_| text),
-            false => std::fs::read_to_string(&self.file),
+            false => guarded_fs::read_to_string(&self.file),
         };
         read.map_err(|error| {
             CommandError::usage(format!("could not read {}: {error}", self.file.display()))

@@ -1,7 +1,7 @@
 //! The file format of the cache: see `docs/formats/cache.md`.
 
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{File, OpenOptions},
     io::{self, BufReader, Read, Write},
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
@@ -20,6 +20,7 @@ use super::{Cache, CacheError, CachedState};
 use crate::{
     Entry, MirrorView, Secret,
     config::mirror::{RevealedSecret, Secrets},
+    guarded_fs,
 };
 
 /// Maximum record size: an entry with the largest value, and some margin.
@@ -49,11 +50,7 @@ pub(super) fn binding(cluster: &str, prefix: &str) -> Vec<u8> {
 }
 
 pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
-    let mut builder = fs::DirBuilder::new();
-    builder.recursive(true);
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.create(folder)
+    guarded_fs::create_dir_all(folder, 0o700)
 }
 
 pub(super) fn create_private(path: &Path) -> io::Result<File> {
@@ -61,7 +58,7 @@ pub(super) fn create_private(path: &Path) -> io::Result<File> {
     options.write(true).create(true).truncate(false);
     #[cfg(unix)]
     std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.open(path)
+    guarded_fs::open_to_write(path, &mut options)
 }
 
 impl Cache {
@@ -80,7 +77,7 @@ impl Cache {
     }
 
     fn load_newest(&self) -> Result<CachedState, CacheError> {
-        let file = match File::open(&self.path) {
+        let file = match guarded_fs::open(&self.path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return Err(CacheError::Missing);
@@ -133,7 +130,7 @@ impl Cache {
     fn mark(&self) -> Result<wire::Mark, CacheError> {
         let path = self.mark_path();
         let read = || {
-            let file = BufReader::new(File::open(&path)?);
+            let file = BufReader::new(guarded_fs::open(&path)?);
             let mut stream = self.opener(file, b"mark")?;
             let mark = read_record(&mut stream)?;
             expect_end(&mut stream)?;
@@ -264,7 +261,7 @@ fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::
     file.set_len(0)?;
     write(&mut file)?;
     file.sync_all()?;
-    fs::rename(&new, path)?;
+    guarded_fs::rename(&new, path)?;
     File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
 }
 
@@ -330,5 +327,5 @@ pub(super) fn sealed_for_tests(cache: &Cache, entries: u64, secrets: u64, rest: 
         stream.finish().map(drop)
     })
     .expect("the test folder is writable");
-    fs::read(path).expect("the file was just written")
+    std::fs::read(path).expect("the file was just written")
 }

@@ -219,10 +219,12 @@ async fn stamp(path: &PathBuf) -> io::Result<(SystemTime, u64)> {
     Ok((file.modified()?, file.len()))
 }
 
-async fn read(path: &PathBuf) -> io::Result<String> {
+async fn read(path: &std::path::Path) -> io::Result<String> {
     use tokio::io::AsyncReadExt as _;
     let mut text = String::new();
-    let file = tokio::fs::File::open(path).await?;
+    let path = path.to_owned();
+    let file = tokio::task::spawn_blocking(|| crate::guarded_fs::open(path)).await??;
+    let file = tokio::fs::File::from_std(file);
     file.take(MAX_BYTES).read_to_string(&mut text).await?;
     Ok(text)
 }

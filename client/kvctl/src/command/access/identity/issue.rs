@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::{Client, ClientKey, Context, IssuedCertificate};
+use holdfast_client::{Client, ClientKey, Context, IssuedCertificate, guarded_fs};
 use serde_json::json;
 
 use crate::{
@@ -46,7 +46,9 @@ impl Issue {
         let client = session.connect().await?;
         // Created first, so that an issued certificate can be stored.
         let unwritten = |error| unwritten(&folder, &error);
-        fs::create_dir(&folder).map_err(unwritten)?;
+        guarded_fs::entry(&folder)
+            .and_then(fs::create_dir)
+            .map_err(unwritten)?;
         match self.issue(&client, name, &folder, &own).await {
             Ok((context, issued)) => {
                 let roles = self.roles(&client).await;
@@ -54,7 +56,7 @@ impl Issue {
             }
             Err(failure) => {
                 // Holds at most a key without a certificate.
-                drop(fs::remove_dir_all(&folder));
+                drop(guarded_fs::entry(&folder).and_then(fs::remove_dir_all));
                 Err(failure)
             }
         }
@@ -80,14 +82,14 @@ impl Issue {
             (ca, issued.authority_pem()),
             (&*certificate, issued.certificate_pem()),
         ] {
-            fs::write(folder.join(file), pem).map_err(unwritten)?;
+            guarded_fs::write(folder.join(file), pem).map_err(unwritten)?;
         }
         // With one address, a service could not start while that node is down.
         let endpoints = with_all_members(own, client).await;
         let endpoints = endpoints.unwrap_or_else(|_| own.endpoints.clone());
         let text = Context::file_text(&own.cluster, &endpoints, ca, certificate, key_file);
         let path = folder.join(format!("{name}.toml"));
-        fs::write(&path, text).map_err(unwritten)?;
+        guarded_fs::write(&path, text).map_err(unwritten)?;
         if !self.role.is_empty() {
             let roles: Vec<&str> = self.role.iter().map(String::as_str).collect();
             let granted = access

@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::{BackupFile, Client};
+use holdfast_client::{BackupFile, Client, guarded_fs};
 use serde_json::json;
 
 use super::find;
@@ -82,7 +82,7 @@ pub(super) async fn save(
     let saved = saving.await;
     if saved.is_err() {
         // If this fails too: every reader rejects an incomplete backup.
-        let _ = fs::remove_file(out);
+        let _ = guarded_fs::entry(out).and_then(fs::remove_file);
     }
     saved
 }

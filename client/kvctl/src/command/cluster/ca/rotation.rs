@@ -31,7 +31,9 @@ pub(in super::super) struct Completion {
 /// The path of the context to renew. An agent's context has no certificate.
 pub(in super::super) fn context_file(session: &Session) -> Result<PathBuf, CommandError> {
     session.own_context()?;
-    session.context_file()
+    let file = session.context_file()?;
+    Context::check_renewable(&file)?;
+    Ok(file)
 }
 
 /// All reachable nodes receive a new certificate, which takes longer than other requests.

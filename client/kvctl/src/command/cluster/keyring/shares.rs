@@ -7,6 +7,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_client::guarded_fs;
 use holdfast_seal::{RecoveryKey, SetId, Share, ShareCollector, Split};
 use zeroize::Zeroizing;
 
@@ -26,7 +27,7 @@ pub(super) fn set_name(set: &[u8]) -> String {
 
 /// Writes one file per share, readable only by its owner. If one fails, none is left.
 pub(super) fn write_files(shares: &[Share], folder: &Path) -> Result<Vec<PathBuf>, CommandError> {
-    fs::create_dir_all(folder).map_err(|error| {
+    guarded_fs::create_dir_all(folder, 0o777).map_err(|error| {
         CommandError::failed(format!(
             "could not create {}: {error}; no recovery key was created",
             folder.display()
@@ -54,7 +55,7 @@ pub(super) fn write_files(shares: &[Share], folder: &Path) -> Result<Vec<PathBuf
 pub(super) fn remove_files(paths: &[PathBuf]) {
     for path in paths {
         // Shares of an unused key are harmless if they stay.
-        let _ = fs::remove_file(path);
+        let _ = guarded_fs::entry(path).and_then(fs::remove_file);
     }
 }
 

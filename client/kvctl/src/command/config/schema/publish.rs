@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use holdfast_client::{ConfigSchema, SchemaChecker, Value, formats::import_prefix};
+use holdfast_client::{ConfigSchema, SchemaChecker, Value, formats::import_prefix, guarded_fs};
 use serde_json::json;
 
 use crate::{error::CommandError, session::Session};
@@ -32,7 +32,7 @@ pub(crate) struct Publish {
 impl Publish {
     pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let name = self.file.display();
-        let text = std::fs::read_to_string(&self.file)
+        let text = guarded_fs::read_to_string(&self.file)
             .map_err(|error| CommandError::usage(format!("could not read {name}: {error}")))?;
         let json_schema = serde_json::from_str(&text).map_err(|error| {
             CommandError::failed(format!(

@@ -3,6 +3,7 @@
 use std::{io::Read as _, path::Path};
 
 use holdfast_client::formats::{self, FileContent, FileFormat, InvalidFile, ReadOptions};
+use holdfast_client::guarded_fs;
 
 use crate::error::CommandError;
 
@@ -33,7 +34,7 @@ pub(in crate::command) fn read(
             let mut bytes = Vec::new();
             std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
         }
-        false => std::fs::read(path),
+        false => guarded_fs::read(path),
     };
     let bytes = bytes.map_err(|error| unreadable(path, &error))?;
     let format = format.or_else(|| FileFormat::detect(path, &bytes));
@@ -69,7 +70,7 @@ fn read_folder(
         if is_folder {
             read_folder(&path, &format!("{above}{name}/"), files)?;
         } else if path.is_file() {
-            let content = std::fs::read(&path).map_err(|error| unreadable(&path, &error))?;
+            let content = guarded_fs::read(&path).map_err(|error| unreadable(&path, &error))?;
             files.push((format!("{above}{name}"), content));
         }
     }

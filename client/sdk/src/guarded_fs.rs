@@ -1,0 +1,208 @@
+//! File access that other users cannot redirect when root does it.
+//!
+//! Another user redirects a path with a link, or by naming it in a file such as a context. Root follows such a path only
+//! to what that user could read or change anyway. The folder at its end stays open, so it cannot be exchanged between
+//! the check and the use.
+//!
+//! Nothing is checked for other users than root, or on other systems than Linux.
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests;
+#[cfg(target_os = "linux")]
+mod walk;
+
+use std::{
+    fs::{self, File, Metadata, OpenOptions},
+    io::{self, Read as _, Write as _},
+    path::{Path, PathBuf},
+};
+
+/// A checked path. [`AsRef`] gives it to operations that follow no link at its end, like `rename` and `remove_file`; it
+/// is valid until this value is dropped.
+#[derive(Debug)]
+pub struct Location {
+    path: PathBuf,
+    /// The open folder that `path` goes through, if others can change the original path.
+    folder: Option<File>,
+    /// What was there at the time of the check.
+    found: Option<Metadata>,
+    /// The other users that can choose which file is there.
+    writers: Writers,
+}
+
+/// The users other than root that may have chosen a path, or the content of a file.
+#[derive(Clone, Debug, Default)]
+pub struct Writers {
+    #[cfg(target_os = "linux")]
+    all: Vec<walk::Writer>,
+}
+
+/// The purpose of a path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Read the file.
+    Read,
+    /// Write the file.
+    Write,
+    /// Create, replace or remove the entry of its folder. A link at the end is not followed.
+    Entry,
+}
+
+impl Location {
+    /// Checks a path that the caller chose.
+    pub fn of(path: &Path, access: Access) -> io::Result<Self> {
+        Self::named_by(&Writers::default(), path, access)
+    }
+
+    /// Checks a path that comes from a file with these writers.
+    pub(crate) fn named_by(writers: &Writers, path: &Path, access: Access) -> io::Result<Self> {
+        #[cfg(target_os = "linux")]
+        if walk::is_root() {
+            return walk::locate(writers.clone(), path, access);
+        }
+        let target = (access == Access::Write).then(|| path.canonicalize().ok());
+        let path = target.flatten().unwrap_or_else(|| path.to_owned());
+        Ok(Self {
+            found: fs::symlink_metadata(&path).ok(),
+            path,
+            folder: None,
+            writers: writers.clone(),
+        })
+    }
+
+    /// Opens the file.
+    fn open(&self, options: &mut OpenOptions) -> io::Result<File> {
+        #[cfg(target_os = "linux")]
+        std::os::unix::fs::OpenOptionsExt::custom_flags(options, self.flags());
+        options.open(&self.path)
+    }
+
+    /// The flags with which the path must be opened.
+    #[cfg(target_os = "linux")]
+    pub fn flags(&self) -> i32 {
+        match self.folder {
+            Some(_) => rustix::fs::OFlags::NOFOLLOW.bits().cast_signed(),
+            None => 0,
+        }
+    }
+
+    /// The content of the file, and the other users that may have chosen it.
+    pub fn read(mut self) -> io::Result<(Vec<u8>, Writers)> {
+        let mut file = self.open(File::options().read(true))?;
+        #[cfg(target_os = "linux")]
+        if walk::is_root() {
+            let writer = walk::Writer::of(&file.metadata()?);
+            self.writers.all.extend(writer);
+        }
+        let mut content = Vec::new();
+        file.read_to_end(&mut content)?;
+        Ok((content, self.writers))
+    }
+
+    /// Replaces the file atomically, also among concurrent processes. It keeps its mode and, under root, its owner.
+    pub(crate) fn replace(&self, content: &[u8]) -> io::Result<()> {
+        let suffix = format!("{:x}", rand::random::<u64>());
+        let new = self.path.with_added_extension(suffix);
+        let mut file = File::create_new(&new)?;
+        let mut write = || {
+            file.write_all(content)?;
+            if let Some(old) = &self.found {
+                #[cfg(target_os = "linux")]
+                walk::keep_owner(&file, old)?;
+                if old.is_file() {
+                    file.set_permissions(old.permissions())?;
+                }
+            }
+            file.sync_all()?;
+            fs::rename(&new, &self.path)
+        };
+        write().inspect_err(|_| drop(fs::remove_file(&new)))
+    }
+}
+
+impl AsRef<Path> for Location {
+    fn as_ref(&self) -> &Path {
+        &self.path
+    }
+}
+
+impl Writers {
+    /// Whether there are none.
+    #[cfg(target_os = "linux")]
+    pub fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+}
+
+/// Whether the caller is root and another user can change what is at `path`, which need not exist.
+pub fn is_shared(path: &Path) -> bool {
+    match Location::of(path, Access::Read) {
+        Ok(location) => location.folder.is_some(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            path.is_symlink() || path.parent().is_none_or(is_shared)
+        }
+        Err(_) => true,
+    }
+}
+
+/// The location for [`Access::Entry`].
+pub fn entry(path: impl AsRef<Path>) -> io::Result<Location> {
+    Location::of(path.as_ref(), Access::Entry)
+}
+
+/// Like [`File::open`].
+pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
+    Location::of(path.as_ref(), Access::Read)?.open(File::options().read(true))
+}
+
+/// Like [`OpenOptions::open`], for options that write.
+pub fn open_to_write(path: impl AsRef<Path>, options: &mut OpenOptions) -> io::Result<File> {
+    let location = Location::of(path.as_ref(), Access::Write)?;
+    match location.folder {
+        Some(_) => location.open(options),
+        // The kernel has its own checks for links, which a resolved path would skip.
+        None => options.open(path),
+    }
+}
+
+/// Like [`fs::read`].
+pub fn read(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
+    Ok(Location::of(path.as_ref(), Access::Read)?.read()?.0)
+}
+
+/// Like [`fs::read_to_string`].
+pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
+    io::read_to_string(open(path)?)
+}
+
+/// Like [`fs::write`].
+pub fn write(path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> io::Result<()> {
+    open_to_write(
+        path,
+        File::options().write(true).create(true).truncate(true),
+    )?
+    .write_all(content.as_ref())
+}
+
+/// Like [`fs::rename`].
+pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
+    fs::rename(entry(from)?, entry(to)?)
+}
+
+/// Like [`fs::create_dir_all`], with the Unix mode of new folders.
+pub fn create_dir_all(path: &Path, mode: u32) -> io::Result<()> {
+    if path.as_os_str().is_empty() || path.is_dir() {
+        return Ok(());
+    }
+    if let Some(parent) = path.parent().filter(|parent| !parent.exists()) {
+        create_dir_all(parent, mode)?;
+    }
+    let mut builder = fs::DirBuilder::new();
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, mode);
+    match builder.create(entry(path)?) {
+        // Another process created it.
+        Err(_) if path.is_dir() => Ok(()),
+        created => created,
+    }
+}

@@ -1,0 +1,185 @@
+//! Root works in a folder of another user with the rights of that user.
+//!
+//! The owner of a node's folder decides where its links lead, where backups go and which commands the node runs. The
+//! user changes for the whole process, so only the commands of `kvd` do this.
+
+use std::{
+    ffi::CString,
+    fs::{File, Metadata},
+    io,
+    os::{fd::AsRawFd as _, unix::fs::MetadataExt as _},
+    path::{Path, PathBuf},
+};
+
+use holdfast_client::guarded_fs;
+use nix::unistd::{self, Gid, Uid, User};
+
+use super::service_dir;
+use crate::dir::{CONFIGURATION, DATA, DirError, TLS, files::failed};
+
+/// While this exists, a process of root has the rights of a folder's owner. It has no effect for other users.
+pub(crate) struct AsOwner {
+    path: PathBuf,
+    /// `path` may refer to this descriptor.
+    _folder: Option<File>,
+    /// The rights to return to.
+    root: Option<Rights>,
+}
+
+impl AsOwner {
+    /// Like [`Self::of`], for a folder that may not exist yet.
+    pub(crate) fn of_new(dir: &Path) -> Result<Self, DirError> {
+        if guarded_fs::is_shared(dir) {
+            guarded_fs::create_dir_all(dir, 0o700).map_err(failed("could not create", dir))?;
+        }
+        Self::of(dir)
+    }
+
+    pub(crate) fn of(dir: &Path) -> Result<Self, DirError> {
+        let mut this = Self {
+            path: dir.to_owned(),
+            _folder: None,
+            root: None,
+        };
+        if !guarded_fs::is_shared(dir) {
+            return Ok(this);
+        }
+        match this.enter(dir) {
+            Ok(()) => Ok(this),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(DirError::Missing {
+                path: dir.to_owned(),
+            }),
+            Err(error) => Err(failed("could not use", dir)(error)),
+        }
+    }
+
+    /// The path to use for the folder.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Runs something that uses no file in the folder.
+    pub(crate) fn as_caller<T>(&self, run: impl FnOnce() -> T) -> io::Result<T> {
+        let Some(root) = &self.root else {
+            return Ok(run());
+        };
+        let owner = Rights::current()?;
+        root.assume()?;
+        let result = run();
+        owner.assume().map(|()| result)
+    }
+
+    /// Gives up the rights of root permanently, also for child processes.
+    pub(crate) fn make_permanent(&mut self) -> io::Result<()> {
+        if self.root.take().is_some() {
+            let Rights { user, group, .. } = Rights::current()?;
+            unistd::setresgid(group, group, group)?;
+            unistd::setresuid(user, user, user)?;
+        }
+        Ok(())
+    }
+
+    fn enter(&mut self, dir: &Path) -> io::Result<()> {
+        let inside = guarded_fs::entry(dir.join(CONFIGURATION))?;
+        let folder = File::open(inside.as_ref().with_file_name("."))?;
+        let pinned = PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
+        let meta = folder.metadata()?;
+        let is_service = service_dir::is(dir);
+        let is_roots = |name| {
+            let found = pinned.join(name).symlink_metadata();
+            found.is_ok_and(|found| found.is_dir() && found.uid() == 0)
+        };
+        // The owner of the folder could not open a node that root has created in it.
+        let stays_root = meta.uid() == 0 || (!is_service && is_roots(TLS) && is_roots(DATA));
+        let needs_descriptor = if !stays_root {
+            if is_service {
+                service_dir::restore_owner()?;
+            }
+            self.root = Some(Rights::current()?);
+            Rights::of_owner(&meta)?.assume()?;
+            // The owner may have no access to the folders above.
+            !std::path::absolute(dir)?.is_dir()
+        } else if guarded_fs::is_shared(&pinned.join(CONFIGURATION)) {
+            warn_if_shared(dir);
+            false
+        } else {
+            // Another user could exchange the folder, but not its content.
+            true
+        };
+        if needs_descriptor {
+            tracing::info!("{} stands for {}", pinned.display(), dir.display());
+            (self.path, self._folder) = (pinned, Some(folder));
+        }
+        Ok(())
+    }
+}
+
+impl Drop for AsOwner {
+    fn drop(&mut self) {
+        if let Some(root) = &self.root {
+            // After a failure, the process has fewer rights.
+            drop(root.assume());
+        }
+    }
+}
+
+/// For a folder in which root keeps its own rights.
+pub(crate) fn warn_if_shared(dir: &Path) {
+    if dir.exists() && guarded_fs::is_shared(dir) {
+        anstream::eprintln!(
+            "warning: another user can change {}, and so act as root; let only root write to it, or give \
+             it to that user with `chown -R`",
+            dir.display()
+        );
+    }
+}
+
+struct Rights {
+    user: Uid,
+    group: Gid,
+    groups: Vec<Gid>,
+}
+
+impl Rights {
+    fn current() -> io::Result<Self> {
+        Ok(Self {
+            user: Uid::effective(),
+            group: Gid::effective(),
+            groups: unistd::getgroups()?,
+        })
+    }
+
+    fn of_owner(folder: &Metadata) -> io::Result<Self> {
+        let user = Uid::from_raw(folder.uid());
+        let (group, groups) = match User::from_uid(user) {
+            Ok(Some(User { name, gid, .. })) => {
+                (gid, unistd::getgrouplist(&CString::new(name)?, gid)?)
+            }
+            // A user without an account, as in containers, does not get the group of root.
+            _ if folder.gid() == 0 => (Gid::from_raw(NO_GROUP), Vec::new()),
+            _ => (Gid::from_raw(folder.gid()), Vec::new()),
+        };
+        Ok(Self {
+            user,
+            group,
+            groups,
+        })
+    }
+
+    fn assume(&self) -> io::Result<()> {
+        let changed = unistd::seteuid(Uid::from_raw(0))
+            .and_then(|()| unistd::setgroups(&self.groups))
+            .and_then(|()| unistd::setegid(self.group))
+            .and_then(|()| unistd::seteuid(self.user));
+        // A change of the user resets this.
+        holdfast_client::forbid_core_dumps();
+        changed.map_err(|error| {
+            let user = self.user;
+            io::Error::other(format!(
+                "could not change to user {user} ({error}); run the command as that user"
+            ))
+        })
+    }
+}
+
+const NO_GROUP: u32 = 65_534;
