@@ -1,0 +1,96 @@
+
+use super::*;
+
+fn folder_with(context: &str) -> (tempfile::TempDir, PathBuf) {
+    let folder = tempfile::tempdir().unwrap();
+    for name in ["ca.crt", "client.crt", "client.key"] {
+        std::fs::write(folder.path().join(name), format!("PEM {name}")).unwrap();
+    }
+    let path = folder.path().join("context.toml");
+    std::fs::write(&path, context).unwrap();
+    (folder, path)
+}
+
+fn good() -> String {
+    Context::file_text(
+        "home",
+        &["127.0.0.1:7101".to_owned()],
+        "ca.crt",
+        "client.crt",
+        "client.key",
+    )
+}
+
+#[test]
+fn paths_are_relative_to_the_context_file() {
+    let (_folder, path) = folder_with(&good());
+    let context = Context::load(&path).unwrap();
+    assert_eq!(context.cluster, "home");
+    assert_eq!(context.key, b"PEM client.key");
+}
+
+#[test]
+fn renewal_replaces_ca_and_certificate_and_keeps_the_key() {
+    let (_folder, path) = folder_with(&good());
+    Context::renew(&path, "another ca", "another cert").unwrap();
+    let context = Context::load(&path).unwrap();
+    assert_eq!(context.ca, b"another ca");
+    assert_eq!(context.cert, b"another cert");
+    assert_eq!(context.key, b"PEM client.key");
+    assert_eq!(context.file, Some(path));
+}
+
+#[test]
+fn debug_output_omits_the_key() {
+    let (_folder, path) = folder_with(&good());
+    let shown = format!("{:?}", Context::load(&path).unwrap());
+    assert!(
+        !shown.contains("PEM") && !shown.contains("80, 69, 77"),
+        "{shown}"
+    );
+}
+
+#[test]
+fn a_missing_key_file_is_named_with_its_field() {
+    let (folder, path) = folder_with(&good());
+    std::fs::remove_file(folder.path().join("client.key")).unwrap();
+    let error = Context::load(&path).unwrap_err().to_string();
+    assert!(error.contains("client.key as its key"), "{error}");
+}
+
+#[test]
+fn the_error_for_a_missing_context_says_what_to_do() {
+    let error = Context::load("/nowhere/context.toml").unwrap_err();
+    assert!(error.to_string().contains("name another one"), "{error}");
+}
+
+#[test]
+fn an_endpoint_without_a_port_is_rejected() {
+    let (_folder, path) = folder_with(&good().replace("127.0.0.1:7101", "127.0.0.1"));
+    let error = Context::load(&path).unwrap_err().to_string();
+    assert!(error.contains("is not HOST:PORT"), "{error}");
+}
+
+#[test]
+fn an_agent_context_allows_only_cluster_and_socket() {
+    let (folder, path) = folder_with("cluster = \"home\"\nagent = \"agent.sock\"\n");
+    let context = Context::load(&path).unwrap();
+    assert_eq!(context.agent, Some(folder.path().join("agent.sock")));
+    assert!(context.endpoints.is_empty() && context.key.is_empty());
+    let error = Context::renew(&path, "ca", "cert").unwrap_err().to_string();
+    assert!(error.contains("goes through an agent"), "{error}");
+
+    let (_folder, path) = folder_with(&(good() + "agent = \"agent.sock\"\n"));
+    let error = Context::load(&path).unwrap_err().to_string();
+    assert!(error.contains("remove those, or `agent`"), "{error}");
+    let (_folder, path) = folder_with("cluster = \"home\"\n");
+    let error = Context::load(&path).unwrap_err().to_string();
+    assert!(error.contains("`endpoints` is missing"), "{error}");
+}
+
+#[test]
+fn an_unknown_field_is_rejected_by_name() {
+    let (_folder, path) = folder_with(&(good() + "kay = \"x\"\n"));
+    let error = Context::load(&path).unwrap_err().to_string();
+    assert!(error.contains("kay"), "{error}");
+}
