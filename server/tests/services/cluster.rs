@@ -215,11 +215,12 @@ async fn health_and_reflection_are_public_and_peer_methods_are_not() {
     let check = HealthCheckRequest {
         service: "holdfast.v1.Kv".to_owned(),
     };
-    let status = health.check(check).await.unwrap().into_inner().status();
-    assert_eq!(
-        status,
-        tonic_health::pb::health_check_response::ServingStatus::Serving
-    );
+    let mut states = health.watch(check).await.unwrap().into_inner();
+    let serving = tonic_health::pb::health_check_response::ServingStatus::Serving;
+    let serves = async { while states.message().await.unwrap().unwrap().status() != serving {} };
+    tokio::time::timeout(crate::nodes::PATIENCE, serves)
+        .await
+        .unwrap();
     assert!(!DESCRIPTORS.is_empty());
     let mut peer = holdfast_proto::peer::v1::node_client::NodeClient::new(node.channel());
     let refused = peer

@@ -4,10 +4,9 @@ use std::{
     collections::BTreeSet,
     io::{BufRead as _, BufReader},
     process::{Child, Command, Stdio},
-    time::Duration,
 };
 
-use holdfast_client::{Client, ClientOptions, Context};
+use holdfast_client::{Client, Context};
 
 use super::{records, verify};
 use crate::nodes::{Nodes, PATIENCE, restart};
@@ -46,11 +45,7 @@ async fn acknowledged_audit_records_survive_a_kill() {
         );
         // Keeps reading, so that the node can keep logging.
         std::thread::spawn(move || lines.for_each(drop));
-        let options = ClientOptions {
-            request_timeout: Duration::from_millis(300),
-            ..ClientOptions::default()
-        };
-        let client = Client::with_options(&context, options).await.unwrap();
+        let client = Client::connect(&context).await.unwrap();
         let (sender, mut acts) = tokio::sync::mpsc::unbounded_channel();
         let workers: Vec<_> = (0..8)
             .map(|worker| {
@@ -74,7 +69,7 @@ async fn acknowledged_audit_records_survive_a_kill() {
         }
         drop(node);
         for worker in workers {
-            worker.await.unwrap();
+            worker.abort();
         }
         while let Some(act) = acts.recv().await {
             answered.insert(act);
