@@ -3,7 +3,7 @@
 use std::{error::Error as _, fmt};
 
 use holdfast_proto::Revision;
-use tonic::{Code, Status};
+use tonic::{Code, Status, metadata::MetadataValue};
 
 /// The metadata key of the reason.
 pub(crate) const REASON: &str = "holdfast-reason";
@@ -170,6 +170,15 @@ pub(crate) fn classify(status: &Status) -> FailureClass {
         Code::Unauthenticated => FailureClass::Untrusted,
         _ => FailureClass::Final,
     }
+}
+
+/// For requests that a server records first and then waits for: they continue after the deadline.
+pub(crate) fn deadline_as_unknown(mut status: Status) -> Status {
+    if Reason::of(&status) == Reason::Deadline {
+        let unknown = MetadataValue::from_static("unknown_outcome");
+        status.metadata_mut().insert(REASON, unknown);
+    }
+    status
 }
 
 /// Classifies a failure to connect. `None`: the connection was established.

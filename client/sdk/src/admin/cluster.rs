@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::TryFutureExt as _;
 use holdfast_proto::{NodeId, Timestamp, v1};
 
 use crate::{
@@ -11,7 +12,7 @@ use crate::{
         rotation::{ClusterCa, Removed, Rotation},
     },
     error::Failure,
-    reason::{FailureClass, describe},
+    reason::{FailureClass, deadline_as_unknown, describe},
     transport::{attempt::Attempt, call::CallResponse, node::Node},
 };
 
@@ -461,6 +462,7 @@ impl ClusterClient {
         let mut call = self.client.write_call();
         call.attempt_timeout = call.timeout;
         call.hedge = false;
+        let attempt = |next| attempt(next).map_err(deadline_as_unknown);
         Ok(self.client.call(call, attempt).await?)
     }
 }
