@@ -112,6 +112,44 @@ mod tests {
     }
 
     #[test]
+    fn every_noun_has_list_and_show() {
+        let program = Arguments::command();
+        let nouns = program
+            .get_subcommands()
+            .filter(|noun| noun.has_subcommands());
+        for noun in nouns.chain([&program]) {
+            for verb in ["list", "show"] {
+                assert!(noun.find_subcommand(verb).is_some(), "{noun} lacks {verb}");
+            }
+        }
+    }
+
+    #[test]
+    fn prefixes_written_files_and_lifetimes_have_one_spelling() {
+        let program = Arguments::command();
+        let mut commands = vec![&program];
+        while let Some(command) = commands.pop() {
+            commands.extend(command.get_subcommands());
+            let options = command
+                .get_arguments()
+                .filter_map(clap::Arg::get_long_and_visible_aliases);
+            let options: Vec<_> = options.flatten().collect();
+            for argument in command.get_arguments() {
+                let help = argument.get_help().unwrap().to_string();
+                let is_written =
+                    help.starts_with("File to create") || help.starts_with("File to write");
+                let spelling = match argument.get_long().unwrap_or(argument.get_id().as_str()) {
+                    "prefix" => "prefix",
+                    "valid" | "expires" | "for" => "ttl",
+                    _ if is_written => "out",
+                    _ => continue,
+                };
+                assert!(options.contains(&spelling), "{command} lacks --{spelling}");
+            }
+        }
+    }
+
+    #[test]
     fn global_options_are_accepted_before_and_after_the_command() {
         for line in [
             "kvctl --context c.toml -o json get a",
@@ -148,6 +186,12 @@ mod tests {
             "kvctl import f.reg --prefix p --dry-run",
             "kvctl export p --format env",
             "kvctl explain billing/timeout --node db7 --role db --role web",
+            "kvctl export --prefix p --format env --out f",
+            "kvctl rollout pause --prefix p",
+            "kvctl diff --prefix p 1 2",
+            "kvctl rollback --prefix p --to 1",
+            "kvctl certificate issue web --dns web --ttl 825d",
+            "kvctl fleet forget --prefix p",
             "kvctl fleet",
             "kvctl fleet billing/ --check --local",
             "kvctl fleet forget billing/ --identity web --instance i1 --set s --stale",
@@ -231,6 +275,16 @@ mod tests {
             ("kvctl import f", ErrorKind::MissingRequiredArgument),
             ("kvctl export p", ErrorKind::MissingRequiredArgument),
             ("kvctl export p --format csv", ErrorKind::ValueValidation),
+            (
+                "kvctl export --format env",
+                ErrorKind::MissingRequiredArgument,
+            ),
+            ("kvctl rollout revert", ErrorKind::MissingRequiredArgument),
+            ("kvctl list a --prefix b", ErrorKind::ArgumentConflict),
+            (
+                "kvctl alert rule a --reset --after 1s",
+                ErrorKind::ArgumentConflict,
+            ),
             ("kvctl lock l", ErrorKind::MissingRequiredArgument),
             (
                 "kvctl override sign --prefix p --reason why f",

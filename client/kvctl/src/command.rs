@@ -36,6 +36,7 @@ use crate::{arguments::Arguments, error::CommandError, session::Session};
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Put(put::Put),
+    #[command(visible_alias = "show")]
     Get(get::Get),
     #[command(visible_alias = "ls")]
     List(list::List),

@@ -40,6 +40,10 @@ impl CommandError {
         Self::new(Exit::Usage, message)
     }
 
+    pub(crate) fn unknown(message: impl Into<String>) -> Self {
+        Self::new(Exit::Unknown, message)
+    }
+
     pub(crate) fn unreachable(message: impl Into<String>) -> Self {
         Self::new(Exit::Unreachable, message)
     }

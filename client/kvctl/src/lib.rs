@@ -4,6 +4,7 @@
 //! * `command`: the commands, grouped by subject. Each parses its arguments, calls the SDK and prints the
 //!   response; anything that the SDK can do belongs there.
 //! * `session`: from a context file to a connected client.
+//! * `selection`: the keys that a prefix selects.
 //! * `output`: results on standard output, messages on standard error.
 //! * `schemas`: what services expect of a key.
 //! * `renewal`: the certificate of the context in use.
@@ -30,6 +31,7 @@ mod progress;
 mod prompt;
 mod renewal;
 mod schemas;
+mod selection;
 mod session;
 
 use std::process::ExitCode;

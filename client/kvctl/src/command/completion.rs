@@ -48,7 +48,7 @@ pub fn complete_for_shell() {
 fn with_keys(command: clap::Command) -> clap::Command {
     command
         .mut_args(|argument| match argument.get_id().as_str() {
-            "key" | "prefix" => argument.add(ArgValueCompleter::new(keys)),
+            "key" | "prefix" | "prefix_option" => argument.add(ArgValueCompleter::new(keys)),
             _ => argument,
         })
         .mut_subcommands(with_keys)

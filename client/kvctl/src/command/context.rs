@@ -17,6 +17,7 @@ pub(crate) struct ContextCommand {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Show the context file in use, its cluster and its addresses
+    #[command(visible_alias = "list")]
     Show,
     /// Write the addresses of all members into the context file
     ///

@@ -25,6 +25,7 @@ pub(crate) struct Secret {
 #[derive(Debug, Subcommand)]
 enum Action {
     Put(put::Put),
+    #[command(visible_alias = "show")]
     Get(get::Get),
     List(list::List),
     History(history::History),

@@ -2,6 +2,8 @@
 
 use holdfast_client::{Consistency, Expected, Key, Revision};
 
+use crate::error::CommandError;
+
 pub(crate) fn parse_key(text: &str) -> Result<Key, String> {
     Key::try_from(text).map_err(|error| error.to_string())
 }
@@ -37,4 +39,23 @@ pub(crate) fn consistency(local: bool) -> Consistency {
         true => Consistency::Local,
         false => Consistency::Linearizable,
     }
+}
+
+/// For `NOUN list [NAME]`: all items, or those with the name, which must exist.
+pub(crate) fn only_named<T>(
+    noun: &str,
+    mut items: Vec<T>,
+    name: Option<&str>,
+    name_of: impl Fn(&T) -> &str,
+) -> Result<Vec<T>, CommandError> {
+    let Some(name) = name else {
+        return Ok(items);
+    };
+    items.retain(|item| name_of(item) == name);
+    if items.is_empty() {
+        return Err(CommandError::failed(format!(
+            "{name} was not found; `kvctl {noun} list` shows what exists"
+        )));
+    }
+    Ok(items)
 }

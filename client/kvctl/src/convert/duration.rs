@@ -4,6 +4,11 @@ use std::time::Duration;
 
 /// Parses `500ms`, `10s`, `5m`, `2h` or `7d`.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+    parse_up_to(text, 365)
+}
+
+/// Like [`parse`], with another limit than a year.
+pub(crate) fn parse_up_to(text: &str, days: u64) -> Result<Duration, String> {
     let digits = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
     let unit_ms = match &text[digits.len()..] {
         "ms" => 1,
@@ -17,18 +22,22 @@ pub(crate) fn parse(text: &str) -> Result<Duration, String> {
         .parse::<u64>()
         .ok()
         .and_then(|number| number.checked_mul(unit_ms))
-        .filter(|millis| *millis <= LONGEST_MS);
+        .filter(|millis| *millis <= days * 86_400_000);
     match millis {
         Some(millis) => Ok(Duration::from_millis(millis)),
         None => Err(format!(
-            "{digits:?} is not a whole number, or exceeds one year"
+            "{digits:?} is not a whole number, or exceeds {days} days"
         )),
     }
 }
 
 /// Like [`parse`], but rejects zero.
 pub(crate) fn parse_nonzero(text: &str) -> Result<Duration, String> {
-    match parse(text)? {
+    nonzero(parse(text)?)
+}
+
+pub(crate) fn nonzero(duration: Duration) -> Result<Duration, String> {
+    match duration {
         Duration::ZERO => Err("the duration must be longer than zero".to_owned()),
         duration => Ok(duration),
     }
@@ -45,9 +54,6 @@ pub(crate) fn show(duration: Duration) -> String {
         _ => format!("{}d {}h", seconds / 86_400, seconds % 86_400 / 3_600),
     }
 }
-
-/// One year.
-const LONGEST_MS: u64 = 365 * 86_400_000;
 
 #[cfg(test)]
 mod tests {

@@ -66,6 +66,14 @@ impl Help {
                     .extend(names.map(|name| (name.to_owned(), takes_value)));
             }
         }
+        // All options with an alias take a value.
+        let aliases = text.split("[alias").skip(1);
+        let aliases = aliases.filter_map(|rest| rest.split([':', ']']).nth(1));
+        for alias in aliases.flat_map(|list| list.split(',')).map(str::trim) {
+            if alias.starts_with("--") {
+                help.options.insert(alias.to_owned(), true);
+            }
+        }
         help.commands.remove("help");
         help
     }

@@ -4,7 +4,11 @@ use clap::Subcommand;
 use holdfast_client::Client;
 use serde_json::json;
 
-use crate::{convert::arguments::parse_identity, error::CommandError, session::Session};
+use crate::{
+    convert::arguments::{only_named, parse_identity},
+    error::CommandError,
+    session::Session,
+};
 
 /// Show or change the roles of identities
 #[derive(Debug, clap::Args)]
@@ -17,7 +21,12 @@ pub(crate) struct Grant {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Show all identities with their roles
-    List,
+    #[command(visible_alias = "show")]
+    List {
+        /// Only this identity [default: all]
+        #[arg(value_parser = parse_identity)]
+        identity: Option<String>,
+    },
     /// Add roles to an identity
     Add(Change),
     /// Remove roles from an identity; open connections lose them immediately
@@ -38,15 +47,16 @@ impl Grant {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
         match self.action {
-            Action::List => list(session, &client).await,
+            Action::List { identity } => list(session, &client, identity.as_deref()).await,
             Action::Add(change) => apply(session, &client, &change, true).await,
             Action::Remove(change) => apply(session, &client, &change, false).await,
         }
     }
 }
 
-async fn list(session: &Session, client: &Client) -> Result<(), CommandError> {
+async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<(), CommandError> {
     let grants = client.access().grants().await?;
+    let grants = only_named("grant", grants, name, |one| &one.identity)?;
     if session.is_json() {
         let grants = grants
             .iter()

@@ -7,7 +7,10 @@ use holdfast_client::{AccessIdentity, Client, Timestamp};
 use serde_json::{Value as Json, json};
 
 use crate::{
-    convert::{arguments::parse_identity, time},
+    convert::{
+        arguments::{only_named, parse_identity},
+        time,
+    },
     error::CommandError,
     prompt,
     session::Session,
@@ -24,7 +27,12 @@ pub(crate) struct Identity {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Show all identities and when their certificates were issued, expire or were revoked
-    List,
+    #[command(visible_alias = "show")]
+    List {
+        /// Only this identity [default: all]
+        #[arg(value_parser = parse_identity)]
+        identity: Option<String>,
+    },
     Issue(issue::Issue),
     /// Revoke an identity permanently: its certificates are rejected and its roles removed
     Revoke {
@@ -40,15 +48,18 @@ enum Action {
 impl Identity {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         match self.action {
-            Action::List => list(session, &session.connect().await?).await,
+            Action::List { identity } => {
+                list(session, &session.connect().await?, identity.as_deref()).await
+            }
             Action::Issue(command) => command.run(session).await,
             Action::Revoke { identity, yes } => revoke(session, &identity, yes).await,
         }
     }
 }
 
-async fn list(session: &Session, client: &Client) -> Result<(), CommandError> {
+async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<(), CommandError> {
     let identities = client.access().identities().await?;
+    let identities = only_named("identity", identities, name, |one| &one.identity)?;
     if session.is_json() {
         let identities: Vec<Json> = identities.iter().map(identity_json).collect();
         return session.output.json(&json!({ "identities": identities }));

@@ -4,7 +4,11 @@ use clap::Subcommand;
 use holdfast_client::{AccessRole, Client, Rule};
 use serde_json::{Value as Json, json};
 
-use crate::{convert::text::count, error::CommandError, session::Session};
+use crate::{
+    convert::{arguments::only_named, text::count},
+    error::CommandError,
+    session::Session,
+};
 
 /// Show and change roles: sets of access rules that `kvctl grant` gives to identities
 ///
@@ -23,7 +27,11 @@ pub(crate) struct Role {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Show all roles and their rules, built-in roles first
-    List,
+    #[command(visible_alias = "show")]
+    List {
+        /// Only this role [default: all]
+        name: Option<String>,
+    },
     /// Create a role, or replace its rules; takes effect immediately
     #[command(
         after_help = "kvctl role set app --allow read,write,delete:app/ --deny read:app/keys/"
@@ -49,7 +57,7 @@ impl Role {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
         match self.action {
-            Action::List => list(session, &client).await,
+            Action::List { name } => list(session, &client, name.as_deref()).await,
             Action::Set { name, allow, deny } => {
                 if allow.is_empty() && deny.is_empty() {
                     return Err(CommandError::usage(
@@ -70,8 +78,9 @@ impl Role {
     }
 }
 
-async fn list(session: &Session, client: &Client) -> Result<(), CommandError> {
+async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<(), CommandError> {
     let roles = client.access().roles().await?;
+    let roles = only_named("role", roles, name, |one| &one.name)?;
     if session.is_json() {
         let roles: Vec<Json> = roles.iter().map(role_json).collect();
         return session.output.json(&json!({ "roles": roles }));

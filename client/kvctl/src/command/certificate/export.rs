@@ -31,6 +31,7 @@ pub(crate) struct Export {
 
     /// File to create, readable only by you [default: standard output]
     #[arg(long, value_name = "FILE")]
+    #[arg(visible_alias = "out")]
     file: Option<PathBuf>,
 
     /// Reason for the audit log

@@ -19,7 +19,8 @@ pub(crate) struct Issue {
     subject: Subject,
 
     /// Validity of each certificate: 10s to 825d [default: 90d]
-    #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero)]
+    #[arg(long, value_name = "TIME", value_parser = parse_validity)]
+    #[arg(visible_alias = "ttl")]
     valid: Option<Duration>,
 }
 
@@ -134,4 +135,8 @@ impl Renew {
         let renewed = client.certificates().renew(&self.name, &self.note).await?;
         written(session, &self.name, &renewed)
     }
+}
+
+fn parse_validity(text: &str) -> Result<Duration, String> {
+    duration::nonzero(duration::parse_up_to(text, 825)?)
 }

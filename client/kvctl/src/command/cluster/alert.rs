@@ -10,7 +10,11 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use holdfast_client::{AlertError, AlertsClient, ReceiverName};
 use serde_json::json;
 
-use crate::{convert::time, error::CommandError, session::Session};
+use crate::{
+    convert::{arguments::only_named, time},
+    error::CommandError,
+    session::Session,
+};
 
 /// Notify people of findings by webhook, chat, e-mail or a command
 #[derive(Debug, clap::Args)]
@@ -25,7 +29,11 @@ enum Action {
     Rule(rule::Rule),
     Silence(silence::Silence),
     /// List the receivers with their rules and last deliveries
-    List,
+    #[command(visible_alias = "show")]
+    List {
+        /// Only this receiver [default: all]
+        name: Option<String>,
+    },
     /// Send a test notification from each node; exits with 1 unless all are delivered
     Test {
         /// Name of the receiver [default: all]
@@ -44,7 +52,7 @@ impl Alert {
             Action::Set(set) => set.run(session).await?,
             Action::Rule(rule) => rule.run(session).await?,
             Action::Silence(silence) => silence.run(session).await?,
-            Action::List => list(session).await?,
+            Action::List { name } => list(session, name.as_deref()).await?,
             Action::Test { name } => return test(session, name).await,
             Action::Remove { name } => {
                 session.connect().await?.alerts().remove(&name).await?;
@@ -55,8 +63,9 @@ impl Alert {
     }
 }
 
-async fn list(session: &Session) -> Result<(), CommandError> {
+async fn list(session: &Session, name: Option<&str>) -> Result<(), CommandError> {
     let receivers = session.connect().await?.alerts().list().await?;
+    let receivers = only_named("alert", receivers, name, |one| &one.name)?;
     if session.is_json() {
         let each = receivers.iter().map(|receiver| {
             json!({

@@ -19,6 +19,7 @@ pub(crate) struct Audit {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    #[command(visible_aliases = ["list", "show"])]
     Tail(tail::Tail),
     Verify(verify::Verify),
 }

@@ -29,6 +29,7 @@ pub(crate) struct Backup {
 #[derive(Debug, Subcommand)]
 enum Action {
     Create(create::Create),
+    #[command(visible_alias = "show")]
     List(list::List),
     Verify(verify::Verify),
     Drill(verify::Drill),

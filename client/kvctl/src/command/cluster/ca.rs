@@ -18,6 +18,7 @@ pub(crate) struct Ca {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    #[command(visible_alias = "list")]
     Show(show::Show),
     Replace(replace::Replace),
 }

@@ -30,7 +30,7 @@ pub(crate) async fn resolve_for_removal(
     .ok_or_else(|| CommandError::failed(format!("no member is named {named}")))
 }
 
-fn find(members: &[Member], named: &str) -> Result<NodeId, CommandError> {
+pub(super) fn find(members: &[Member], named: &str) -> Result<NodeId, CommandError> {
     let by_name = members.iter().find(|member| member.name == named);
     let by_id = || {
         members

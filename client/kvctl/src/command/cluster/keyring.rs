@@ -23,6 +23,7 @@ pub(crate) struct Keyring {
 enum Action {
     InitRecovery(init_recovery::InitRecovery),
     VerifyRecovery(verify_recovery::VerifyRecovery),
+    #[command(visible_aliases = ["list", "show"])]
     Status(status::Status),
     Rotate(rotate::Rotate),
 }

@@ -6,10 +6,10 @@ mod removal;
 use std::time::Duration;
 
 use clap::{Subcommand, ValueEnum};
-use holdfast_client::{Client, Member as Node, NodeId, Role};
+use holdfast_client::{Client, Member as Node, NodeId, Role, WriteError};
 use serde_json::{Value as Json, json};
 
-use super::find_member::resolve;
+use super::find_member::{find, resolve};
 use crate::{
     arguments::Format,
     command::context,
@@ -29,7 +29,11 @@ pub(crate) struct Member {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Show the members with their roles and addresses
-    List,
+    #[command(visible_alias = "show")]
+    List {
+        /// Only the member with this name or id [default: all]
+        member: Option<String>,
+    },
     /// Create a token with which one new node can join; pass it to `kvd join`
     Token {
         /// Name that the new node must have [default: any]
@@ -87,7 +91,7 @@ impl Member {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
         match self.action {
-            Action::List => list(session, &client).await,
+            Action::List { member } => list(session, &client, member.as_deref()).await,
             Action::Token { name, role, ttl } => {
                 let role = match role {
                     NewRole::Voter => Role::Voter,
@@ -98,7 +102,8 @@ impl Member {
             }
             Action::Promote { member } => {
                 let id = resolve(&client, &member).await?;
-                client.cluster().promote(id).await?;
+                let promoted = client.cluster().promote(id).await;
+                promoted.map_err(|error| not_promoted(&member, error))?;
                 changed(
                     session,
                     &json!({ "id": id.0 }),
@@ -134,6 +139,17 @@ impl Member {
     }
 }
 
+fn not_promoted(member: &str, error: WriteError) -> CommandError {
+    match error {
+        WriteError::Unknown { waited, last } => CommandError::unknown(format!(
+            "the promotion of {member} did not complete within {} (last: {last}); it may still do so: check that \
+             {member} is running, then repeat the command",
+            duration::show(waited)
+        )),
+        error => error.into(),
+    }
+}
+
 /// The member's name, or its id if it has left.
 async fn name_of(client: &Client, id: NodeId) -> Result<String, CommandError> {
     let members = client.cluster().member_list().await?.members;
@@ -149,9 +165,13 @@ fn changed(session: &Session, json: &Json, message: String) -> Result<(), Comman
     Ok(())
 }
 
-async fn list(session: &Session, client: &Client) -> Result<(), CommandError> {
-    let members = client.cluster().member_list().await?;
+async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<(), CommandError> {
+    let mut members = client.cluster().member_list().await?;
     context::learn(session, &members.members);
+    if let Some(name) = name {
+        let id = find(&members.members, name)?;
+        members.members.retain(|member| member.id == id);
+    }
     if session.is_json() {
         return session.output.json(&json!({
             "leader": members.leader.map(|leader| leader.0),

@@ -9,21 +9,36 @@ use clap::Subcommand;
 use holdfast_client::{Client, FleetEntry, Standing};
 use serde_json::json;
 
-use crate::{convert::arguments::consistency, error::CommandError, session::Session};
+use crate::{
+    convert::{
+        arguments::consistency,
+        prefix::{self, PrefixArgument},
+    },
+    error::CommandError,
+    session::Session,
+};
 
 /// Show which revision of their configuration services use, and why some do not use the newest
 ///
 /// Problems are listed first. Services report every minute; one that has not reported for three minutes is
 /// stale. Reports are kept for 30 days.
 #[derive(Debug, clap::Args)]
-#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Fleet {
     #[command(subcommand)]
     action: Option<Action>,
 
-    /// Show only configurations and sets of files with this prefix [default: all]
-    #[arg(default_value = "", hide_default_value = true)]
-    prefix: String,
+    #[command(flatten)]
+    list: List,
+}
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::optional("Show only configurations and sets of files with this prefix [default: all]")
+))]
+struct List {
+    #[command(flatten)]
+    prefix: PrefixArgument,
 
     /// Exit with 1 unless there are reports and all of them show the newest revision, without overrides and
     /// problems
@@ -37,6 +52,9 @@ pub(crate) struct Fleet {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    /// Show the reports; the same as without a command
+    #[command(visible_alias = "show")]
+    List(List),
     Forget(forget::Forget),
     /// Accept the cluster's state after all nodes have returned to snapshots
     ///
@@ -47,19 +65,32 @@ enum Action {
 
 impl Fleet {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
-        let client = session.connect().await?;
-        if let Some(action) = self.action {
-            match action {
-                Action::Forget(forget) => forget.run(session, &client).await?,
-                Action::AcceptRevert => accept_revert(session, &client).await?,
-            }
-            return Ok(ExitCode::SUCCESS);
+        let Some(action) = self.action else {
+            return self.list.run(session).await;
+        };
+        // Not clap's `args_conflicts_with_subcommands`, which takes `list` for a prefix in `fleet -o json list`.
+        if self.list != List::default() {
+            return Err(CommandError::usage(
+                "write the prefix and the options after the command, as in `kvctl fleet list PREFIX --check`",
+            ));
         }
-        let fleet = client.fleet();
+        match action {
+            Action::List(list) => return list.run(session).await,
+            Action::Forget(forget) => forget.run(session, &session.connect().await?).await?,
+            Action::AcceptRevert => accept_revert(session, &session.connect().await?).await?,
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+impl List {
+    async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
+        let prefix = self.prefix.beginning();
+        let fleet = session.connect().await?.fleet();
         let fleet = fleet
-            .list_with(self.prefix.clone(), consistency(self.local))
+            .list_with(prefix.to_owned(), consistency(self.local))
             .await?;
-        show::show(session, &self.prefix, &fleet)?;
+        show::show(session, prefix, &fleet)?;
         let is_current = |entry: &FleetEntry| entry.standing() == Standing::Applied;
         let all_current = !fleet.entries.is_empty() && fleet.entries.iter().all(is_current);
         Ok(match self.check && !all_current {

@@ -31,6 +31,8 @@ pub(crate) struct Overrides {
 enum Action {
     Sign(sign::Sign),
     Show(show::Show),
+    /// List the instances that report an override in use
+    List,
 }
 
 impl Overrides {
@@ -38,8 +40,21 @@ impl Overrides {
         match self.action {
             Action::Sign(command) => command.run(session).await,
             Action::Show(command) => command.run(session),
+            Action::List => list(session).await.map(|()| ExitCode::SUCCESS),
         }
     }
+}
+
+async fn list(session: &Session) -> Result<(), CommandError> {
+    let mut fleet = session.connect().await?.fleet().list("").await?;
+    fleet
+        .entries
+        .retain(|entry| entry.report.override_in_use.is_some());
+    if fleet.entries.is_empty() && !session.is_json() {
+        session.output.info("no instance reports an override");
+        return Ok(());
+    }
+    super::fleet::show::show(session, "", &fleet)
 }
 
 /// Everything except the values.

@@ -6,7 +6,11 @@ mod status;
 use clap::Subcommand;
 use holdfast_client::RolloutError;
 
-use crate::{error::CommandError, session::Session};
+use crate::{
+    convert::prefix::{self, PrefixArgument},
+    error::CommandError,
+    session::Session,
+};
 
 /// Give new values to a few instances of a service first, and return to the old ones if there is a problem
 ///
@@ -22,6 +26,7 @@ pub(crate) struct Rollout {
 #[derive(Debug, Subcommand)]
 enum Action {
     Start(start::Start),
+    #[command(visible_aliases = ["list", "show"])]
     Status(status::Status),
     /// Begin no further step. Problems still revert the rollout
     Pause(Named),
@@ -32,9 +37,10 @@ enum Action {
 }
 
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("prefix", prefix::required("Prefix of the rollout")))]
 struct Named {
-    /// Prefix of the rollout
-    prefix: String,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 }
 
 impl Rollout {
@@ -44,25 +50,26 @@ impl Rollout {
             Action::Start(command) => return command.run(session, &client).await,
             Action::Status(command) => return command.run(session, &client).await,
             Action::Pause(Named { prefix }) => {
-                client.rollouts().pause(&prefix).await?;
+                client.rollouts().pause(prefix.as_str()).await?;
                 (prefix, "paused")
             }
             Action::Resume(Named { prefix }) => {
-                client.rollouts().resume(&prefix).await?;
+                client.rollouts().resume(prefix.as_str()).await?;
                 (prefix, "continued")
             }
             Action::Revert(Named { prefix }) => {
                 let reason = "reverted by an operator";
-                client.rollouts().revert(&prefix, reason).await?;
+                client.rollouts().revert(prefix.as_str(), reason).await?;
                 (prefix, "reverted")
             }
         };
         if session.is_json() {
-            return status::show_one(session, &client, &prefix).await;
+            return status::show_one(session, &client, prefix.as_str()).await;
         }
-        session
-            .output
-            .info(format_args!("the rollout for {prefix} was {done}"));
+        session.output.info(format_args!(
+            "the rollout for {} was {done}",
+            prefix.as_str()
+        ));
         Ok(())
     }
 }

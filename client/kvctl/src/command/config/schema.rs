@@ -22,6 +22,7 @@ pub(crate) struct Schema {
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    #[command(visible_alias = "list")]
     Show(show::Show),
     Check(check::Check),
     Publish(publish::Publish),

@@ -11,6 +11,7 @@ use crate::{
         text::count,
     },
     error::CommandError,
+    selection::Selection,
     session::Session,
 };
 
@@ -64,6 +65,10 @@ impl Delete {
             ..DeleteOptions::default()
         };
         let client = session.connect_to_write(self.force).await?;
+        if let Some(prefix) = &self.prefix {
+            let selection = Selection::new(&client, &session.output, prefix);
+            selection.warn_if_left_out().await;
+        }
         if self.dry_run {
             return show_keys(session, &client, range).await;
         }

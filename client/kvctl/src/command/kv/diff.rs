@@ -15,6 +15,7 @@ use crate::{
     },
     error::CommandError,
     output::{BAD, GOOD, Output, STRONG},
+    selection::Selection,
     session::Session,
 };
 
@@ -33,7 +34,7 @@ pub(crate) struct Diff {
     #[arg(value_parser = parse_revision)]
     to: Option<Revision>,
 
-    /// Compare all keys below KEY/, or with KEY* all that begin with it
+    /// Also compare the keys below KEY/, or with KEY* all that begin with it
     #[arg(long)]
     prefix: bool,
 }
@@ -41,16 +42,20 @@ pub(crate) struct Diff {
 impl Diff {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let range = match self.prefix {
-            true => Prefix::of_key(&self.key).range(),
-            false => KeyRange::single(&self.key),
-        };
         let (from, to) = match (self.from, self.to) {
             (Some(from), to) => (from, to),
             (None, _) => (self.version_before(&client).await?, None),
         };
-        let diff = client.diff(range, from, to).await?;
         let output = &session.output;
+        let prefix = Prefix::of_key(&self.key);
+        let diff = match self.prefix {
+            true => {
+                Selection::new(&client, output, &prefix)
+                    .diff(from, to)
+                    .await?
+            }
+            false => client.diff(KeyRange::single(&self.key), from, to).await?,
+        };
         match output.format {
             Format::Json => output.json(&json!({
                 "from": diff.from,

@@ -9,7 +9,11 @@ use holdfast_client::{
 };
 
 use crate::{
-    convert::{arguments::parse_revision, text::count},
+    convert::{
+        arguments::parse_revision,
+        prefix::{self, PrefixArgument},
+        text::count,
+    },
     error::CommandError,
     session::Session,
 };
@@ -19,9 +23,13 @@ use crate::{
 /// Keys in the file are relative to the prefix. Secrets are left out, with a warning. The export fails if
 /// the format cannot represent a key or value.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::required("Prefix of the keys; a missing trailing / is added. '' exports every key")
+))]
 pub(crate) struct Export {
-    /// Prefix of the keys; a missing trailing / is added. '' exports every key
-    prefix: String,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 
     /// File format: json, yaml, toml, env, properties, ini or reg
     #[arg(long)]
@@ -29,6 +37,7 @@ pub(crate) struct Export {
 
     /// File to write [default: standard output]
     #[arg(long, value_name = "FILE")]
+    #[arg(visible_alias = "out")]
     file: Option<PathBuf>,
 
     /// Export the keys as of this revision [default: the newest]
@@ -38,7 +47,7 @@ pub(crate) struct Export {
 
 impl Export {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        let prefix = import_prefix(&self.prefix);
+        let prefix = import_prefix(self.prefix.as_str());
         let client = session.connect().await?;
         let mut options = RangeOptions {
             revision: self.revision,

@@ -8,19 +8,25 @@ use crate::{
     convert::{
         arguments::{consistency, parse_revision},
         entry::{self, type_and_value},
-        prefix::Prefix,
+        prefix::{self, PrefixArgument},
         text::count,
     },
     error::CommandError,
+    selection::Selection,
     session::Session,
 };
 
 /// List keys and their values
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::optional(
+        "A key and those below it; PREFIX* selects all that begin with it [default: all]"
+    )
+))]
 pub(crate) struct List {
-    /// List only keys below this prefix, or with PREFIX* all that begin with it [default: all]
-    #[arg(default_value = "", hide_default_value = true)]
-    prefix: Prefix,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 
     /// List the keys without their values
     #[arg(long)]
@@ -42,7 +48,7 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let range = self.prefix.range();
+        let prefix = self.prefix.keys();
         let options = RangeOptions {
             limit: self.limit.unwrap_or(0),
             keys_only: self.keys,
@@ -50,10 +56,8 @@ impl List {
             consistency: consistency(self.local),
             ..RangeOptions::default()
         };
-        let page = match self.limit {
-            Some(_) => client.range(range, options).await?,
-            None => client.range_all(range, options).await?,
-        };
+        let selection = Selection::new(&client, &session.output, &prefix);
+        let page = selection.read(options).await?;
         session.warn_if_stale(page.origin, page.age);
         self.show(session, &page)
     }
@@ -70,9 +74,10 @@ impl List {
             }));
         }
         if entries.is_empty() {
-            let what = match self.prefix.is_empty() {
+            let prefix = self.prefix.keys();
+            let what = match prefix.is_empty() {
                 true => "there are no keys".to_owned(),
-                false => format!("no keys match {}", self.prefix),
+                false => format!("no keys match {prefix}"),
             };
             output.info(format_args!("{what} at revision {}", page.revision));
             return Ok(());

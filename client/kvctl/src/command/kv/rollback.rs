@@ -12,6 +12,7 @@ use crate::{
         text::count,
     },
     error::CommandError,
+    selection::Selection,
     session::Session,
 };
 
@@ -45,8 +46,9 @@ pub(crate) struct Rollback {
 
 impl Rollback {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let prefix = Prefix::of_key(&self.key);
         let range = match self.prefix {
-            true => Prefix::of_key(&self.key).range(),
+            true => prefix.range(),
             false => KeyRange::single(&self.key),
         };
         let to = self.to;
@@ -55,6 +57,10 @@ impl Rollback {
             .clone()
             .unwrap_or_else(|| format!("rolled back to revision {to}"));
         let client = session.connect_to_write(self.force).await?;
+        if self.prefix {
+            let selection = Selection::new(&client, &session.output, &prefix);
+            selection.warn_if_left_out().await;
+        }
         if self.dry_run {
             return show_changes(session, &client, range, to).await;
         }

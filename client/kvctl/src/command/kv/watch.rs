@@ -2,10 +2,11 @@
 
 use std::{
     io::Write as _,
+    pin::pin,
     time::{Duration, Instant},
 };
 
-use holdfast_client::{EventKind, Revision, WatchEvent, WatchItem, WatchOptions};
+use holdfast_client::{EventKind, Revision, WatchError, WatchEvent, WatchItem, WatchOptions};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -14,12 +15,13 @@ use crate::{
     convert::{
         arguments::parse_revision,
         duration, entry,
-        prefix::Prefix,
+        prefix::{self, Prefix, PrefixArgument},
         text::{count, escape},
         time, value,
     },
     error::CommandError,
     output::{BAD, FAINT, GOOD, Output, STRONG},
+    selection::Selection,
     session::Session,
 };
 
@@ -27,10 +29,15 @@ use crate::{
 ///
 /// Continues after connection losses without gaps and duplicates.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::optional(
+        "A key and those below it; PREFIX* selects all that begin with it [default: all]"
+    )
+))]
 pub(crate) struct Watch {
-    /// Watch only keys below this prefix, or with PREFIX* all that begin with it [default: all]
-    #[arg(default_value = "", hide_default_value = true)]
-    prefix: Prefix,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 
     /// First revision to show [default: the next one]
     #[arg(long, value_name = "REVISION", value_parser = parse_revision)]
@@ -48,11 +55,17 @@ impl Watch {
             from: self.from,
             ..WatchOptions::default()
         };
-        let mut watch = client.watch(self.prefix.range(), options);
-        let mut view = View::new(&session.output, &self.prefix);
+        let prefix = self.prefix.keys();
+        // One watch, so that the changes of the key and the folder are in order.
+        let mut watch = client.watch(prefix.enclosing_range(), options.clone());
+        let mut key = prefix.key();
+        let selection = Selection::new(&client, &session.output, &prefix);
+        // Beside the watch, which needs no quorum and must not start later.
+        let mut advice = pin!(selection.warn_if_empty());
+        let mut is_advised = false;
+        let mut view = View::new(&session.output, &prefix);
         let mut signals = StopSignals::listen()?;
         let mut redraw = tokio::time::interval(REDRAW);
-        view.draw();
         while self.count.is_none_or(|limit| view.changes < limit) {
             tokio::select! {
                 item = watch.next() => match item {
@@ -65,13 +78,24 @@ impl Watch {
                     }
                     Err(error) => {
                         view.clear();
-                        return Err(error.into());
+                        let is_denied = matches!(error, WatchError::Denied { .. });
+                        let Some(key) = key.take().filter(|_| is_denied && view.revision == 0) else {
+                            return Err(error.into());
+                        };
+                        session.output.warn(format_args!(
+                            "you may not read all keys from {key} to {key}/; watching only those below {key}/"
+                        ));
+                        watch = client.watch(prefix.range(), options.clone());
                     }
                 },
+                () = &mut advice, if !is_advised => is_advised = true,
                 _ = redraw.tick() => {}
                 () = signals.next() => break,
             }
-            view.draw();
+            // The advice would continue the status line.
+            if is_advised {
+                view.draw();
+            }
         }
         view.clear();
         Ok(())
@@ -79,7 +103,11 @@ impl Watch {
 
     fn handle(&self, view: &mut View<'_>, item: WatchItem) -> Result<(), CommandError> {
         match item {
-            WatchItem::Events { revision, events } => {
+            WatchItem::Events {
+                revision,
+                mut events,
+            } => {
+                events.retain(|event| view.prefix.contains(&event.entry.key));
                 view.revision = revision;
                 let remaining = self.count.map_or(u64::MAX, |limit| limit - view.changes);
                 let remaining = usize::try_from(remaining).unwrap_or(usize::MAX);
@@ -93,7 +121,11 @@ impl Watch {
                 view.revision = revision;
                 Ok(())
             }
-            WatchItem::Reset { revision, entries } => {
+            WatchItem::Reset {
+                revision,
+                mut entries,
+            } => {
+                entries.retain(|entry| view.prefix.contains(&entry.key));
                 view.revision = revision;
                 let json = || {
                     json!({
@@ -110,7 +142,7 @@ impl Watch {
                         view.output.warn(format_args!(
                             "the changes before revision {revision} were compacted or reverted; {keys} exist now, \
                              see `kvctl list {}`",
-                            self.prefix
+                            view.prefix
                         ));
                         Ok(())
                     }

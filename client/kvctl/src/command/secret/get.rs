@@ -47,6 +47,7 @@ pub(crate) struct Get {
 
     /// File to create, readable only by you [default: standard output]
     #[arg(long, value_name = "FILE")]
+    #[arg(visible_alias = "out")]
     file: Option<PathBuf>,
 
     /// Print binary data to a terminal

@@ -6,24 +6,35 @@ use holdfast_client::{Entry, RangeOptions, Timestamp};
 use serde_json::{Value as Json, json};
 
 use crate::{
-    convert::{duration, entry, prefix::Prefix, text::count},
+    convert::{
+        duration, entry,
+        prefix::{self, PrefixArgument},
+        text::count,
+    },
     error::CommandError,
+    selection::Selection,
     session::Session,
 };
 
 /// List secrets with version, age and author, without opening them
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::optional(
+        "A key and those below it; PREFIX* selects all that begin with it [default: all]"
+    )
+))]
 pub(crate) struct List {
-    /// List only secrets below this prefix, or with PREFIX* all that begin with it [default: all]
-    #[arg(default_value = "", hide_default_value = true)]
-    prefix: Prefix,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 }
 
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let range = self.prefix.range();
-        let page = client.range_all(range, RangeOptions::default()).await?;
+        let prefix = self.prefix.keys();
+        let selection = Selection::new(&client, &session.output, &prefix);
+        let page = selection.read(RangeOptions::default()).await?;
         let secrets: Vec<&Entry> = page.entries.iter().filter(|one| one.is_secret()).collect();
         let output = &session.output;
         if session.is_json() {
@@ -34,9 +45,9 @@ impl List {
             }));
         }
         if secrets.is_empty() {
-            let what = match self.prefix.is_empty() {
+            let what = match prefix.is_empty() {
                 true => "there are no secrets".to_owned(),
-                false => format!("no secrets match {}", self.prefix),
+                false => format!("no secrets match {prefix}"),
             };
             output.info(format_args!("{what} at revision {}", page.revision));
             return Ok(());

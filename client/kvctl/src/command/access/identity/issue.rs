@@ -32,6 +32,7 @@ pub(crate) struct Issue {
     role: Vec<String>,
     /// Validity of the certificate
     #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "365d")]
+    #[arg(visible_alias = "ttl")]
     valid: Duration,
     /// Folder to create for the context file, certificates and key [default: the identity's name]
     #[arg(long, value_name = "FOLDER")]

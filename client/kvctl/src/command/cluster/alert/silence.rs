@@ -17,6 +17,7 @@ pub(super) struct Silence {
     /// How long from now, such as 2h; at most 30d
     #[arg(long = "for", value_name = "TIME", value_parser = duration::parse)]
     #[arg(required_unless_present = "end")]
+    #[arg(visible_alias = "ttl")]
     length: Option<Duration>,
 
     /// End the silence now

@@ -4,19 +4,23 @@ use serde_json::json;
 
 use super::backup_json;
 use crate::{
-    convert::{text::size, time},
+    convert::{arguments::only_named, text::size, time},
     error::CommandError,
     session::Session,
 };
 
 /// List the backups of all members, newest first
 #[derive(Debug, clap::Args)]
-pub(crate) struct List {}
+pub(crate) struct List {
+    /// Only this backup [default: all]
+    name: Option<String>,
+}
 
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let all = client.backups().list().await?;
+        let mut all = client.backups().list().await?;
+        all.backups = only_named("backup", all.backups, self.name.as_deref(), |one| &one.name)?;
         if session.is_json() {
             return session.output.json(&json!({
                 "backups": all.backups.iter().map(backup_json).collect::<Vec<_>>(),

@@ -4,7 +4,11 @@ use holdfast_client::{Client, ForgetOptions};
 use serde_json::json;
 
 use crate::{
-    convert::{arguments::parse_identity, text::count},
+    convert::{
+        arguments::parse_identity,
+        prefix::{self, PrefixArgument},
+        text::count,
+    },
     error::CommandError,
     session::Session,
 };
@@ -13,10 +17,17 @@ use crate::{
 ///
 /// A service that still runs reports again within a minute.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::optional("Only reports on configurations with this prefix")
+))]
+#[command(group(
+    clap::ArgGroup::new("which").required(true).multiple(true)
+        .args(["prefix", "prefix_option", "identity", "instance", "stale"])
+))]
 pub(crate) struct Forget {
-    /// Only reports on configurations with this prefix
-    #[arg(required_unless_present_any = ["identity", "instance", "stale"], default_value = "", hide_default_value = true)]
-    prefix: String,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 
     /// Only reports of this identity
     #[arg(long, value_name = "IDENTITY", value_parser = parse_identity)]
@@ -43,7 +54,10 @@ impl Forget {
             set: self.set,
             stale: self.stale,
         };
-        let forgotten = client.fleet().forget(self.prefix, options).await?;
+        let forgotten = client
+            .fleet()
+            .forget(self.prefix.as_str().to_owned(), options)
+            .await?;
         if session.is_json() {
             return session.output.json(&json!({ "forgotten": forgotten }));
         }

@@ -16,7 +16,11 @@ use crate::{
     session::Session,
 };
 
-pub(super) fn show(session: &Session, prefix: &str, fleet: &Fleet) -> Result<(), CommandError> {
+pub(in crate::command) fn show(
+    session: &Session,
+    prefix: &str,
+    fleet: &Fleet,
+) -> Result<(), CommandError> {
     let output = &session.output;
     if session.is_json() {
         return output.json(&fleet_json(fleet));

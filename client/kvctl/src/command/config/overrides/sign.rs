@@ -41,6 +41,7 @@ pub(crate) struct Sign {
 
     /// Time until the override expires: at most 24h
     #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero)]
+    #[arg(visible_alias = "ttl")]
     expires: Duration,
 
     /// Reason, shown wherever the override is reported

@@ -9,7 +9,11 @@ use holdfast_client::{
 
 use crate::{
     command::kv::import::source,
-    convert::{duration, text::count},
+    convert::{
+        duration,
+        prefix::{self, PrefixArgument},
+        text::count,
+    },
     error::CommandError,
     schemas::Schemas,
     session::Session,
@@ -17,9 +21,13 @@ use crate::{
 
 /// Start a rollout of the parameters in a file
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::required("Prefix of the configuration, as the services name it")
+))]
 pub(super) struct Start {
-    /// Prefix of the configuration, as the services name it
-    prefix: String,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 
     /// File with the new values, as for `kvctl import`. Other keys stay as they are
     #[arg(long)]
@@ -50,7 +58,7 @@ impl Start {
     pub(super) async fn run(self, session: &Session, client: &Client) -> Result<(), CommandError> {
         let name = self.file.display();
         let content = source::read(&self.file, self.format, &ReadOptions::default())?;
-        let prefix = import_prefix(&self.prefix);
+        let prefix = import_prefix(self.prefix.as_str());
         let mut values = Vec::new();
         for parameter in content.document.entries {
             let key = Key::try_from(format!("{prefix}{}", parameter.key));

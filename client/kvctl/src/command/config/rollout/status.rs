@@ -3,23 +3,34 @@
 use holdfast_client::{Client, Rollout, formats::import_prefix};
 use serde_json::{Value as Json, json};
 
-use crate::{convert::text::count, error::CommandError, session::Session};
+use crate::{
+    convert::{
+        prefix::{self, PrefixArgument},
+        text::count,
+    },
+    error::CommandError,
+    session::Session,
+};
 
 /// Show how far rollouts are, and why they were reverted
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::optional("Only the rollout for this prefix [default: the latest one of each prefix]")
+))]
 pub(super) struct Status {
-    /// Only the rollout for this prefix [default: the latest one of each prefix]
-    prefix: Option<String>,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 }
 
 impl Status {
     pub(super) async fn run(self, session: &Session, client: &Client) -> Result<(), CommandError> {
         if session.is_json()
-            && let Some(prefix) = &self.prefix
+            && let Some(prefix) = self.prefix.given()
         {
             return show_one(session, client, prefix).await;
         }
-        let prefix = import_prefix(self.prefix.as_deref().unwrap_or_default());
+        let prefix = import_prefix(self.prefix.as_str());
         let rollouts = client.rollouts().list(&prefix).await?;
         if session.is_json() {
             let all = rollouts.iter().map(to_json);

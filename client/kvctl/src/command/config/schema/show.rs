@@ -2,23 +2,31 @@
 
 use serde_json::{Value as Json, json};
 
-use crate::{error::CommandError, schemas::Schemas, session::Session};
+use crate::{
+    convert::prefix::{self, PrefixArgument},
+    error::CommandError,
+    schemas::Schemas,
+    session::Session,
+};
 
 /// Show the fields that services expect, with their allowed values and defaults
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::optional("Only configurations with this prefix [default: all]")
+))]
 pub(crate) struct Show {
-    /// Only configurations with this prefix [default: all]
-    #[arg(default_value = "", hide_default_value = true)]
-    prefix: String,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 }
 
 impl Show {
     pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let schemas = Schemas::read(&client, &self.prefix).await?;
+        let schemas = Schemas::read(&client, self.prefix.beginning()).await?;
         let chosen = schemas
             .iter()
-            .filter(|one| one.schema().prefix.starts_with(&self.prefix));
+            .filter(|one| one.schema().prefix.starts_with(self.prefix.beginning()));
         if session.is_json() {
             let all = chosen.map(|one| json!(one.schema()));
             return session.output.json(&Json::Array(all.collect()));

@@ -8,17 +8,24 @@ use serde_json::{Value as Json, json};
 use super::name;
 use crate::{
     command::kv::diff,
-    convert::{text::count, time, value},
+    convert::{
+        prefix::{self, PrefixArgument},
+        text::count,
+        time, value,
+    },
     error::CommandError,
     session::Session,
 };
 
 /// List proposals that nobody has decided yet
 #[derive(Debug, clap::Args)]
+#[command(mut_arg(
+    "prefix",
+    prefix::optional("Only proposals under this prefix [default: all]")
+))]
 pub(super) struct List {
-    /// Only proposals under this prefix [default: all]
-    #[arg(default_value = "", hide_default_value = true)]
-    prefix: String,
+    #[command(flatten)]
+    prefix: PrefixArgument,
 
     /// Also those that were decided
     #[arg(long)]
@@ -28,7 +35,7 @@ pub(super) struct List {
 impl List {
     pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let mut found = client.changes().list(&self.prefix).await?;
+        let mut found = client.changes().list(self.prefix.beginning()).await?;
         found.retain(|one| self.all || one.change.state == ChangeState::Proposed);
         if session.is_json() {
             let all = found.iter().map(to_json);

@@ -1,0 +1,157 @@
+//! Reads what a prefix selects, and warns if the user probably meant other keys.
+//!
+//! `app` selects the key `app` and the folder `app/`. That is no single range: `app-2` lies between them, and a role
+//! with `read:app/` may read only the folder.
+
+use holdfast_client::{
+    Capability, Client, Consistency, Diff, KeyRange, Origin, Page, RangeOptions, ReadError,
+    Revision,
+};
+
+use crate::{
+    convert::{prefix::Prefix, text::count},
+    output::Output,
+};
+
+/// The keys of a prefix in a cluster.
+pub(crate) struct Selection<'a> {
+    client: &'a Client,
+    output: &'a Output,
+    prefix: &'a Prefix,
+}
+
+impl<'a> Selection<'a> {
+    pub(crate) fn new(client: &'a Client, output: &'a Output, prefix: &'a Prefix) -> Self {
+        Self {
+            client,
+            output,
+            prefix,
+        }
+    }
+
+    /// The key and the folder at one revision. Without a limit, all pages.
+    pub(crate) async fn read(&self, mut options: RangeOptions) -> Result<Page, ReadError> {
+        let folder = self.prefix.range();
+        let mut page = match options.limit {
+            0 => self.client.range_all(folder, options.clone()).await?,
+            _ => self.client.range(folder, options.clone()).await?,
+        };
+        let Some(key) = self.prefix.key() else {
+            return Ok(page);
+        };
+        // An agent without servers has only its newest state, and perhaps only the folder.
+        let is_offline = !matches!(page.origin, Origin::Server(_));
+        if !is_offline {
+            options.revision = Revision::new(page.revision);
+        }
+        match self.read_if_allowed(KeyRange::single(key), &options).await {
+            Ok(Some(own)) => {
+                page.count += own.count;
+                page.entries.splice(..0, own.entries);
+            }
+            Err(error) if !is_offline => return Err(error),
+            Ok(None) | Err(_) => {}
+        }
+        if options.limit > 0 && page.entries.len() as u64 > options.limit {
+            page.next = page.entries.pop().map(|entry| entry.key);
+            page.more = true;
+        }
+        if page.count == 0 {
+            self.suggest_asterisk(options).await;
+        }
+        Ok(page)
+    }
+
+    /// The differences of the key and the folder.
+    pub(crate) async fn diff(
+        &self,
+        from: Revision,
+        to: Option<Revision>,
+    ) -> Result<Diff, ReadError> {
+        let mut diff = self.client.diff(self.prefix.range(), from, to).await?;
+        if let Some(key) = self.prefix.key().map(KeyRange::single)
+            && !self.is_denied(Capability::Read, &key).await
+        {
+            match self.client.diff(key, from, Revision::new(diff.to)).await {
+                Ok(own) => drop(diff.differences.splice(..0, own.differences)),
+                Err(ReadError::Denied { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        if diff.differences.is_empty() {
+            self.warn_if_empty().await;
+        }
+        Ok(diff)
+    }
+
+    /// Points to `PREFIX*` if only that matches now.
+    pub(crate) async fn warn_if_empty(&self) {
+        if self.prefix.key().is_some() {
+            // Advice never fails a command.
+            drop(self.read(counting()).await);
+        }
+    }
+
+    /// For commands that use only the folder: names the key that they leave out, or points to `PREFIX*`.
+    pub(crate) async fn warn_if_left_out(&self) {
+        let Some(key) = self.prefix.key() else {
+            return;
+        };
+        match self.read_if_allowed(KeyRange::single(key), &counting()).await {
+            Ok(Some(own)) if own.count > 0 => self.output.warn(format_args!(
+                "this changes only the keys below {key}/; for the key {key} itself, leave out --prefix"
+            )),
+            _ => self.warn_if_empty().await,
+        }
+    }
+
+    async fn suggest_asterisk(&self, mut options: RangeOptions) {
+        let Some(key) = self.prefix.key() else {
+            return;
+        };
+        (options.count_only, options.keys_only) = (true, true);
+        let wider = KeyRange::prefix(key.to_bytes());
+        if let Ok(Some(page)) = self.read_if_allowed(wider, &options).await
+            && page.count > 0
+        {
+            self.output.warn(format_args!(
+                "{key} is neither a key nor a folder; '{key}*' selects {} with this beginning",
+                count(page.count, "key")
+            ));
+        }
+    }
+
+    async fn read_if_allowed(
+        &self,
+        range: KeyRange,
+        options: &RangeOptions,
+    ) -> Result<Option<Page>, ReadError> {
+        let capability = match options.keys_only {
+            true => Capability::List,
+            false => Capability::Read,
+        };
+        // The question needs a quorum.
+        if options.consistency != Consistency::Local && self.is_denied(capability, &range).await {
+            return Ok(None);
+        }
+        match self.client.range(range, options.clone()).await {
+            Err(ReadError::Denied { .. }) => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// Asks instead of trying, because the audit log records each denied attempt.
+    async fn is_denied(&self, capability: Capability, range: &KeyRange) -> bool {
+        let access = self.client.access();
+        let decision = access.can("", capability, Some(range.clone())).await;
+        decision.is_ok_and(|decision| !decision.allowed)
+    }
+}
+
+fn counting() -> RangeOptions {
+    RangeOptions {
+        count_only: true,
+        keys_only: true,
+        ..RangeOptions::default()
+    }
+}
