@@ -1,13 +1,15 @@
 //! Lists the public items of a crate from its documentation, and compares them with a stored list.
 //!
 //! ```sh
-//! cargo doc -p holdfast-client --no-deps --all-features
+//! cargo doc --workspace --no-deps --all-features
 //! cargo run -p holdfast-tests --bin public_api -- holdfast_client            # compare
 //! cargo run -p holdfast-tests --bin public_api -- holdfast_client --update   # after items were added
 //! ```
 //!
+//! The same works for `holdfast_server`.
+//!
 //! An item that disappeared breaks programs of users: keep it, as a deprecated alias if it has a better name now.
-//! The documentation of each item contains an example, or one with an example links to it.
+//! The documentation of each item of the SDK contains an example, or one with an example links to it.
 
 mod examples;
 
@@ -51,7 +53,11 @@ fn main() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::FAILURE);
     }
     println!("{} public items of {name}", items.len());
-    let unexplained = examples::missing(&documentation)?;
+    // Most items of the server are public for `kvd`; programs start with `Embedded`.
+    let unexplained = match name.as_str() {
+        "holdfast_client" => examples::missing(&documentation)?,
+        _ => Vec::new(),
+    };
     for page in &unexplained {
         eprintln!("no example leads to {page}");
     }
@@ -71,14 +77,22 @@ fn add_folder(folder: &Path, module: &str, items: &mut BTreeSet<String>) -> anyh
             add_folder(&path, &format!("{module}::{name}"), items)?;
             continue;
         }
+        if name == "index.html" {
+            let page = fs::read_to_string(&path)?;
+            items.extend(reexports(&page).map(|name| format!("{module}::{name} (use)")));
+        }
         // For example `struct.Client.html`.
         let Some((kind, name)) = name.strip_suffix(".html").and_then(|it| it.split_once('.'))
         else {
             continue;
         };
+        let page = fs::read_to_string(&path)?;
+        // The path of a private module, which no program can name.
+        if page.contains("<title>Redirection</title>") {
+            continue;
+        }
         let item = format!("{module}::{name}");
         items.insert(format!("{item} ({kind})"));
-        let page = fs::read_to_string(&path)?;
         // Methods of traits belong to the traits.
         let own = page.split("id=\"trait-implementations\"").next();
         for anchor in own.unwrap_or_default().split(" id=\"").skip(1) {
@@ -96,4 +110,10 @@ fn add_folder(folder: &Path, module: &str, items: &mut BTreeSet<String>) -> anyh
         }
     }
     Ok(())
+}
+
+/// Names that a module exports with `pub use` and that have no page in it, such as `holdfast_server::Embedded`.
+fn reexports(page: &str) -> impl Iterator<Item = &str> {
+    let anchors = page.split(" id=\"reexport.").skip(1);
+    anchors.filter_map(|anchor| anchor.split('"').next())
 }
