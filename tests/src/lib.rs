@@ -18,4 +18,5 @@ pub mod load;
 pub mod machine;
 pub mod nightly;
 pub mod recovery;
+pub mod releases;
 pub mod scenario;

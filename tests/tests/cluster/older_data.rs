@@ -1,8 +1,8 @@
 //! Data folders of earlier versions can be opened.
 //!
 //! `tests/golden/VERSION` contains the log and the snapshot of a node of that version after a clean stop, and the
-//! expected content in `expected.json`. The version history is rebuilt from them. To add a folder for a new format,
-//! run `cargo test -p holdfast-tests --test cluster write_a_golden_folder -- --ignored` and commit it.
+//! expected content in `expected.json`. The version history is rebuilt from them. It is older than the first release;
+//! the data of releases is in `tests/releases`.
 
 use std::{
     collections::BTreeMap,
@@ -12,16 +12,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_client::{
-    Client, Context, HistoryOptions, KeyRange, PutOptions, RangeOptions, Revision, Value,
-};
-use holdfast_tests::harness::{
-    Cluster, ClusterOptions, Folder, Process, binaries, cluster::succeed, ports, wait,
-};
-use serde::{Deserialize, Serialize};
+use holdfast_client::{Client, Context, HistoryOptions, KeyRange, RangeOptions, Revision, Value};
+use holdfast_tests::harness::{Folder, Process, binaries, cluster::succeed, ports, wait};
+use serde::Deserialize;
 
 /// The content of the node.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, PartialEq, Deserialize)]
 struct Expected {
     /// The newest revision.
     revision: u64,
@@ -84,94 +80,6 @@ async fn look(client: &Client) -> Expected {
         keys,
         history: history.collect(),
     }
-}
-
-/// Writes every kind of value, a deletion, and a key with many versions.
-async fn furnish(client: &Client, from: u64) {
-    let values: [Value; 7] = [
-        "text, with ü".into(),
-        Value::Integer(-42),
-        Value::Float(0.1),
-        Value::Boolean(true),
-        Value::Json(r#"{"a": [1, null]}"#.into()),
-        Value::Bytes(vec![0, 255, 7].into()),
-        Value::List(vec!["one".into(), String::new()]),
-    ];
-    for (place, value) in values.into_iter().enumerate() {
-        client
-            .put(format!("{from}/value/{place}").as_str(), value)
-            .await
-            .unwrap();
-    }
-    client
-        .put(format!("{from}/gone").as_str(), "soon")
-        .await
-        .unwrap();
-    client
-        .delete(format!("{from}/gone").as_str())
-        .await
-        .unwrap();
-    for number in 0..25 {
-        let note = format!("note {number}");
-        let options = PutOptions {
-            note,
-            ..PutOptions::default()
-        };
-        client
-            .put_with("history/key", format!("{from}.{number}"), options)
-            .await
-            .unwrap();
-    }
-    // Enough to trigger a snapshot.
-    for number in 0..120 {
-        let key = format!("{from}/large/{}", number % 4);
-        client.put(key.as_str(), "x".repeat(1_000)).await.unwrap();
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "manual: writes a new golden folder"]
-async fn write_a_golden_folder() {
-    let settings = vec![("archive_after_bytes", (64 << 10).to_string())];
-    let options = ClusterOptions {
-        nodes: 1,
-        settings,
-        ..ClusterOptions::default()
-    };
-    let mut cluster = Cluster::start_with(options).await.unwrap();
-    let client = cluster.client().await.unwrap();
-    furnish(&client, 1).await;
-    let archived = || async {
-        let snapshot = client.cluster().status().await.ok()?.snapshot;
-        client.put("tick", "tock").await.ok()?;
-        (snapshot > 0).then_some(())
-    };
-    wait::until("an archive", Duration::from_secs(30), archived)
-        .await
-        .unwrap();
-    furnish(&client, 2).await;
-    let expected = look(&client).await;
-    cluster.stop(0).unwrap();
-
-    let target = golden().join(env!("CARGO_PKG_VERSION"));
-    fs::create_dir_all(&target).unwrap();
-    let copy = |what: &str| {
-        succeed(
-            Command::new("cp")
-                .arg("-a")
-                .arg(cluster.dir(0).join(what))
-                .arg(&target),
-        )
-        .unwrap();
-    };
-    copy("data");
-    fs::remove_dir_all(target.join("data/past")).unwrap();
-    fs::write(target.join(WRITTEN_AT), format!("{}\n", now_seconds())).unwrap();
-    fs::write(
-        target.join("expected.json"),
-        serde_json::to_vec_pretty(&expected).unwrap(),
-    )
-    .unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

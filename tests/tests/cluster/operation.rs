@@ -13,16 +13,28 @@ use holdfast_tests::{
     history::Outcome,
     load::LoadOptions,
     recovery,
+    releases::Release,
     scenario::{self, Scene},
 };
 
-/// `HOLDFAST_RELEASED=FOLDER` starts the cluster with the `kvd` of an earlier release, and upgrades it. Otherwise the
-/// same version is installed again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn services_notice_nothing_of_an_operators_year() {
-    let released = std::env::var_os("HOLDFAST_RELEASED");
+    operate(None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn services_notice_nothing_of_an_upgrade_from_each_release() {
+    for release in Release::all() {
+        eprintln!("upgrading from {release:?}");
+        operate(Some(release.program("kvd"))).await;
+    }
+}
+
+/// Starts the cluster with this `kvd`. Without one, the upgrade installs the same version again.
+async fn operate(program: Option<PathBuf>) {
     let options = ClusterOptions {
-        program: released.map(|folder| PathBuf::from(folder).join("kvd")),
+        program,
         ..ClusterOptions::default()
     };
     let load = LoadOptions {

@@ -1,7 +1,7 @@
 //! Backups of earlier versions can be restored.
 //!
-//! Each folder of `tests/golden_backups` has a backup, enough shares and the CA certificate. To add one for a new
-//! format, run `cargo test -p holdfast-tests --test cluster write_a_golden_backup -- --ignored` and commit it.
+//! Each folder of `tests/golden_backups` has a backup, enough shares and the CA certificate. It is older than the
+//! first release; the backups of releases are in `tests/releases`.
 
 use std::{
     fs,
@@ -10,7 +10,7 @@ use std::{
 
 use holdfast_tests::harness::{Cluster, ClusterOptions, program::kvctl, wait};
 
-use super::{TIMEOUT, gathered, kvctl_json, proven, put_secret, text};
+use super::{TIMEOUT, kvctl_json, text};
 
 const FILE: &str = "golden.backup";
 const SHARES: &str = "shares.txt";
@@ -28,24 +28,6 @@ async fn of_one() -> Cluster {
         ..ClusterOptions::default()
     };
     Cluster::start_with(options).await.unwrap()
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "manual: writes a new golden backup"]
-async fn write_a_golden_backup() {
-    let target = golden().join(env!("CARGO_PKG_VERSION"));
-    fs::create_dir_all(&target).unwrap();
-    let cluster = of_one().await;
-    let shares = proven(&cluster).await;
-    let context = cluster.context_file();
-    for value in ["first", "second"] {
-        kvctl_json(&context, &["put", "app/mode", value]).await;
-    }
-    put_secret(&context, "app/password", "golden").await;
-    let out = target.join(FILE);
-    kvctl_json(&context, &["backup", "create", "--out", text(&out)]).await;
-    gathered(&[&shares[0], &shares[2]], &target.join(SHARES));
-    fs::copy(cluster.dir(0).join("tls/ca.crt"), target.join(AUTHORITY)).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

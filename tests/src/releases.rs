@@ -1,0 +1,45 @@
+//! Earlier releases: their programs, and what they wrote. `tests/releases/README.md` says how to add one.
+
+use std::{
+    env, fs,
+    path::{Path, PathBuf},
+};
+
+/// An earlier release, named by its commit.
+#[derive(Clone, Debug)]
+pub struct Release(pub String);
+
+impl Release {
+    /// Those with a folder in `tests/releases`.
+    pub fn all() -> Vec<Self> {
+        let entries = fs::read_dir(folder()).expect("tests/releases exists");
+        let folders = entries.flatten().filter(|entry| entry.path().is_dir());
+        let all: Vec<_> = folders
+            .map(|entry| Self(entry.file_name().to_string_lossy().into_owned()))
+            .collect();
+        assert!(!all.is_empty(), "tests/releases has no release");
+        all
+    }
+
+    /// A file or folder that it wrote.
+    pub fn recorded(&self, name: &str) -> PathBuf {
+        folder().join(&self.0).join(name)
+    }
+
+    /// Its `kvd`, `kvctl` or `kvagent`. Panics if that was not built.
+    pub fn program(&self, name: &str) -> PathBuf {
+        let folder = env::var_os("HOLDFAST_RELEASES").unwrap_or_default();
+        let program = Path::new(&folder).join(&self.0).join(name);
+        program.canonicalize().unwrap_or_else(|_| {
+            panic!(
+                "{} is missing; run `export HOLDFAST_RELEASES=$(.ci/build-releases)`",
+                program.display()
+            )
+        })
+    }
+}
+
+/// `tests/releases`.
+pub fn folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
+}

@@ -1,0 +1,89 @@
+//! The documented command lines of each release still have their exit codes and JSON.
+
+use holdfast_tests::releases::Release;
+
+use super::{shell::Shell, transcript};
+
+#[tokio::test]
+#[ignore = "ci: slow"]
+async fn command_lines_of_earlier_releases_have_the_same_results() {
+    for release in Release::all() {
+        repeat(&release, Shell::new(None, None), true).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "nightly: builds earlier releases"]
+async fn earlier_clients_work_with_these_nodes() {
+    for release in Release::all() {
+        repeat(&release, Shell::new(None, Some(&release)), false).await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "nightly: builds earlier releases"]
+async fn these_clients_work_with_earlier_nodes() {
+    for release in Release::all() {
+        repeat(&release, Shell::new(Some(&release), None), false).await;
+    }
+}
+
+#[test]
+fn every_line_of_the_script_is_recorded() {
+    for release in Release::all() {
+        let steps = transcript::read(&release.recorded("commands.jsonl"));
+        let recorded: Vec<_> = steps.into_iter().map(|step| step.line).collect();
+        let is_recorded = recorded == transcript::script("commands.txt", &release.0);
+        assert!(
+            is_recorded,
+            "record {release:?} again: tests/releases/README.md"
+        );
+    }
+}
+
+/// An intended change must show only if all programs are new.
+async fn repeat(release: &Release, mut shell: Shell, are_all_new: bool) {
+    let mut problems = Vec::new();
+    for step in transcript::read(&release.recorded("commands.jsonl")) {
+        let difference = step.repeat(&mut shell, VARYING).await;
+        if !step.note("changed").contains(&release.0.as_str()) {
+            problems.extend(difference);
+        } else if are_all_new && difference.is_none() {
+            problems.push(format!("{}\n    has not changed", step.line));
+        }
+    }
+    assert!(problems.is_empty(), "{release:?}:\n{}", problems.join("\n"));
+}
+
+/// Times, random values, and positions in the log.
+const VARYING: &[&str] = &[
+    "at",
+    "now",
+    "since",
+    "cluster_time",
+    "asked_at",
+    "backup_at",
+    "expires_at",
+    "heard_at",
+    "issued_at",
+    "joined_at",
+    "removed_at",
+    "retired_at",
+    "revoked_at",
+    "signed_at",
+    "verified_at",
+    "valid_from",
+    "heard_ms",
+    "took_ms",
+    "cluster",
+    "cluster_id",
+    "key_id",
+    "serial",
+    "sha256",
+    "signing_request",
+    "state_hash",
+    "token",
+    "bytes",
+    "index",
+    "term",
+];

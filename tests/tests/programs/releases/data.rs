@@ -1,0 +1,164 @@
+//! Folders, backups and caches of each release open with their content, and its log has the same effect.
+//!
+//! Nothing here expires: nodes get a new CA, and their clocks are set back to the day of the data.
+
+use std::{
+    collections::HashSet,
+    fs,
+    mem::discriminant,
+    net::TcpListener,
+    path::Path,
+    time::{Duration, SystemTime},
+};
+
+use holdfast_client::Context;
+use holdfast_core::{Command, State, apply};
+use holdfast_disk::{Log, LogOptions};
+use holdfast_proto::{
+    Timestamp,
+    log::v1::{self as log, log_entry::Payload},
+};
+use holdfast_server::{
+    identity::{CertificateAuthority, NodeKey},
+    operator,
+};
+use holdfast_tests::{harness::wait, releases::Release};
+use prost::Message as _;
+use serde_json::Value;
+
+use super::{shell::Shell, transcript};
+
+#[tokio::test]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only debug builds can shift their clock"
+)]
+async fn folders_of_earlier_releases_open() {
+    for release in Release::all() {
+        let mut shell = unpack(&release).await;
+        shell
+            .succeed("mv folder n1 && kvd set-address --dir n1 n1=$N1 && echo $N1 > address")
+            .await;
+        let address = fs::read_to_string(shell.folder.join("address")).unwrap();
+        replace_ca(&shell.folder.join("n1"), address.trim());
+        inspect(&mut shell, &release.recorded("folder.jsonl")).await;
+        shell.succeed("kvctl audit verify").await;
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(
+    not(debug_assertions),
+    ignore = "only debug builds can shift their clock"
+)]
+async fn backups_of_earlier_releases_are_restored() {
+    for release in Release::all() {
+        let mut shell = unpack(&release).await;
+        shell.succeed(RESTORE).await;
+        inspect(&mut shell, &release.recorded("restored.jsonl")).await;
+    }
+}
+
+#[tokio::test]
+async fn caches_of_earlier_releases_start_a_command_without_servers() {
+    for release in Release::all() {
+        let mut shell = unpack(&release).await;
+        // The cache contains the address, too. Nothing else may answer there.
+        let context = Context::load(shell.folder.join("shop/shop.toml")).unwrap();
+        let bind = || async { TcpListener::bind(&context.endpoints[0]).ok() };
+        let _silent = wait::until("the recorded address", Duration::from_secs(60), bind)
+            .await
+            .unwrap();
+        let expected = fs::read_to_string(shell.folder.join("environment")).unwrap();
+        assert_eq!(shell.succeed("cached_environment").await, expected);
+    }
+}
+
+/// Otherwise a node of this version would be fenced in a cluster of that release.
+#[tokio::test]
+async fn logs_of_earlier_releases_lead_to_the_same_state_hash() {
+    for release in Release::all() {
+        let shell = unpack(&release).await;
+        let backup = backup(&shell);
+        let entries = Log::open(shell.folder.path(), LogOptions::default()).unwrap();
+        let end = backup["index"].as_u64().unwrap() + 1;
+        let (mut state, mut commands) = (State::new(), HashSet::new());
+        for entry in entries.read(0..end, usize::MAX).unwrap() {
+            let Some(Payload::Record(record)) =
+                log::LogEntry::decode(entry.payload).unwrap().payload
+            else {
+                continue;
+            };
+            let record = log::Record::decode(&record[..]).unwrap();
+            let command = Command::decode(record.command).unwrap();
+            commands.insert(discriminant(&command.body));
+            let context = holdfast_core::Context {
+                index: entry.position.index,
+                term: entry.position.term,
+                at: Timestamp::from_millis(record.at_ms),
+            };
+            apply(&mut state, context, command);
+        }
+        assert_eq!(
+            hex::encode(state.hash().as_bytes()),
+            backup["state_hash"],
+            "{release:?}"
+        );
+        let rows: HashSet<_> = state
+            .rows()
+            .map(|row| discriminant(&row.row.unwrap()))
+            .collect();
+        assert!(
+            commands.len() >= KINDS_OF_COMMANDS && rows.len() >= KINDS_OF_ROWS,
+            "{release:?} has only {commands:?} and {rows:?}"
+        );
+    }
+}
+
+async fn unpack(release: &Release) -> Shell {
+    let mut shell = Shell::new(None, None);
+    shell.set("DATA", release.recorded("data.tar.gz").display());
+    shell.succeed("tar -xzf \"$DATA\" --no-same-owner").await;
+    let written: jiff::Timestamp = backup(&shell)["at"].as_str().unwrap().parse().unwrap();
+    let age = jiff::Timestamp::now().as_second() - written.as_second();
+    shell.set("HOLDFAST_CLOCK_AHEAD_S", -age);
+    shell
+}
+
+/// What `kvctl backup create` printed.
+fn backup(shell: &Shell) -> Value {
+    serde_json::from_slice(&fs::read(shell.folder.join("backup.json")).unwrap()).unwrap()
+}
+
+/// Keeps the cluster's id and the node's key.
+fn replace_ca(dir: &Path, address: &str) {
+    let (tls, context, now) = (dir.join("tls"), dir.join("context"), SystemTime::now());
+    let cluster = Context::load(context.join("admin.toml")).unwrap().cluster;
+    let ca = CertificateAuthority::create(&cluster, now).unwrap();
+    let key = NodeKey::from_pem(&fs::read_to_string(tls.join("node.key")).unwrap()).unwrap();
+    let node = ca.sign_node(&"n1".parse().unwrap(), &key.public_key(), address, now);
+    let node = holdfast_server::identity::authority::to_pem(&node.unwrap());
+    fs::write(tls.join("node.crt"), node).unwrap();
+    fs::write(tls.join("ca.crt"), ca.certificate_pem()).unwrap();
+    fs::write(tls.join("ca.key"), ca.key().to_pem().as_bytes()).unwrap();
+    operator::write_context(&context, &ca, operator::ADMIN, &[address.to_owned()], now).unwrap();
+}
+
+async fn inspect(shell: &mut Shell, recorded: &Path) {
+    shell.start_node().await;
+    let mut problems = Vec::new();
+    for step in transcript::read(recorded) {
+        problems.extend(step.repeat(shell, &[]).await);
+    }
+    assert!(
+        problems.is_empty(),
+        "{}:\n{}",
+        recorded.display(),
+        problems.join("\n")
+    );
+}
+
+pub(super) const RESTORE: &str = "kvd restore --from shop.backup --dir n1 --listen $N1 --shares-file shares.txt --authority ca.crt";
+/// All that the first release has.
+const KINDS_OF_COMMANDS: usize = 33;
+const KINDS_OF_ROWS: usize = 20;
