@@ -1,8 +1,8 @@
 //! The paths of `kvd`, `kvctl`, `kvagent` and the examples, of the same profile as the test.
 //!
 //! Cargo provides only the binaries of a test's own package. So the first test that needs the others runs
-//! `cargo build`, which does nothing when they are fresh. `HOLDFAST_BIN_DIR` names a folder with other
-//! binaries instead, for instance of an older version.
+//! `cargo build`, which does nothing after `cargo test --workspace`. Without it, a single suite would test outdated
+//! programs. `HOLDFAST_BIN_DIR` names a folder with other binaries instead, for instance of an older version.
 
 use std::{
     fs::File,

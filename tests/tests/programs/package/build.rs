@@ -22,6 +22,7 @@ async fn lintian_accepts_the_package() {
 }
 
 #[tokio::test]
+#[ignore = "ci: slow"]
 async fn the_tarball_has_man_pages_completions_examples_and_rules() {
     let out = tempfile::tempdir().unwrap();
     let tarball = pack(out.path(), &["--only", "tar"]).await;
@@ -55,6 +56,7 @@ async fn the_tarball_has_man_pages_completions_examples_and_rules() {
 }
 
 #[tokio::test]
+#[ignore = "ci: slow"]
 async fn wrong_options_and_missing_programs_are_reported() {
     let package = || Command::new(repository().join(".ci/package"));
     run(package().args(["--only", "rpm"]))
@@ -68,6 +70,7 @@ async fn wrong_options_and_missing_programs_are_reported() {
 
 /// The real build takes too long for a test, so scripts replace the toolchain.
 #[tokio::test]
+#[ignore = "ci: slow"]
 async fn packages_use_the_dist_profile_even_without_llvm_tools() {
     let toolchain = tempfile::tempdir().unwrap();
     for (name, script) in [

@@ -12,7 +12,7 @@ use super::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "writes the files of a release"]
+#[ignore = "manual: writes the files of a release"]
 async fn write_missing_files() {
     for release in Release::all() {
         let shell = || Shell::new(Some(&release), Some(&release));
