@@ -6,7 +6,8 @@
 //!
 //! Nothing is checked for other users than root, or on other systems than Linux.
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
+#[cfg(target_os = "linux")]
 mod tests;
 #[cfg(target_os = "linux")]
 mod walk;

@@ -1,4 +1,3 @@
-
 use super::*;
 
 fn folder_with(context: &str) -> (tempfile::TempDir, PathBuf) {
