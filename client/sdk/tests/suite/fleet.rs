@@ -168,8 +168,8 @@ async fn reports_are_sent_after_an_outage() {
     assert!(reporter.sent(TIMEOUT).await);
     cluster.nodes[0].kill();
     reporter.tell(applied("shop/", 2));
-    reporter.tell(applied("shop/", 3));
     let told = std::time::Instant::now();
+    reporter.tell(applied("shop/", 3));
     assert!(!reporter.sent(Duration::from_millis(600)).await);
     assert_eq!(reporter.status().unsent, 1);
     cluster.nodes[0].restart();
@@ -177,7 +177,11 @@ async fn reports_are_sent_after_an_outage() {
     let report = cluster.shared.state().reports.last().unwrap().clone();
     assert_eq!(report.revision, 3);
     let held = Duration::from_millis(report.held_ms);
-    assert!(held >= Duration::from_millis(600) && held <= told.elapsed());
+    // The request that succeeds may have started up to its timeout before the restart.
+    assert!(
+        held >= Duration::from_millis(400) && held <= told.elapsed(),
+        "{held:?}"
+    );
 }
 
 #[tokio::test]
