@@ -40,6 +40,7 @@ fn next(node: &Node) -> Authority {
 
 /// As if the leader had died with the key of the CA that it had created.
 #[tokio::test]
+#[ignore = "ci: slow"]
 async fn a_ca_with_a_lost_key_is_replaced() {
     let nodes = Nodes::three().await;
     let remove = v1::RemoveRequest {

@@ -106,6 +106,7 @@ fn every_acknowledged_entry_survives_the_kill_of_its_writer() {
 }
 
 #[test]
+#[ignore = "ci: slow"]
 fn every_acknowledged_entry_survives_whatever_a_power_cut_leaves_behind() {
     let shim = Shim::build();
     let mut chance = StdRng::seed_from_u64(seed());

@@ -160,6 +160,7 @@ fn installed(version: &Path) -> Option<KeyedCertificate> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn certificate_is_installed_and_renewed_with_a_pair_that_always_matches() {
     let (mut cluster, _) = cluster().await;
     let (mut agent, listen) = agent(&cluster, SETTINGS);

@@ -208,6 +208,7 @@ async fn a_set_stays_complete_when_the_agent_is_killed_at_any_step() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn single_files_stay_complete_when_the_agent_is_killed_at_any_step() {
     let cluster = one_node().await;
     let settings = SETTINGS

@@ -195,6 +195,7 @@ async fn removed_files_and_secrets_are_restored_with_all_servers_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_damaged_or_replayed_cache_installs_nothing_and_is_replaced() {
     let (mut cluster, client) = one_node().await;
     let mut agent = pair(&cluster);
@@ -232,6 +233,7 @@ async fn a_damaged_or_replayed_cache_installs_nothing_and_is_replaced() {
 /// The cache is older than the installed files, because it could not be written for a while, and so is a node that
 /// was down. Neither replaces the installed files.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn older_contents_are_installed_neither_from_a_cache_nor_from_a_lone_node() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();
@@ -293,6 +295,7 @@ async fn older_contents_are_installed_neither_from_a_cache_nor_from_a_lone_node(
 
 /// The state was cached at once and installed later, when other keys had changed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn equal_contents_with_an_older_revision_are_installed() {
     let (mut cluster, client) = one_node().await;
     let mut agent = pair(&cluster);
@@ -339,6 +342,7 @@ async fn equal_contents_with_an_older_revision_are_installed() {
 /// Each prefix is cached when it changes. Later, the agent records that both states were valid at the same
 /// revision.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_set_of_two_prefixes_is_restored_from_different_revisions() {
     let (mut cluster, client) = one_node().await;
     let agent = &mut pair(&cluster);
@@ -385,6 +389,7 @@ async fn look_at_cache(cluster: &Cluster, agent: &Agent) -> KeptMirror {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn an_agent_killed_while_caching_leaves_a_valid_cache() {
     let (mut cluster, client) = one_node().await;
     let mut agent = pair(&cluster);

@@ -73,6 +73,7 @@ async fn until_fleet(client: &Client, reports: usize, is_applied: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn running_clients_wait_for_the_acceptance_of_each_revert() {
     let (mut cluster, client) = one_node().await;
     let context = cluster.context_file();

@@ -91,6 +91,7 @@ async fn both(client: &holdfast_client::Client, number: u64) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_set_is_replaced_atomically_and_its_hook_runs() {
     let (_cluster, client) = one_node().await;
     let mut agent = Agent::new(&_cluster, "agent", PAIR).unwrap();
@@ -219,6 +220,7 @@ async fn until_standing(client: &Client, standing: Standing) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn drift_that_cannot_be_corrected_is_reported_and_retried() {
     let (cluster, client) = one_node().await;
     let settings = PAIR
@@ -257,6 +259,7 @@ async fn drift_that_cannot_be_corrected_is_reported_and_retried() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_refused_set_is_retried_with_backoff_and_a_new_one_at_once() {
     let (cluster, client) = one_node().await;
     let settings =

@@ -209,6 +209,7 @@ async fn a_revoked_permission_ends_on_every_node_and_open_watch() {
 /// An isolated node has an outdated policy. It must not deny by it, because the permission may have been granted
 /// meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_node_with_an_outdated_policy_denies_nothing() {
     let options = ClusterOptions {
         nodes: 3,

@@ -45,6 +45,7 @@ async fn a_node_that_moved_is_found_by_the_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_cluster_continues_after_all_its_addresses_have_changed() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

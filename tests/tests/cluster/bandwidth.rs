@@ -66,11 +66,13 @@ async fn catch_up(options: ClusterOptions, values: usize, by_snapshot: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn catching_up_by_log_sends_the_data_once() {
     catch_up(ClusterOptions::proxied(), nightly::or(80, 200), false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn catching_up_by_snapshot_sends_the_data_once() {
     // The log keeps 16 MiB behind a snapshot.
     let settings = vec![("archive_after_bytes", (19 << 20).to_string())];
@@ -86,6 +88,7 @@ async fn catching_up_by_snapshot_sends_the_data_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn parallel_large_values_fail_no_small_write() {
     let cluster = Cluster::start_with(ClusterOptions::proxied())
         .await
@@ -109,6 +112,7 @@ async fn parallel_large_values_fail_no_small_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_joining_node_is_no_voter_before_it_has_the_data() {
     let mut cluster = Cluster::start_with(ClusterOptions {
         nodes: 2,

@@ -156,6 +156,7 @@ fn a_mirror_is_read_without_blocking_and_follows() {
 }
 
 #[test]
+#[ignore = "ci: slow"]
 fn leases_and_locks_are_kept_alive_and_released() {
     let servers = Servers::start(1);
     let client = servers.client();

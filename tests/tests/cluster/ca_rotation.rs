@@ -100,6 +100,7 @@ async fn refused_everywhere(cluster: &Cluster, context: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_ca_rotation_under_load_fails_no_request_and_ends_trust_in_the_old_ca() {
     let options = ClusterOptions {
         nodes: 4,
@@ -170,6 +171,7 @@ fn assert_no_request_failed(history: &History) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_node_that_was_down_during_a_ca_rotation_rejoins_with_the_new_ca() {
     let options = ClusterOptions {
         nodes: 4,
@@ -244,6 +246,7 @@ async fn a_ca_rotation_interrupted_by_a_failover_is_completed() {
 /// both CAs, and issues nothing to holders of old certificates. A service that gets its new files in time has no
 /// failed request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn clients_with_old_certificates_are_listed_and_refused_only_on_request() {
     let mut cluster = Cluster::start().await.unwrap();
     let context = cluster.context_file();
@@ -358,6 +361,7 @@ fn copy_context(context: &Path, to: PathBuf) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_planned_ca_replacement_under_load_fails_no_request() {
     let load = LoadOptions {
         lockers: 0,

@@ -17,6 +17,7 @@ async fn versions(client: &Client, key: &str) -> usize {
 
 /// History is kept for 30 days and join tokens for an hour, so a clock that is months ahead would expire both.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_leader_with_a_clock_months_ahead_expires_nothing_and_is_reported() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

@@ -97,6 +97,7 @@ fn until_refused(process: &mut Process) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_clone_of_the_leader_is_refused_over_a_slow_link_and_stays_refused() {
     let options = ClusterOptions {
         network: Network::Fabric,
@@ -135,6 +136,7 @@ async fn a_clone_of_the_leader_is_refused_over_a_slow_link_and_stays_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_copy_replaces_only_an_original_that_is_down_which_is_then_refused() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

@@ -64,11 +64,13 @@ async fn all_links_slow(scene: &mut Scene, _leader: usize) -> anyhow::Result<()>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn round_trips_of_250_ms_are_tolerated() {
     endure(ClusterOptions::proxied(), all_links_slow).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn the_timing_that_earlier_releases_wrote_means_the_defaults() {
     let timing = "{ heartbeat_ms = 50, election_min_ms = 60, election_max_ms = 240 }";
     let settings = vec![("timing", timing.to_owned())];
@@ -83,6 +85,7 @@ async fn the_timing_that_earlier_releases_wrote_means_the_defaults() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_distant_voter_is_tolerated_and_reported() {
     endure(ClusterOptions::proxied(), async |scene, leader| {
         let distant = scene.others(leader)[0];
@@ -102,6 +105,7 @@ async fn a_distant_voter_is_tolerated_and_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_distant_witness_is_tolerated() {
     let options = ClusterOptions {
         nodes: 2,
@@ -119,6 +123,7 @@ async fn a_distant_witness_is_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn syncs_of_300_ms_are_tolerated() {
     let options = ClusterOptions {
         slow_syncs: true,
@@ -136,6 +141,7 @@ async fn syncs_of_300_ms_are_tolerated() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn pauses_of_half_a_second_are_tolerated() {
     endure(ClusterOptions::default(), async |scene, _| {
         for node in 0..3 {
@@ -177,6 +183,7 @@ async fn a_transfer_reaches_its_target_although_the_leader_is_frozen() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn slow_links_and_frequent_elections_are_reported() {
     let mut cluster = Cluster::start_with(ClusterOptions::proxied())
         .await

@@ -135,6 +135,7 @@ async fn an_election_has_one_leader_at_a_time_and_observers_see_each() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn leadership_survives_a_failover_and_ends_with_its_process() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

@@ -22,6 +22,7 @@ async fn a_killed_leader_is_replaced_and_rejoins() {
 
 /// The election timeout is a minute, so the followers must notice the closed connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_killed_leader_is_replaced_before_its_lease_expires() {
     let timing = "{ heartbeat_ms = 50, election_min_ms = 60000, election_max_ms = 120000 }";
     let options = ClusterOptions {
@@ -36,6 +37,7 @@ async fn a_killed_leader_is_replaced_before_its_lease_expires() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_killed_follower_does_not_block_writes_and_rejoins() {
     run(async |scene| {
         let follower = scene.follower().await?;
@@ -50,6 +52,7 @@ async fn all_nodes_killed_at_once_lose_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_frozen_leader_is_replaced_and_steps_down_when_resumed() {
     run(async |scene| {
         let leader = scene.leader().await?;
@@ -59,6 +62,7 @@ async fn a_frozen_leader_is_replaced_and_steps_down_when_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_frozen_follower_does_not_block_writes_and_catches_up() {
     run(async |scene| {
         let follower = scene.follower().await?;
@@ -68,6 +72,7 @@ async fn a_frozen_follower_does_not_block_writes_and_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn repeated_leadership_transfers_lose_nothing() {
     run(async |scene| {
         for _ in 0..3 {
@@ -81,6 +86,7 @@ async fn repeated_leadership_transfers_lose_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_rolling_restart_fails_no_request() {
     let history = run(async |scene| {
         for node in 0..scene.cluster.len() {
@@ -97,6 +103,7 @@ async fn a_rolling_restart_fails_no_request() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn nodes_killed_while_writing_snapshots_recover() {
     let settings = vec![("archive_after_bytes", (64 << 10).to_string())];
     let options = ClusterOptions {

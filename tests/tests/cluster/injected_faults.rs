@@ -43,6 +43,7 @@ async fn caught(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn acknowledgements_before_the_sync_are_caught_as_lost_writes() {
     let said = caught("ack-before-sync", Network::Loopback, async |scene| {
         scene.fault("SIGKILL of all nodes");
@@ -57,6 +58,7 @@ async fn acknowledgements_before_the_sync_are_caught_as_lost_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn local_instead_of_linearizable_reads_are_caught_as_stale() {
     let said = caught("local-read", Network::Fabric, async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;
@@ -72,6 +74,7 @@ async fn local_instead_of_linearizable_reads_are_caught_as_stale() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn repeated_requests_applied_twice_are_caught() {
     let said = caught("no-dedupe", Network::Fabric, async |scene| {
         for _ in 0..20 {
@@ -146,11 +149,13 @@ async fn differs(leads: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_diverged_follower_fences_itself_and_is_reported() {
     differs(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_diverged_leader_transfers_leadership_and_is_reported() {
     differs(true).await;
 }

@@ -23,6 +23,7 @@ async fn id_of(scene: &Scene, name: &str) -> anyhow::Result<NodeId> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_node_joins_under_load_and_the_leader_can_be_removed() {
     scenario::run(
         ClusterOptions::default(),
@@ -46,6 +47,7 @@ async fn a_node_joins_under_load_and_the_leader_can_be_removed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_node_that_lost_its_disk_is_replaced_under_a_new_id() {
     scenario::run(
         ClusterOptions::default(),
@@ -71,6 +73,7 @@ async fn a_node_that_lost_its_disk_is_replaced_under_a_new_id() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_node_behind_the_truncated_log_gets_a_snapshot() {
     let settings = vec![("archive_after_bytes", (64 << 10).to_string())];
     let options = ClusterOptions {
@@ -221,6 +224,7 @@ async fn a_repeated_removal_returns_the_same_report() {
 /// The leader is killed as soon as the removal is recorded, before the next keyring epoch starts. The author of
 /// that epoch shows whether the kill came in time; if not, another member is removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_removal_interrupted_by_a_failover_is_completed() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

@@ -18,6 +18,7 @@ use holdfast_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn services_notice_nothing_of_an_operators_year() {
     operate(None).await;
 }

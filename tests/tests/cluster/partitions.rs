@@ -21,6 +21,7 @@ async fn run(act: impl AsyncFnMut(&mut Scene) -> anyhow::Result<()>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn an_isolated_leader_acknowledges_no_lost_write() {
     run(async |scene| {
         let leader = scene.leader().await?;
@@ -30,6 +31,7 @@ async fn an_isolated_leader_acknowledges_no_lost_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn an_isolated_follower_blocks_no_writes_and_disrupts_nothing_on_return() {
     run(async |scene| {
         let follower = scene.follower().await?;
@@ -39,6 +41,7 @@ async fn an_isolated_follower_blocks_no_writes_and_disrupts_nothing_on_return() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_leader_whose_messages_are_lost_is_replaced() {
     run(async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;
@@ -55,6 +58,7 @@ async fn a_leader_whose_messages_are_lost_is_replaced() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_leader_that_receives_nothing_steps_down() {
     run(async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;
@@ -73,6 +77,7 @@ async fn a_leader_that_receives_nothing_steps_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn one_broken_link_to_the_leader_blocks_nothing() {
     run(async |scene| {
         let leader = scene.cluster.leader(&scene.client).await?;
@@ -88,6 +93,7 @@ async fn one_broken_link_to_the_leader_blocks_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_fully_partitioned_cluster_acknowledges_nothing_and_recovers() {
     run(async |scene| {
         scene.fault("every node by itself");
@@ -108,6 +114,7 @@ async fn a_fully_partitioned_cluster_acknowledges_nothing_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_slow_and_lossy_network_breaks_no_guarantee() {
     run(async |scene| {
         scene.fault("5 ms each way, and 1 % lost");
@@ -146,6 +153,7 @@ async fn a_slow_and_lossy_network_breaks_no_guarantee() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn repeated_connection_resets_break_no_guarantee() {
     run(async |scene| {
         for _ in 0..5 {

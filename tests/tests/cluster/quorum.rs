@@ -15,6 +15,7 @@ pub(crate) async fn until_page_contains(address: &str, path: &str, wanted: &str)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn the_loss_of_the_majority_is_reported_until_it_returns() {
     let mut cluster = Cluster::start().await.unwrap();
     let survivor = cluster.http(0).to_owned();

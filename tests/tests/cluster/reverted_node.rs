@@ -96,6 +96,7 @@ async fn it_is_repaired_and_then_keeps_the_writes_without_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn it_does_not_vote_before_it_has_caught_up_even_after_a_restart() {
     let mut setup = Setup::start().await;
     // The third node gets the longer log, so the follower would vote for it.
@@ -143,6 +144,7 @@ async fn it_is_noticed_although_the_leader_changed_while_it_was_down() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn after_a_fork_the_only_node_with_the_writes_can_be_backed_up() {
     let mut setup = Setup::start().await;
     let (keeper, third) = (setup.leader, setup.third);

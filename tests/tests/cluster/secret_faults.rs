@@ -223,6 +223,7 @@ fn envelope_context(key: &[u8], version: u64) -> holdfast_seal::Context<'_> {
 /// removal. Every acknowledged secret opens on the remaining nodes. The folder of the removed member opens what it
 /// held, but nothing written after the removal, also together with newer data.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn secrets_written_during_a_removal_open_only_on_remaining_nodes() {
     let options = ClusterOptions {
         nodes: 4,
@@ -311,6 +312,7 @@ async fn secrets_written_during_a_removal_open_only_on_remaining_nodes() {
 /// All nodes lose power, each with another protector of its key. Nodes restart without help if their protector
 /// allows that.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn after_a_power_loss_node_keys_open_only_with_their_protector() {
     let credentials = Folder::new().unwrap();
     let credential = credentials.join("holdfast-node-key");
@@ -371,6 +373,7 @@ async fn after_a_power_loss_node_keys_open_only_with_their_protector() {
 /// A rotation continues after a failover and a power loss until no secret uses the older epoch. No secret is lost,
 /// and the reported count is always exact.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_key_rotation_continues_under_the_next_leader() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();

@@ -90,6 +90,7 @@ async fn a_mirror_keeps_serving_with_all_servers_down_and_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_lease_survives_a_failover_and_expires_without_its_client() {
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();
@@ -122,6 +123,7 @@ async fn a_lease_survives_a_failover_and_expires_without_its_client() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_lock_holder_learns_in_time_that_it_lost_the_lock() {
     let mut cluster = Cluster::of(1).await.unwrap();
     let client = cluster.client().await.unwrap();

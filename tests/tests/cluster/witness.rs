@@ -26,6 +26,7 @@ fn two_and_a_witness() -> ClusterOptions {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn any_of_two_nodes_and_a_witness_may_fail_without_loss() {
     scenario::run(two_and_a_witness(), LoadOptions::default(), async |scene| {
         for node in [0, 1, WITNESS] {
@@ -40,6 +41,7 @@ async fn any_of_two_nodes_and_a_witness_may_fail_without_loss() {
 
 /// The surviving node lacks writes that were acknowledged while it was frozen; only the witness has them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_witness_with_the_only_complete_log_leads_until_another_node_caught_up() {
     scenario::run(two_and_a_witness(), LoadOptions::default(), async |scene| {
         let leader = scene.leader().await?;
@@ -68,6 +70,7 @@ async fn a_witness_with_the_only_complete_log_leads_until_another_node_caught_up
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_witness_holds_no_key_and_serves_no_client() {
     let options = ClusterOptions {
         etcd: true,

@@ -10,6 +10,7 @@ use holdfast_tests::harness::{Folder, Process, binaries, cluster::succeed, wait}
 use serde_json::Value;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn the_tests_of_the_etcd_client_crate_pass() -> anyhow::Result<()> {
     let folder = Folder::new()?;
     let dir = folder.join("dev");

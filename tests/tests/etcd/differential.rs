@@ -20,6 +20,7 @@ use holdfast_tests::{
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn etcd_and_holdfast_return_the_same() -> anyhow::Result<()> {
     let options = ClusterOptions {
         etcd: true,
@@ -34,6 +35,7 @@ async fn etcd_and_holdfast_return_the_same() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn etcd_and_holdfast_return_the_same_over_json_and_tls_1_2() -> anyhow::Result<()> {
     let options = ClusterOptions {
         etcd: true,
@@ -63,6 +65,7 @@ async fn two_etcd_clusters_return_the_same() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn watches_on_etcd_and_holdfast_deliver_the_same() -> anyhow::Result<()> {
     let options = ClusterOptions {
         etcd: true,

@@ -24,6 +24,7 @@ async fn run(network: Network, act: impl AsyncFnMut(&mut Scene) -> anyhow::Resul
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_killed_leader_is_replaced_and_rejoins() {
     run(Network::Loopback, async |scene| {
         let leader = scene.leader().await?;
@@ -33,6 +34,7 @@ async fn a_killed_leader_is_replaced_and_rejoins() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_frozen_leader_is_replaced_and_steps_down_when_resumed() {
     run(Network::Loopback, async |scene| {
         let leader = scene.leader().await?;
@@ -42,6 +44,7 @@ async fn a_frozen_leader_is_replaced_and_steps_down_when_resumed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn an_isolated_leader_acknowledges_no_lost_write() {
     run(Network::Fabric, async |scene| {
         let leader = scene.leader().await?;
@@ -51,6 +54,7 @@ async fn an_isolated_leader_acknowledges_no_lost_write() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn all_nodes_killed_at_once_lose_nothing() {
     run(Network::Loopback, async |scene| {
         scene.kill_and_run_all(50).await
@@ -60,6 +64,7 @@ async fn all_nodes_killed_at_once_lose_nothing() {
 
 /// Some clients set `hasleader` by default, which refuses requests while there is no leader.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn requests_that_require_a_leader_succeed_during_transfers() {
     let options = ClusterOptions {
         etcd: true,

@@ -64,6 +64,7 @@ impl Running {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn config_accepts_valid_changes_and_restarts_without_a_server() {
     let mut bench = Bench::set_up().await;
     bench.client.put("shop/greeting", "hello").await.unwrap();

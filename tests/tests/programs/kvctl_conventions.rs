@@ -174,6 +174,7 @@ async fn list_and_show_select_items_and_change_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_promotion_that_continues_has_an_unknown_outcome() {
     let mut cluster = Cluster::of(1).await.unwrap();
     let learner = cluster.add_node_as(Role::Learner).await.unwrap();

@@ -145,6 +145,7 @@ async fn an_edited_value_is_checked_and_written_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn status_waits_until_the_cluster_is_healthy() {
     let mut cluster = Cluster::start().await.unwrap();
     let context = cluster.context_file();

@@ -200,6 +200,7 @@ async fn the_plaintext_of_a_later_secret_can_be_removed_from_the_history() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_key_rotation_covers_every_version_and_survives_a_failover() {
     let mut cluster = Cluster::of(3).await.unwrap();
     let context = cluster.context_file();

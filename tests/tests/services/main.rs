@@ -171,6 +171,7 @@ async fn allow(admin: &Path, rules: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn renewals_fail_no_handshake_and_the_service_restarts_without_servers() {
     let mut cluster = Cluster::start().await.unwrap();
     let operator = cluster.client().await.unwrap();

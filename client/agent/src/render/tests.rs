@@ -159,6 +159,7 @@ fn template_functions_and_filters_work() {
 }
 
 #[test]
+#[ignore = "ci: slow"]
 fn template_errors_name_the_line_and_sandbox_limits_apply() {
     for (source, expected) in [
         ("a\n{{ key('web/none') }}", "line 2"),

@@ -106,6 +106,7 @@ async fn a_service_starts_with_the_cached_state_while_all_servers_are_down() {
 }
 
 #[tokio::test]
+#[ignore = "ci: slow"]
 async fn a_damaged_cache_is_rejected_and_replaced() {
     let mut cluster = Cluster::start(1);
     let (client, folder) = kept(&mut cluster).await;

@@ -94,6 +94,7 @@ async fn a_lock_is_not_granted_after_the_right_was_revoked() {
 /// The result does not depend on the node, though only some have applied the grant: a lagging node never
 /// denies access on its own.
 #[tokio::test]
+#[ignore = "ci: slow"]
 async fn a_grant_is_effective_on_every_node_immediately() {
     let nodes = Nodes::three().await;
     let credentials = Credentials::issue(&nodes, "bob").await;

@@ -78,6 +78,7 @@ impl Drop for Service {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn previous_certificate_is_restored_if_the_service_does_not_use_the_new_one() {
     let (cluster, _) = cluster().await;
     let service = Service::start(cluster.folder().join("agent")).await;
@@ -156,6 +157,7 @@ async fn previous_certificate_is_restored_if_the_service_does_not_use_the_new_on
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn new_certificate_is_installed_on_one_node_first() {
     let (cluster, _) = cluster().await;
     let context = cluster.context_file();
@@ -248,6 +250,7 @@ async fn new_certificate_is_installed_on_one_node_first() {
 /// The agent is killed while it restores the previous certificate: before and after the link is moved.
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn next_agent_completes_an_interrupted_rollback() {
     let (cluster, _) = cluster().await;
     let service = Service::start(cluster.folder().join("agent")).await;

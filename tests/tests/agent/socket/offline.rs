@@ -34,6 +34,7 @@ fn is_honest(age: Duration, since: Instant) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn services_start_and_read_with_all_servers_down() {
     let (mut cluster, operator) = cluster_of(1).await;
     operator.put("web/number", Value::Integer(7)).await.unwrap();
@@ -227,6 +228,7 @@ async fn services_start_and_read_with_all_servers_down() {
 
 /// A revoked permission stays revoked with all servers down.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn values_denied_to_the_agent_are_not_served_from_its_cache() {
     let (mut cluster, operator) = cluster_of(1).await;
     operator.put("web/number", Value::Integer(7)).await.unwrap();

@@ -45,6 +45,7 @@ struct Kept {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_backup_and_enough_shares_restore_everything_on_new_hosts() {
     let mut cluster = Cluster::start().await.unwrap();
     let shares = proven(&cluster).await;

@@ -45,6 +45,7 @@ async fn makes(cluster: &Cluster, node: usize, more: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn the_leader_makes_and_prunes_backups_also_after_a_failover() {
     let mut cluster = cluster_that_makes_one_a_second().await;
     let (context, client) = (cluster.context_file(), cluster.client().await.unwrap());

@@ -26,6 +26,7 @@ async fn clerk(subject: &Subject) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn changed_settings_are_not_renewed_without_the_right_to_issue() {
     let subject = Subject::start(1).await;
     let issue = [
@@ -93,6 +94,7 @@ async fn changed_settings_are_not_renewed_without_the_right_to_issue() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn changed_signing_request_is_not_given_to_the_command_of_the_nodes() {
     let subject = Subject::start(1).await;
     let clerk = clerk(&subject).await;

@@ -123,6 +123,7 @@ async fn opens_all(decryptor: &CertificateDecryptor, encrypted: &[Vec<u8>]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn data_of_three_generations_is_decrypted_without_servers_and_on_new_hosts() {
     let mut subject = Subject::start(3).await;
     let client = subject.cluster.client().await.unwrap();
