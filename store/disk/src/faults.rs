@@ -1,33 +1,13 @@
 //! A fault to inject into the log: it shows that the cluster tests detect lost writes. Present in
-//! debug builds only, and enabled with `HOLDFAST_BREAK=ack-before-sync`.
+//! debug builds only. With `HOLDFAST_BREAK=ack-before-sync:FILE`, it is active while that file exists.
 
-use std::{
-    sync::{
-        LazyLock,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
-};
+use std::{path::PathBuf, sync::LazyLock};
 
-/// Whether writes are acknowledged before they are synced.
+/// Whether writes are acknowledged while they are only in memory.
 pub(crate) fn acknowledges_before_sync() -> bool {
-    static BROKEN: LazyLock<bool> = LazyLock::new(|| {
-        std::env::var("HOLDFAST_BREAK").is_ok_and(|what| what == "ack-before-sync")
+    static SWITCH: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+        let fault = std::env::var("HOLDFAST_BREAK").ok()?;
+        fault.strip_prefix("ack-before-sync:").map(PathBuf::from)
     });
-    *BROKEN
+    SWITCH.as_ref().is_some_and(|file| file.exists())
 }
-
-/// Calls `flush` after [`LATER`], once for all calls until then.
-pub(crate) fn later(flush: impl FnOnce() + Send + 'static) {
-    static PLANNED: AtomicBool = AtomicBool::new(false);
-    if !PLANNED.swap(true, Ordering::SeqCst) {
-        std::thread::spawn(move || {
-            std::thread::sleep(LATER);
-            PLANNED.store(false, Ordering::SeqCst);
-            flush();
-        });
-    }
-}
-
-/// Delay between acknowledging and syncing.
-const LATER: Duration = Duration::from_millis(500);

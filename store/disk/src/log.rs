@@ -311,9 +311,7 @@ impl Log {
         #[cfg(debug_assertions)]
         if crate::faults::acknowledges_before_sync() {
             drop(queue);
-            callback(Ok(()));
-            let shared = Arc::clone(&self.shared);
-            return crate::faults::later(move || shared.request_flush());
+            return callback(Ok(()));
         }
         queue.callbacks.push(callback);
         drop(queue);

@@ -19,7 +19,7 @@ async fn caught(
     network: Network,
     mut act: impl AsyncFnMut(&mut Scene) -> anyhow::Result<()>,
 ) -> String {
-    for _ in 0..ATTEMPTS {
+    for attempt in 1..=ATTEMPTS {
         let environment = vec![("HOLDFAST_BREAK", what.to_owned())];
         let options = ClusterOptions {
             network,
@@ -33,7 +33,7 @@ async fn caught(
             .await;
         if let Err(error) = outcome {
             let said = format!("{error:?}");
-            println!("{what}: {said}");
+            println!("{what}, attempt {attempt}: {said}");
             if said.contains("guarantees violated") {
                 return said;
             }
@@ -45,9 +45,15 @@ async fn caught(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
 async fn acknowledgements_before_the_sync_are_caught_as_lost_writes() {
-    let said = caught("ack-before-sync", Network::Loopback, async |scene| {
+    let folder = tempfile::tempdir().unwrap();
+    let switch = folder.path().join("switch");
+    let fault = format!("ack-before-sync:{}", switch.display());
+    let said = caught(&fault, Network::Loopback, async |scene| {
+        std::fs::write(&switch, "")?;
+        scene.load.progress(40).await?;
         scene.fault("SIGKILL of all nodes");
         scene.cluster.kill_all();
+        std::fs::remove_file(&switch)?;
         for node in 0..scene.cluster.len() {
             scene.cluster.run(node)?;
         }
