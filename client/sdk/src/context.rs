@@ -66,7 +66,7 @@ pub enum ContextError {
         place: PathBuf,
     },
     /// The context file cannot be read.
-    #[error("the context {} cannot be read; was its cluster removed? name another one", path.display())]
+    #[error("the context {} cannot be read{}", path.display(), if_missing(source, "; was its cluster removed? name another one"))]
     Unreadable {
         /// The file.
         path: PathBuf,
@@ -98,8 +98,9 @@ pub enum ContextError {
     },
     /// A file that the context refers to cannot be read.
     #[error(
-        "the context {} names {} as its {field}, which cannot be read; copy the context together with its files, or create it again",
-        path.display(), file.display()
+        "the context {} names {} as its {field}, which cannot be read{}",
+        path.display(), file.display(),
+        if_missing(source, "; copy the context together with its files, or create it again")
     )]
     Missing {
         /// The context file.
@@ -328,6 +329,13 @@ impl Context {
             writers: Writers::default(),
         };
         toml::to_string(&file).expect("a table of strings is TOML")
+    }
+}
+
+fn if_missing(error: &io::Error, advice: &'static str) -> &'static str {
+    match error.kind() {
+        io::ErrorKind::NotFound => advice,
+        _ => "",
     }
 }
 

@@ -6,6 +6,8 @@
 //!
 //! Nothing is checked for other users than root, or on other systems than Linux.
 
+#[cfg(target_os = "linux")]
+mod rights;
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests;
@@ -23,6 +25,9 @@ use std::{
 #[derive(Debug)]
 pub struct Location {
     path: PathBuf,
+    /// The path for messages.
+    #[cfg(target_os = "linux")]
+    shown: PathBuf,
     /// The open folder that `path` goes through, if others can change the original path.
     folder: Option<File>,
     /// What was there at the time of the check.
@@ -35,7 +40,7 @@ pub struct Location {
 #[derive(Clone, Debug, Default)]
 pub struct Writers {
     #[cfg(target_os = "linux")]
-    all: Vec<walk::Writer>,
+    all: Vec<rights::Control>,
 }
 
 /// The purpose of a path.
@@ -65,6 +70,8 @@ impl Location {
         let path = target.flatten().unwrap_or_else(|| path.to_owned());
         Ok(Self {
             found: fs::symlink_metadata(&path).ok(),
+            #[cfg(target_os = "linux")]
+            shown: path.clone(),
             path,
             folder: None,
             writers: writers.clone(),
@@ -92,8 +99,8 @@ impl Location {
         let mut file = self.open(File::options().read(true))?;
         #[cfg(target_os = "linux")]
         if walk::is_root() {
-            let writer = walk::Writer::of(&file.metadata()?);
-            self.writers.all.extend(writer);
+            let inode = rights::Inode::new(file.try_clone()?, self.shown)?;
+            self.writers.all.extend(inode.control());
         }
         let mut content = Vec::new();
         file.read_to_end(&mut content)?;

@@ -101,11 +101,11 @@ pub(crate) enum RecordError {
          time"
     )]
     InUse(SetName),
-    #[error("could not {action} {}: {source}", path.display())]
+    #[error("could not {action} {}: {cause}", path.display())]
     Io {
         path: PathBuf,
         action: &'static str,
-        source: io::Error,
+        cause: io::Error,
     },
 }
 
@@ -274,10 +274,10 @@ fn private() -> OpenOptions {
 }
 
 fn failed(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> RecordError {
-    move |source| RecordError::Io {
+    move |cause| RecordError::Io {
         path: path.to_owned(),
         action,
-        source,
+        cause,
     }
 }
 

@@ -1,6 +1,9 @@
-use std::os::{
-    fd::AsRawFd as _,
-    unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink},
+use std::{
+    os::{
+        fd::AsRawFd as _,
+        unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink},
+    },
+    process::Command,
 };
 
 use super::*;
@@ -105,6 +108,68 @@ fn links_of_a_user_lead_only_to_what_that_user_can_access() {
     read(&link).unwrap();
     lchown(&link, Some(USER), None).unwrap();
     assert_refused(read(&link));
+}
+
+#[test]
+#[ignore = "ci: needs root"]
+fn root_uses_its_subfolders_behind_a_link_to_a_folder_of_the_user() {
+    let folders = Folders::new();
+    fs::create_dir(folders.at("user/disk")).unwrap();
+    folders.set("user/disk", USER, 0o755);
+    let link = folders.link("user/data", "user/disk");
+    create_dir_all(&link.join("node/tls"), 0o700).unwrap();
+    write(link.join("node/tls/key"), "root's").unwrap();
+    assert_eq!(read(link.join("node/tls/key")).unwrap(), b"root's");
+
+    // The user still cannot choose a file in them, or leave them.
+    assert_refused(read(folders.link("user/key", "user/data/node/tls/key")));
+    assert_refused(read(
+        folders.link("user/tls", "user/data/node/tls").join("key"),
+    ));
+    assert_refused(read(link.join("../../root/private")));
+    assert_refused(read(
+        folders
+            .link("user/up", "user/disk/../../root")
+            .join("private"),
+    ));
+}
+
+#[test]
+#[ignore = "ci: needs root"]
+fn the_groups_of_a_user_count_and_a_refusal_names_link_and_target() {
+    let folders = Folders::new();
+    let link = folders.link("user/link", "root/private");
+    lchown(&link, Some(USER), None).unwrap();
+    folders.set("root/private", 0, 0o640);
+    read(&link).unwrap();
+    let error = write(&link, "").unwrap_err().to_string();
+    assert!(
+        error.contains("user/link") && error.contains("root/private"),
+        "{error}"
+    );
+    lchown(folders.at("root/private"), None, Some(USER - 1)).unwrap();
+    assert_refused(read(&link));
+    folders.set("root", 0, 0o2775);
+    write(folders.link("user/folder", "root").join("new"), "").unwrap();
+}
+
+#[test]
+#[ignore = "ci: needs root"]
+fn only_the_top_of_a_read_only_mount_is_trusted_despite_its_mode() {
+    let folders = Folders::new();
+    for name in ["volume", "volume/below"] {
+        fs::create_dir(folders.at(name)).unwrap();
+        folders.set(name, 0, 0o777);
+    }
+    let links = ["volume/key", "volume/below/key"].map(|name| folders.link(name, "root/private"));
+    assert_refused(read(&links[0]));
+    let volume = folders.at("volume");
+    let run = |command: &mut Command| assert!(command.arg(&volume).status().unwrap().success());
+    run(Command::new("mount").args(["-o", "bind,ro"]).arg(&volume));
+    let [top, below] = links.map(read);
+    run(Command::new("umount").arg("--lazy"));
+    top.unwrap();
+    assert_refused(below);
 }
 
 #[test]

@@ -2,11 +2,10 @@
 
 use std::{
     ffi::{OsStr, OsString},
-    fmt,
     fs::{File, Metadata},
     io,
     os::{
-        fd::{AsFd, AsRawFd as _},
+        fd::AsRawFd as _,
         unix::{
             ffi::OsStrExt as _,
             fs::{MetadataExt as _, fchown},
@@ -16,20 +15,24 @@ use std::{
 };
 
 use rustix::{
-    fs::{self, Mode, OFlags},
+    fs::{self, OFlags},
     io::Errno,
 };
 
-use super::{Access, Location, Writers};
+use super::{
+    Access, Location, Writers,
+    rights::{Control, Inode},
+};
 
 /// Checks a path that `named_by` chose.
 pub(super) fn locate(named_by: Writers, path: &Path, access: Access) -> io::Result<Location> {
     let mut walk = Walk {
-        folder: Inode::open(fs::CWD, "/".as_ref(), OFlags::empty())?,
+        folder: Inode::top()?,
         parents: Vec::new(),
         is_shared: !named_by.is_empty(),
-        redirected_by: named_by.all,
+        redirects: Vec::new(),
     };
+    walk.redirect(named_by.all, None);
     let mut rest = names(&std::path::absolute(path)?);
     let mut links = 0;
     loop {
@@ -39,37 +42,43 @@ pub(super) fn locate(named_by: Writers, path: &Path, access: Access) -> io::Resu
         }
         if name == "/" || name == ".." {
             walk.folder = walk.parents.pop().unwrap_or(walk.folder);
+            walk.end_links(&rest);
             continue;
         }
         let is_last = rest.is_empty();
-        let next = match Inode::open(&walk.folder.file, &name, OFlags::NOFOLLOW) {
+        let next = match walk.folder.child(&name, OFlags::NOFOLLOW) {
             Err(error) if is_last && error.kind() == io::ErrorKind::NotFound => {
                 // In a folder like /tmp, another user could create it first.
-                walk.is_shared |= walk.folder.meta.mode() & STICKY != 0;
+                walk.is_shared |= walk.folder.is_sticky();
                 return walk.end(path, &name, None, access);
             }
             next => next?,
         };
-        walk.is_shared |= Writer::of(&next.meta).is_some();
+        walk.is_shared |= next.control().is_some();
         let follows = next.meta.is_symlink() && !(is_last && access == Access::Entry);
         if !follows && is_last {
-            return walk.end(path, &name, Some(next.meta), access);
+            return walk.end(path, &name, Some(next), access);
         } else if !follows {
-            walk.enter(next);
+            walk.enter(next, &rest);
         } else if !walk.is_shared && fs::fstatfs(&next.file)?.f_type == fs::PROC_SUPER_MAGIC {
             // Only the kernel can follow links like /proc/self/fd/0.
             if is_last {
-                return walk.end(path, &name, Some(next.meta), access);
+                return walk.end(path, &name, Some(next), access);
             }
-            walk.enter(Inode::open(&walk.folder.file, &name, OFlags::empty())?);
+            walk.enter(walk.folder.child(&name, OFlags::empty())?, &rest);
         } else if links == MAX_LINKS {
             return Err(Errno::LOOP.into());
         } else {
             links += 1;
-            let writers = [&walk.folder.meta, &next.meta].map(Writer::of);
-            walk.redirected_by.extend(writers.into_iter().flatten());
+            let controls = [next.control(), walk.folder.control()];
+            walk.redirect(
+                controls.into_iter().flatten(),
+                Some(rest.len()).filter(|_| !is_last),
+            );
             let target = fs::readlinkat(&next.file, c"", Vec::new())?;
             rest.extend(names(OsStr::from_bytes(target.as_bytes()).as_ref()));
+            // A link to `.` adds no name.
+            walk.end_links(&rest);
         }
     }
 }
@@ -78,43 +87,87 @@ struct Walk {
     folder: Inode,
     /// The folders above `folder`, from `/` on.
     parents: Vec<Inode>,
-    redirected_by: Vec<Writer>,
+    redirects: Vec<Redirect>,
     /// Whether another user can change anything on the way.
     is_shared: bool,
 }
 
+struct Redirect {
+    control: Control,
+    /// While a link to a folder is resolved: the number of names that follow it.
+    names_after: Option<usize>,
+}
+
 impl Walk {
-    fn enter(&mut self, folder: Inode) {
-        self.is_shared |= Writer::of(&folder.meta).is_some();
-        self.parents
-            .push(std::mem::replace(&mut self.folder, folder));
+    fn redirect(&mut self, by: impl IntoIterator<Item = Control>, names_after: Option<usize>) {
+        self.redirects
+            .extend(by.into_iter().map(|control| Redirect {
+                control,
+                names_after,
+            }));
+    }
+
+    /// Continues in `folder`, with the names that are left.
+    fn enter(&mut self, folder: Inode, rest: &[OsString]) {
+        self.is_shared |= folder.control().is_some();
+        let parent = std::mem::replace(&mut self.folder, folder);
+        self.parents.push(parent);
+        self.end_links(rest);
+    }
+
+    /// A link that leads to a folder in the hands of its user gains that user nothing: others chose the rest.
+    fn end_links(&mut self, rest: &[OsString]) {
+        let stays_inside = !rest.iter().any(|name| name == "..");
+        let folders = [Some(&self.folder), self.parents.last()];
+        self.redirects.retain_mut(
+            |Redirect {
+                 control,
+                 names_after,
+             }| {
+                let has_ended = names_after.take_if(|count| *count == rest.len()).is_some();
+                let is_own = |folder| control.may_change(folder);
+                !(has_ended && stays_inside && folders.into_iter().flatten().any(is_own))
+            },
+        );
+    }
+
+    /// Whether the user of `control` has this access without root.
+    fn allows(&self, control: &Control, found: Option<&Inode>, access: Access) -> bool {
+        let Some(file) = found else {
+            return control.may_change(&self.folder);
+        };
+        // A hard link may lead to a file from any other folder.
+        let is_hard_link = access != Access::Entry && file.meta.is_file() && file.meta.nlink() > 1;
+        let mut folders = self.parents.iter().chain([&self.folder]);
+        (control.may_change(&self.folder) && !is_hard_link)
+            || control.may_change(file)
+            || (access == Access::Read
+                && control.may_read(file)
+                && folders.all(|folder| control.may_enter(folder)))
     }
 
     fn end(
         mut self,
         path: &Path,
         name: &OsStr,
-        found: Option<Metadata>,
+        found: Option<Inode>,
         access: Access,
     ) -> io::Result<Location> {
-        // A hard link may lead to a file from any other folder.
-        let is_hard_link = access != Access::Entry
-            && found
-                .as_ref()
-                .is_some_and(|file| file.is_file() && file.nlink() > 1);
-        self.redirected_by.extend(Writer::of(&self.folder.meta));
-        for &writer in &self.redirected_by {
-            let allowed = (writer.may_change(&self.folder.meta) && !is_hard_link)
-                || match &found {
-                    Some(file) if writer.may_change(file) => true,
-                    Some(file) => access == Access::Read && self.may_read(writer, file),
-                    None if access == Access::Read => return Err(Errno::NOENT.into()),
-                    None => false,
-                };
-            if !allowed {
-                return Err(refusal(writer, path, access));
-            }
+        let redirects = std::mem::take(&mut self.redirects).into_iter();
+        let controls = redirects.map(|redirect| redirect.control);
+        let all: Vec<_> = controls.chain(self.folder.control()).collect();
+        if let Some(control) = all
+            .iter()
+            .find(|control| !self.allows(control, found.as_ref(), access))
+        {
+            let target = self.folder.path.join(name);
+            return Err(match access {
+                Access::Read if found.is_none() => Errno::NOENT.into(),
+                Access::Read => control.refusal("read", &target),
+                Access::Write | Access::Entry => control.refusal("write", &target),
+            });
         }
+        let found = found.map(|file| file.meta);
         let pinned = Path::new("/proc/self/fd").join(self.folder.file.as_raw_fd().to_string());
         let path = match (self.is_shared, access) {
             (true, _) if !pinned.exists() => {
@@ -131,82 +184,11 @@ impl Walk {
         };
         Ok(Location {
             path,
+            shown: self.folder.path.join(name),
             folder: self.is_shared.then_some(self.folder.file),
             found,
-            writers: Writers {
-                all: self.redirected_by,
-            },
+            writers: Writers { all },
         })
-    }
-
-    fn may_read(&self, writer: Writer, file: &Metadata) -> bool {
-        let mut folders = self.parents.iter().chain([&self.folder]);
-        file.is_file()
-            && writer.has(READ, file)
-            && folders.all(|folder| writer.has(SEARCH, &folder.meta))
-    }
-}
-
-/// A file, folder or link that is open only to refer to it.
-struct Inode {
-    file: File,
-    meta: Metadata,
-}
-
-impl Inode {
-    fn open(folder: impl AsFd, name: &OsStr, flags: OFlags) -> io::Result<Self> {
-        let flags = flags | OFlags::PATH | OFlags::CLOEXEC;
-        let open = |flags| fs::openat(&folder, name, flags, Mode::empty());
-        // Only the first form triggers an automount.
-        let file = File::from(open(flags | OFlags::DIRECTORY).or_else(|_| open(flags))?);
-        let meta = file.metadata()?;
-        Ok(Self { file, meta })
-    }
-}
-
-/// Somebody other than root who can change a file or folder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Writer {
-    /// Includes those whom that user gave write access.
-    User(u32),
-    Group(u32),
-    Everyone,
-}
-
-impl Writer {
-    pub(super) fn of(meta: &Metadata) -> Option<Self> {
-        // In a sticky folder, users change only their own entries.
-        let mode_counts = meta.is_file() || (meta.is_dir() && meta.mode() & STICKY == 0);
-        if meta.uid() != 0 {
-            Some(Self::User(meta.uid()))
-        } else if mode_counts && meta.mode() & WRITE != 0 {
-            Some(Self::Everyone)
-        } else if mode_counts && meta.mode() & (WRITE << 3) != 0 && meta.gid() != 0 {
-            Some(Self::Group(meta.gid()))
-        } else {
-            None
-        }
-    }
-
-    fn may_change(self, meta: &Metadata) -> bool {
-        Self::of(meta).is_some_and(|writer| writer == self || writer == Self::Everyone)
-    }
-
-    /// The groups of a user are not looked up, so they permit nothing.
-    fn has(self, permission: u32, meta: &Metadata) -> bool {
-        self == Self::User(meta.uid())
-            || meta.mode() & permission != 0
-            || (self == Self::Group(meta.gid()) && meta.mode() & (permission << 3) != 0)
-    }
-}
-
-impl fmt::Display for Writer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::User(id) => write!(f, "user {id}"),
-            Self::Group(id) => write!(f, "group {id}"),
-            Self::Everyone => f.write_str("every user"),
-        }
     }
 }
 
@@ -228,22 +210,5 @@ fn names(path: &Path) -> Vec<OsString> {
     names.map(OsStr::to_owned).collect()
 }
 
-fn refusal(writer: Writer, path: &Path, access: Access) -> io::Error {
-    let action = match access {
-        Access::Read => "read",
-        Access::Write | Access::Entry => "write",
-    };
-    let why = format!(
-        "root does not {action} {}: {writer} controls a link or context that leads there, but does not own \
-         the target; if it is intended, keep the link or context where only root can change it",
-        path.display()
-    );
-    io::Error::new(io::ErrorKind::PermissionDenied, why)
-}
-
-const READ: u32 = 0o4;
-const WRITE: u32 = 0o2;
-const SEARCH: u32 = 0o1;
-const STICKY: u32 = 0o1000;
 /// As in the kernel.
 const MAX_LINKS: u32 = 40;
