@@ -60,6 +60,7 @@ async fn stay_reachable(context: &NodeContext, dir: &NodeDir) {
 /// Stores whom to ask at the next start.
 async fn remember_members(context: &NodeContext, dir: &Arc<NodeDir>) {
     let mut stored = dir.last_members();
+    let mut ticks = super::ticks(MEMBERS_INTERVAL);
     loop {
         let nodes = context.replica.status().nodes.into_iter();
         let members: BTreeMap<_, _> = nodes.map(|node| (node.name, node.address)).collect();
@@ -71,7 +72,7 @@ async fn remember_members(context: &NodeContext, dir: &Arc<NodeDir>) {
                 tracing::warn!(%error, "could not store the addresses of the members");
             }
         }
-        tokio::time::sleep(MEMBERS_INTERVAL).await;
+        ticks.tick().await;
     }
 }
 

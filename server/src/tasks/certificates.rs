@@ -24,8 +24,7 @@ use crate::{
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>, tls: NodeTls) {
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = super::ticks(POLL_INTERVAL);
     let mut next_renewal = Instant::now();
     let mut rotation = Rotation::new(context.clone(), dir.clone(), tls.clone());
     loop {

@@ -22,8 +22,7 @@ use crate::{context::NodeContext, keyring::lineage};
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = super::ticks(POLL_INTERVAL);
     let mut next_proof = Instant::now();
     let mut next_rewrap = Instant::now();
     loop {

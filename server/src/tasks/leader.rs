@@ -18,8 +18,7 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
         applied: 0,
     };
     let mut leaderships = context.replica.leadership();
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = super::ticks(POLL_INTERVAL);
     loop {
         tokio::select! {
             _ = ticks.tick() => {}

@@ -13,6 +13,7 @@ use crate::{
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
     let mut saved = Vec::new();
+    let mut ticks = super::ticks(INTERVAL);
     loop {
         let addresses: Vec<String> = context.read(|state| {
             let serving = state
@@ -30,7 +31,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
             let _ = saving.await;
         }
         tokio::select! {
-            () = tokio::time::sleep(INTERVAL) => {}
+            _ = ticks.tick() => {}
             () = context.closing.cancelled() => return,
         }
     }

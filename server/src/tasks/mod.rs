@@ -19,3 +19,15 @@ pub(crate) mod quorum;
 pub(crate) mod rollouts;
 pub(crate) mod service_certificates;
 pub(crate) mod witness;
+
+use std::{sync::LazyLock, time::Duration};
+
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+
+/// Ticks at once, and then together with the other tasks: waking up costs an idle node more than their work.
+fn ticks(period: Duration) -> Interval {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let mut ticks = interval_at(*START, period);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    ticks
+}

@@ -30,8 +30,7 @@ use crate::{
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, issuers: Commands) {
     let mut renewals = Renewals::default();
-    let mut ticks = tokio::time::interval(POLL_INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = super::ticks(POLL_INTERVAL);
     loop {
         tokio::select! {
             _ = ticks.tick() => {}
