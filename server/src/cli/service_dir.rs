@@ -20,7 +20,8 @@ pub(crate) fn is(dir: &Path) -> bool {
     }
 }
 
-/// Gives the files that root has left in the folder, for instance with an editor, to the folder's owner.
+/// Gives the files that root has left in the folder, for instance with an editor, to the folder's owner. Private ones
+/// stay with root: that user may have moved them there.
 pub(crate) fn restore_owner() -> io::Result<()> {
     let folder = fs::open(PATH, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let stat = fs::fstat(&folder)?;
@@ -47,12 +48,13 @@ fn change_owner(folder: &OwnedFd, user: Uid, group: Gid) -> io::Result<()> {
             file => file?,
         };
         let stat = fs::fstat(&file)?;
+        let allows = |mode| stat.st_uid != 0 || Mode::from_raw_mode(stat.st_mode).contains(mode);
         match FileType::from_raw_mode(stat.st_mode) {
-            FileType::Directory => {
+            FileType::Directory if allows(Mode::ROTH | Mode::XOTH) => {
                 let readable = fs::openat(&file, c".", OFlags::CLOEXEC, Mode::empty())?;
                 change_owner(&readable, user, group)?;
             }
-            FileType::RegularFile if stat.st_nlink == 1 => {}
+            FileType::RegularFile if stat.st_nlink == 1 && allows(Mode::ROTH) => {}
             _ => continue,
         }
         if stat.st_uid == 0 {

@@ -13,7 +13,7 @@ use crate::{
 #[non_exhaustive]
 pub enum DirError {
     /// The operating system refused.
-    #[error("{what} {path}")]
+    #[error("{what} {path}{}", if_denied(source))]
     Io {
         /// What was tried.
         what: &'static str,
@@ -134,6 +134,15 @@ restore the folder of this node"
         #[source]
         source: TlsError,
     },
+}
+
+fn if_denied(error: &io::Error) -> &'static str {
+    match error.raw_os_error().map(|_| error.kind()) {
+        Some(io::ErrorKind::PermissionDenied) => {
+            "; run kvd as root or as the owner of the node's folder, and give that owner the node's files with `chown`"
+        }
+        _ => "",
+    }
 }
 
 fn process(pid: Option<u32>) -> String {

@@ -78,7 +78,14 @@ const AGENT_RUNS_WITH_THE_EXAMPLE_SETTINGS: &str = r#"
 const MAINTENANCE_AS_ROOT_KEEPS_THE_OWNER: &str = r#"
     systemctl stop holdfast
     chown root /var/lib/holdfast/node.toml
+    chmod 600 /var/lib/holdfast/node.toml
+    (! kvd set-address --dir /var/lib/holdfast n1=127.0.0.1:7101) 2>&1 | grep chown
+    chmod 644 /var/lib/holdfast/node.toml
+    install -d -m 700 /var/lib/holdfast/shares
+    touch /var/lib/holdfast/shares/1
     kvd set-address --dir /var/lib/holdfast n1=127.0.0.1:7101
+    test -z "$(find /var/lib/holdfast/shares ! -user root)"
+    rm -r /var/lib/holdfast/shares
     test -z "$(find /var/lib/holdfast ! -user holdfast)"
 
     mkdir outside
