@@ -218,14 +218,31 @@ impl Context {
     }
 
     /// Replaces the CA and the certificate (PEM) in the files that the context at `path` refers to,
-    /// each atomically. The key stays.
+    /// each atomically. The key stays, and so do other CAs than the cluster's in a bundle.
     ///
     /// If another user can change the context, root replaces only files of that user.
     pub fn renew(path: impl AsRef<Path>, ca: &str, cert: &str) -> Result<(), ContextError> {
         Self::check_renewable(path.as_ref())?;
-        Self::with_certificate_files(path.as_ref(), [cert, ca], |file, pem| {
+        let others = Self::load(path.as_ref()).map(|context| context.other_cas());
+        let ca = others.unwrap_or_default() + ca;
+        Self::with_certificate_files(path.as_ref(), [cert, &ca], |file, pem| {
             file.replace(pem.as_bytes())
         })
+    }
+
+    /// The certificates in `ca` that do not belong to this cluster, with the text before each.
+    fn other_cas(&self) -> String {
+        let is_other = |pem: &str| {
+            let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
+            let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
+            let mut names = parsed.subject().iter_organization();
+            Some(!names.any(|name| name.as_str() == Ok(&self.cluster)))
+        };
+        String::from_utf8_lossy(&self.ca)
+            .split_inclusive("-----END CERTIFICATE-----")
+            .filter(|pem| is_other(pem) == Some(true))
+            .map(|pem| format!("{}\n", pem.trim_start()))
+            .collect()
     }
 
     /// Fails if [`Context::renew`] would refuse a file because another user chose it.

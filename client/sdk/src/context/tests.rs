@@ -40,6 +40,26 @@ fn renewal_replaces_ca_and_certificate_and_keeps_the_key() {
 }
 
 #[test]
+fn renewal_keeps_the_other_certificates_of_a_bundle() {
+    let ca_of = |organization: &str| {
+        let mut parameters = rcgen::CertificateParams::default();
+        let name = &mut parameters.distinguished_name;
+        name.push(rcgen::DnType::OrganizationName, organization);
+        let key = rcgen::KeyPair::generate().unwrap();
+        parameters.self_signed(&key).unwrap().pem()
+    };
+    let (folder, path) = folder_with(&good());
+    let [first, old, last, new] = ["corp", "home", "partner", "home"].map(ca_of);
+    let bundle = format!("# Corp\n{first}{old}{last}");
+    std::fs::write(folder.path().join("ca.crt"), bundle).unwrap();
+    for _ in 0..2 {
+        Context::renew(&path, &new, "another cert").unwrap();
+        let ca = String::from_utf8(Context::load(&path).unwrap().ca).unwrap();
+        assert_eq!(ca, format!("# Corp\n{first}{last}{new}"));
+    }
+}
+
+#[test]
 fn debug_output_omits_the_key() {
     let (_folder, path) = folder_with(&good());
     let shown = format!("{:?}", Context::load(&path).unwrap());
