@@ -89,7 +89,7 @@ fn not_started(error: EnvironmentError) -> CommandError {
     )
 }
 
-/// Rejects overlapping prefixes, whose keys would appear twice.
+/// Rejects overlapping prefixes, whose keys would appear twice. Warns of one that ends within a word.
 fn check_prefixes(prefixes: &[String]) -> Result<(), CommandError> {
     for (index, prefix) in prefixes.iter().enumerate() {
         let mut others = prefixes.iter().enumerate();
@@ -99,6 +99,11 @@ fn check_prefixes(prefixes: &[String]) -> Result<(), CommandError> {
             let why =
                 format!("--prefix {prefix:?} is part of --prefix {whole:?}; remove one of them");
             return Err(CommandError::new(Exit::Usage, why));
+        }
+        if prefix.ends_with(char::is_alphanumeric) {
+            tracing::warn!(
+                "--prefix {prefix} selects every key with this beginning; for the folder, write {prefix}/"
+            );
         }
     }
     Ok(())
