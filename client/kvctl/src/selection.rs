@@ -34,7 +34,7 @@ impl<'a> Selection<'a> {
         let folder = self.prefix.range();
         let mut page = match options.limit {
             0 => self.client.range_all(folder, options.clone()).await?,
-            _ => self.client.range(folder, options.clone()).await?,
+            _ => self.read_up_to_limit(folder, options.clone()).await?,
         };
         let Some(key) = self.prefix.key() else {
             return Ok(page);
@@ -84,6 +84,35 @@ impl<'a> Selection<'a> {
         Ok(diff)
     }
 
+    /// Those of the key and the folder that the caller may read. Warns if it is only one.
+    pub(crate) async fn readable_parts(&self) -> Vec<KeyRange> {
+        let Some(key) = self.prefix.key() else {
+            return Vec::new();
+        };
+        let mut parts = Vec::new();
+        let mut denied = None;
+        for (range, name) in [
+            (KeyRange::single(key), format!("the key {key}")),
+            (self.prefix.range(), format!("all keys below {key}/")),
+        ] {
+            // An attempt also gets an answer from an agent, and without a quorum.
+            let options = RangeOptions {
+                consistency: Consistency::Local,
+                count_only: true,
+                ..RangeOptions::default()
+            };
+            match self.client.range(range.clone(), options).await {
+                Err(ReadError::Denied { .. }) => denied = Some(name),
+                _ => parts.push(range),
+            }
+        }
+        if let Some(denied) = denied.filter(|_| !parts.is_empty()) {
+            self.output
+                .warn(format_args!("you may not read {denied}; showing the rest"));
+        }
+        parts
+    }
+
     /// Points to `PREFIX*` if only that matches now.
     pub(crate) async fn warn_if_empty(&self) {
         if self.prefix.key().is_some() {
@@ -93,16 +122,40 @@ impl<'a> Selection<'a> {
     }
 
     /// For commands that use only the folder: names the key that they leave out, or points to `PREFIX*`.
-    pub(crate) async fn warn_if_left_out(&self) {
+    pub(crate) async fn warn_if_left_out(&self, advice: &str) {
         let Some(key) = self.prefix.key() else {
             return;
         };
-        match self.read_if_allowed(KeyRange::single(key), &counting()).await {
+        match self
+            .read_if_allowed(KeyRange::single(key), &counting())
+            .await
+        {
             Ok(Some(own)) if own.count > 0 => self.output.warn(format_args!(
-                "this changes only the keys below {key}/; for the key {key} itself, leave out --prefix"
+                "this selects only the keys below {key}/; for the key {key} itself, {advice}"
             )),
             _ => self.warn_if_empty().await,
         }
+    }
+
+    /// A page also ends at the size limit of a response.
+    async fn read_up_to_limit(
+        &self,
+        range: KeyRange,
+        mut options: RangeOptions,
+    ) -> Result<Page, ReadError> {
+        let limit = options.limit;
+        let mut page = self.client.range(range.clone(), options.clone()).await?;
+        options.revision = Revision::new(page.revision);
+        while let Some(next) = &page.next
+            && (page.entries.len() as u64) < limit
+        {
+            options.limit = limit - page.entries.len() as u64;
+            let rest = range.continue_from(next.to_bytes());
+            let part = self.client.range(rest, options.clone()).await?;
+            page.entries.extend(part.entries);
+            (page.more, page.next) = (part.more, part.next);
+        }
+        Ok(page)
     }
 
     async fn suggest_asterisk(&self, mut options: RangeOptions) {

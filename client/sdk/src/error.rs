@@ -89,7 +89,7 @@ pub enum WriteError {
         found: Option<Revision>,
     },
     /// Not applied: the server rejected the write.
-    #[error("{message}; nothing was written ({reason})")]
+    #[error("{message}{} ({reason})", unless_stated(message))]
     Refused {
         /// The machine-readable reason.
         reason: Reason,
@@ -133,7 +133,7 @@ pub enum WriteError {
         message: String,
     },
     /// Not applied: the request is invalid.
-    #[error("{message}; nothing was written")]
+    #[error("{message}{}", unless_stated(message))]
     Invalid {
         /// What is wrong.
         message: String,
@@ -410,6 +410,14 @@ fn message_of(status: &Status) -> String {
     }
 }
 
+/// That a refused write had no effect, which many messages of the server say themselves.
+fn unless_stated(message: &str) -> &'static str {
+    match message.contains("nothing was ") {
+        true => "",
+        false => "; nothing was written",
+    }
+}
+
 fn at(found: &Option<Revision>) -> String {
     match found {
         Some(revision) => format!("at revision {revision}"),
@@ -462,5 +470,10 @@ mod tests {
             error.to_string(),
             "lease 00000000000000ff is gone; nothing was written (lease_missing)"
         );
+        let message = "there is no role a; nothing was changed".to_owned();
+        let error = WriteError::Invalid {
+            message: message.clone(),
+        };
+        assert_eq!(error.to_string(), message);
     }
 }

@@ -82,7 +82,7 @@ pub enum RecoveryError {
         expected: (u8, u8),
     },
     /// More shares are needed.
-    #[error("{have} of {threshold} shares were entered; {} more are needed", threshold - have)]
+    #[error("{have} of {threshold} shares were entered; enter {} more", threshold - have)]
     TooFew {
         /// How many were entered.
         have: u8,

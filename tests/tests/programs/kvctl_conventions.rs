@@ -62,6 +62,10 @@ async fn reads_include_the_key_itself_and_point_to_the_asterisk() {
     ] {
         admin(line).await.fails(0, &["'ap*' selects 4 keys"]);
     }
+    admin("export ap --format json").await.fails(1, &["'ap*'"]);
+    let exported = admin("export app --format env --out -").await;
+    assert_eq!(exported.stdout, "a='1'\n");
+    exported.fails(0, &["the key app itself"]);
     let log = cluster.folder().join("watch.log");
     let mut watch = Command::new(binaries::kvctl());
     watch
@@ -102,10 +106,55 @@ async fn reads_include_the_key_itself_and_point_to_the_asterisk() {
         "put\t5\tapp/a\t1\n"
     );
 
+    // So is the right to read the key, without the keys between it and the folder.
+    admin("role set app --allow read:app --deny read:app-")
+        .await
+        .success();
+    let both = service("-o raw watch app --from 1 --count 2").await;
+    assert!(
+        both.contains("\tapp\t") && both.contains("\tapp/a\t"),
+        "{both}"
+    );
+
     admin("delete --prefix app")
         .await
         .fails(0, &["leave out --prefix"]);
     assert_eq!(admin("list --keys app").await.success(), "app\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_limit_is_reached_beyond_the_size_of_one_response() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    for number in 0..7 {
+        let value = "x".repeat(1_000_000);
+        client.put(format!("large/{number}"), value).await.unwrap();
+    }
+    let page: Value = run(&cluster.context_file(), "-o json list large --limit 6")
+        .await
+        .json();
+    assert_eq!(page["entries"].as_array().unwrap().len(), 6);
+    assert!(page["count"] == 7 && page["more"] == true);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_signing_request_is_written_to_a_file() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let shares = cluster.folder().join("shares");
+    holdfast_tests::recovery::set_up(&cluster.context_file(), &shares)
+        .await
+        .unwrap();
+    let file = cluster.folder().join("web.csr");
+    let line = format!(
+        "certificate request web --dns web.test --out {}",
+        file.display()
+    );
+    assert_eq!(run(&cluster.context_file(), &line).await.success(), "");
+    assert!(
+        fs::read_to_string(file)
+            .unwrap()
+            .contains("CERTIFICATE REQUEST")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

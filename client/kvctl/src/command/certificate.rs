@@ -86,7 +86,7 @@ fn written(
     if let Some(request) = &written.signing_request {
         session.output.bytes(request.as_bytes())?;
         session.output.info(format_args!(
-            "send this request to the CA, then store its answer with `kvctl certificate import {name} --file \
+            "send the request to the CA, then store its answer with `kvctl certificate import {name} --file \
              FILE`; the private key stays in the cluster"
         ));
         return Ok(());

@@ -1,5 +1,7 @@
 //! Parsers and conversions of arguments that several commands have.
 
+use std::path::{Path, PathBuf};
+
 use holdfast_client::{Consistency, Expected, Key, Revision};
 
 use crate::error::CommandError;
@@ -39,6 +41,11 @@ pub(crate) fn consistency(local: bool) -> Consistency {
         true => Consistency::Local,
         false => Consistency::Linearizable,
     }
+}
+
+/// The value of `--out`, unless it stands for standard output.
+pub(crate) fn file_to_write(out: &Option<PathBuf>) -> Option<&Path> {
+    out.as_deref().filter(|path| *path != "-")
 }
 
 /// For `NOUN list [NAME]`: all items, or those with the name, which must exist.

@@ -16,18 +16,12 @@ pub(crate) fn parse_up_to(text: &str, days: u64) -> Result<Duration, String> {
         "m" => 60_000,
         "h" => 3_600_000,
         "d" => 86_400_000,
-        _ => return Err("use a whole number with a unit: 500ms, 10s, 5m, 2h or 7d".to_owned()),
+        _ => return Err(FORM.to_owned()),
     };
-    let millis = digits
-        .parse::<u64>()
-        .ok()
-        .and_then(|number| number.checked_mul(unit_ms))
-        .filter(|millis| *millis <= days * 86_400_000);
-    match millis {
-        Some(millis) => Ok(Duration::from_millis(millis)),
-        None => Err(format!(
-            "{digits:?} is not a whole number, or exceeds {days} days"
-        )),
+    let number: u64 = digits.parse().map_err(|_| FORM)?;
+    match number.checked_mul(unit_ms) {
+        Some(millis) if millis <= days * 86_400_000 => Ok(Duration::from_millis(millis)),
+        _ => Err(format!("use at most {days}d")),
     }
 }
 
@@ -54,6 +48,8 @@ pub(crate) fn show(duration: Duration) -> String {
         _ => format!("{}d {}h", seconds / 86_400, seconds % 86_400 / 3_600),
     }
 }
+
+const FORM: &str = "use a whole number with one unit: 500ms, 10s, 90m, 2h or 7d";
 
 #[cfg(test)]
 mod tests {

@@ -103,8 +103,7 @@ impl RestoreArguments {
         anstream::println!(
             "Restored cluster {} as a new cluster, {}.\n\
              Its first node is {} in {}.\n\
-             It has {} keys and {} older values, as of revision {} of cluster {}, and {} readable versions of \
-             secrets.\n\
+             Keys: {}; older values: {}; readable versions of secrets: {}; as of revision {} of cluster {}.\n\
              Revisions continue after {}. Nodes and contexts of the old cluster cannot connect.",
             configuration.cluster_name,
             configuration.cluster_id,
@@ -112,9 +111,9 @@ impl RestoreArguments {
             options.dir.display(),
             restored.keys,
             restored.past_rows,
+            restored.secrets,
             restored.old_revision,
             restored.old_cluster,
-            restored.secrets,
             restored.revision,
         );
         if !is_checked {
@@ -141,15 +140,18 @@ impl VerifyArguments {
         let backup = BackupReader::open(&self.file)?;
         let header = backup.header().clone();
         let contents = backup::verify(backup, &trust, &lock())?;
+        let maker = match header.member_name.as_str() {
+            "" => String::new(),
+            name => format!(", made by {name}"),
+        };
         anstream::println!(
-            "{} is valid: cluster {} ({}) at revision {}, log index {}, made by {}.\n\
-             {} keys, {} older values; state hash {}; checked in {:?}.",
+            "{} is valid: cluster {} ({}) at revision {}, log index {}{maker}.\n\
+             {} keys, {} older values; state hash {}; checked in {:.0?}.",
             self.file.display(),
             header.cluster_name,
             header.cluster_id,
             header.revision,
             header.index,
-            header.member_name,
             header.keys,
             contents.history_rows,
             hex::encode(&header.state_hash),
@@ -160,7 +162,7 @@ impl VerifyArguments {
             let backup = BackupReader::open(&self.file)?;
             let drilled = backup::drill(backup, &trust, &lock(), scratch.path())?;
             anstream::println!(
-                "Test restore: {} keys, {} older values, state hash {}; {:?}. The temporary folder was deleted.",
+                "Test restore: {} keys, {} older values, state hash {}; {:.0?}. The temporary folder was deleted.",
                 drilled.keys,
                 drilled.past_rows,
                 hex::encode(drilled.state_hash),

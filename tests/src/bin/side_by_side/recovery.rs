@@ -58,7 +58,7 @@ pub(crate) async fn catch_up(members: &mut Members) -> anyhow::Result<String> {
     let (began, before) = (Instant::now(), members.fabric().bytes_to(follower));
     members.run(follower)?;
     let client = members.endpoints()?.client_of(follower).await?;
-    wait::until("the follower", TIMEOUT, || async {
+    wait::until("it to catch up", TIMEOUT, || async {
         let local = GetOptions::new().with_serializable();
         count(&client, local).await.filter(|keys| *keys == VALUES)
     })

@@ -6,7 +6,10 @@ use holdfast_client::certificates::{CertificateName, keystore};
 use zeroize::Zeroizing;
 
 use super::{failed, missing, parse_name};
-use crate::{error::CommandError, plaintext, prompt::Prompt, session::Session};
+use crate::{
+    convert::arguments::file_to_write, error::CommandError, plaintext, prompt::Prompt,
+    session::Session,
+};
 
 /// Export a certificate and its chain, with --key or as PKCS#12 also the private key
 ///
@@ -21,7 +24,7 @@ pub(crate) struct Export {
     #[arg(long)]
     key: bool,
 
-    /// Write a PKCS#12 file, which Windows and Java read; needs --file
+    /// Write a PKCS#12 file, which Windows and Java read; needs --out
     #[arg(long, requires = "file")]
     pkcs12: bool,
 
@@ -30,8 +33,7 @@ pub(crate) struct Export {
     password_file: Option<PathBuf>,
 
     /// File to create, readable only by you [default: standard output]
-    #[arg(long, value_name = "FILE")]
-    #[arg(visible_alias = "out")]
+    #[arg(long = "out", visible_alias = "file", value_name = "FILE")]
     file: Option<PathBuf>,
 
     /// Reason for the audit log
@@ -75,7 +77,7 @@ impl Export {
     }
 
     fn write(&self, bytes: &[u8]) -> Result<(), CommandError> {
-        let Some(path) = &self.file else {
+        let Some(path) = file_to_write(&self.file) else {
             return plaintext::write_output(bytes);
         };
         plaintext::write_private(path, bytes).map_err(|error| {

@@ -1,13 +1,18 @@
 //! `certificate issue`, `request` and `renew`: new certificates from the service CA or from another one.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
-use holdfast_client::certificates::{
-    CertificateName, CertificatePurpose, IssueCertificate, KeyAlgorithm,
+use holdfast_client::{
+    certificates::{CertificateName, CertificatePurpose, IssueCertificate, KeyAlgorithm},
+    guarded_fs,
 };
 
 use super::{parse_name, written};
-use crate::{convert::duration, error::CommandError, session::Session};
+use crate::{
+    convert::{arguments::file_to_write, duration},
+    error::CommandError,
+    session::Session,
+};
 
 /// Issue a certificate with the cluster's service CA; the cluster renews it
 ///
@@ -19,8 +24,8 @@ pub(crate) struct Issue {
     subject: Subject,
 
     /// Validity of each certificate: 10s to 825d [default: 90d]
-    #[arg(long, value_name = "TIME", value_parser = parse_validity)]
-    #[arg(visible_alias = "ttl")]
+    #[arg(long = "ttl", value_name = "TIME", value_parser = parse_validity)]
+    #[arg(visible_alias = "valid")]
     valid: Option<Duration>,
 }
 
@@ -35,6 +40,10 @@ pub(crate) struct Request {
     /// Let this command of the nodes obtain the certificate, now and for each renewal; see certificate-issuers.toml
     #[arg(long, value_name = "NAME")]
     issuer: Option<String>,
+
+    /// File to write the request to [default: standard output]
+    #[arg(long, value_name = "FILE", conflicts_with = "issuer")]
+    out: Option<PathBuf>,
 }
 
 /// Renew a certificate now, or create the next signing request
@@ -121,11 +130,21 @@ impl Request {
             issuer: self.issuer,
             ..self.subject.certificate(None)
         };
-        written(
-            session,
-            name,
-            &client.certificates().request(name, certificate).await?,
-        )
+        let mut requested = client.certificates().request(name, certificate).await?;
+        if let Some((path, request)) =
+            file_to_write(&self.out).zip(requested.signing_request.as_mut())
+        {
+            guarded_fs::write(path, &request).map_err(|error| {
+                let path = path.display();
+                CommandError::failed(format!(
+                    "could not write {path}: {error}; repeat the command"
+                ))
+            })?;
+            if !session.is_json() {
+                request.clear();
+            }
+        }
+        written(session, name, &requested)
     }
 }
 

@@ -43,7 +43,7 @@ enum Action {
         #[arg(long, value_enum, default_value_t = NewRole::Voter)]
         role: NewRole,
         /// Validity of the token: at most 7d
-        #[arg(long, value_name = "TIME", value_parser = duration::parse, default_value = "1h")]
+        #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "1h")]
         ttl: Duration,
     },
     /// Turn a learner into a voter

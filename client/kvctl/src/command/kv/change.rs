@@ -11,7 +11,7 @@ use crate::{error::CommandError, session::Session};
 
 /// Propose a change, and approve or reject those of others
 ///
-/// For prefixes that nobody may change alone: see `Approval` in docs/access.md.
+/// For prefixes that nobody may change alone: see `Approval` in docs/changes.md.
 #[derive(Debug, clap::Args)]
 #[command(arg_required_else_help = true)]
 pub(crate) struct Change {

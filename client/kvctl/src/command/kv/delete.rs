@@ -67,7 +67,7 @@ impl Delete {
         let client = session.connect_to_write(self.force).await?;
         if let Some(prefix) = &self.prefix {
             let selection = Selection::new(&client, &session.output, prefix);
-            selection.warn_if_left_out().await;
+            selection.warn_if_left_out("leave out --prefix").await;
         }
         if self.dry_run {
             return show_keys(session, &client, range).await;

@@ -10,11 +10,12 @@ use holdfast_client::{
 
 use crate::{
     convert::{
-        arguments::parse_revision,
+        arguments::{file_to_write, parse_revision},
         prefix::{self, PrefixArgument},
         text::count,
     },
     error::CommandError,
+    selection::Selection,
     session::Session,
 };
 
@@ -36,8 +37,7 @@ pub(crate) struct Export {
     format: FileFormat,
 
     /// File to write [default: standard output]
-    #[arg(long, value_name = "FILE")]
-    #[arg(visible_alias = "out")]
+    #[arg(long = "out", visible_alias = "file", value_name = "FILE")]
     file: Option<PathBuf>,
 
     /// Export the keys as of this revision [default: the newest]
@@ -49,6 +49,9 @@ impl Export {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let prefix = import_prefix(self.prefix.as_str());
         let client = session.connect().await?;
+        Selection::new(&client, &session.output, &self.prefix.keys())
+            .warn_if_left_out("use `kvctl get`")
+            .await;
         let mut options = RangeOptions {
             revision: self.revision,
             ..RangeOptions::default()
@@ -84,7 +87,7 @@ impl Export {
         }
         let written = formats::write_file(&entries, self.format)
             .map_err(|error| CommandError::from(error).context("nothing was exported"))?;
-        match &self.file {
+        match file_to_write(&self.file) {
             None => session.output.bytes(&written)?,
             Some(path) => guarded_fs::write(path, &written).map_err(|error| {
                 CommandError::failed(format!("could not write {}: {error}", path.display()))

@@ -59,7 +59,7 @@ impl Rollback {
         let client = session.connect_to_write(self.force).await?;
         if self.prefix {
             let selection = Selection::new(&client, &session.output, &prefix);
-            selection.warn_if_left_out().await;
+            selection.warn_if_left_out("leave out --prefix").await;
         }
         if self.dry_run {
             return show_changes(session, &client, range, to).await;

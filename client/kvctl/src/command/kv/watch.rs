@@ -6,7 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_client::{EventKind, Revision, WatchError, WatchEvent, WatchItem, WatchOptions};
+use holdfast_client::{
+    self as sdk, EventKind, Revision, WatchError, WatchEvent, WatchItem, WatchOptions,
+};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -57,8 +59,8 @@ impl Watch {
         };
         let prefix = self.prefix.keys();
         // One watch, so that the changes of the key and the folder are in order.
-        let mut watch = client.watch(prefix.enclosing_range(), options.clone());
-        let mut key = prefix.key();
+        let mut watches = vec![client.watch(prefix.enclosing_range(), options.clone())];
+        let mut may_split = prefix.key().is_some();
         let selection = Selection::new(&client, &session.output, &prefix);
         // Beside the watch, which needs no quorum and must not start later.
         let mut advice = pin!(selection.warn_if_empty());
@@ -68,10 +70,10 @@ impl Watch {
         let mut redraw = tokio::time::interval(REDRAW);
         while self.count.is_none_or(|limit| view.changes < limit) {
             tokio::select! {
-                item = watch.next() => match item {
+                (item, index) = next_of(&mut watches) => match item {
                     Ok(item) => {
                         // An agent sends progress on its own while the servers do not respond.
-                        if !watch.is_offline() {
+                        if !watches[index].is_offline() {
                             view.last_response = Instant::now();
                         }
                         self.handle(&mut view, item)?;
@@ -79,13 +81,14 @@ impl Watch {
                     Err(error) => {
                         view.clear();
                         let is_denied = matches!(error, WatchError::Denied { .. });
-                        let Some(key) = key.take().filter(|_| is_denied && view.revision == 0) else {
-                            return Err(error.into());
+                        let parts = match std::mem::take(&mut may_split) && is_denied && view.revision == 0 {
+                            true => selection.readable_parts().await,
+                            false => Vec::new(),
                         };
-                        session.output.warn(format_args!(
-                            "you may not read all keys from {key} to {key}/; watching only those below {key}/"
-                        ));
-                        watch = client.watch(prefix.range(), options.clone());
+                        if parts.is_empty() {
+                            return Err(error.into());
+                        }
+                        watches = parts.into_iter().map(|part| client.watch(part, options.clone())).collect();
                     }
                 },
                 () = &mut advice, if !is_advised => is_advised = true,
@@ -151,6 +154,13 @@ impl Watch {
             _ => Ok(()),
         }
     }
+}
+
+/// The next item of any watch, and the index of that watch.
+async fn next_of(watches: &mut [sdk::Watch]) -> (Result<WatchItem, WatchError>, usize) {
+    let all = watches.iter_mut().map(|watch| Box::pin(watch.next()));
+    let (item, index, _) = futures::future::select_all(all).await;
+    (item, index)
 }
 
 /// Prints changes, and a status line below them on a terminal.

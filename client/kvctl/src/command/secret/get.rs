@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 use crate::{
     arguments::Format,
     convert::{
-        arguments::{consistency, parse_key, parse_revision},
+        arguments::{consistency, file_to_write, parse_key, parse_revision},
         entry, time,
     },
     error::CommandError,
@@ -46,8 +46,7 @@ pub(crate) struct Get {
     reason: String,
 
     /// File to create, readable only by you [default: standard output]
-    #[arg(long, value_name = "FILE")]
-    #[arg(visible_alias = "out")]
+    #[arg(long = "out", visible_alias = "file", value_name = "FILE")]
     file: Option<PathBuf>,
 
     /// Print binary data to a terminal
@@ -61,7 +60,7 @@ impl Get {
         let revealed = self.reveal(&client.secrets()).await?;
         session.warn_if_stale(revealed.origin, revealed.age);
         let plaintext = revealed.secret.expose();
-        if let Some(path) = &self.file {
+        if let Some(path) = file_to_write(&self.file) {
             return plaintext::write_private(path, plaintext).map_err(|error| {
                 CommandError::failed(format!("could not write {}: {error}", path.display()))
             });
@@ -73,7 +72,7 @@ impl Get {
         if output.is_terminal() && !self.binary && !is_printable(plaintext) {
             return Err(CommandError::failed(format!(
                 "{} is binary data, which can change the state of a terminal; it was opened but not \
-                 printed, add --file FILE or --binary",
+                 printed, add --out FILE or --binary",
                 self.key
             )));
         }
@@ -117,9 +116,7 @@ impl Get {
             (Reason::ReasonRequired, _) => Err(CommandError::failed(format!(
                 "{message}; nothing was opened, add --reason TEXT"
             ))),
-            (Reason::KeyMissing, _) => Err(CommandError::failed(format!(
-                "{message}; `kvctl secret list` shows all secrets"
-            ))),
+            (Reason::KeyMissing, _) => Err(CommandError::failed(message)),
             _ => Err(error.into()),
         }
     }

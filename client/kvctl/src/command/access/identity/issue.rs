@@ -31,8 +31,8 @@ pub(crate) struct Issue {
     #[arg(long, value_name = "ROLE")]
     role: Vec<String>,
     /// Validity of the certificate
-    #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "365d")]
-    #[arg(visible_alias = "ttl")]
+    #[arg(long = "ttl", value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "365d")]
+    #[arg(visible_alias = "valid")]
     valid: Duration,
     /// Folder to create for the context file, certificates and key [default: the identity's name]
     #[arg(long, value_name = "FOLDER")]

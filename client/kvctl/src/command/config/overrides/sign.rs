@@ -40,8 +40,8 @@ pub(crate) struct Sign {
     prefix: String,
 
     /// Time until the override expires: at most 24h
-    #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero)]
-    #[arg(visible_alias = "ttl")]
+    #[arg(long = "ttl", value_name = "TIME", value_parser = duration::parse_nonzero)]
+    #[arg(visible_alias = "expires")]
     expires: Duration,
 
     /// Reason, shown wherever the override is reported
