@@ -1629,7 +1629,7 @@ pub struct WatchSeen {
     /// there was no change after this revision, up to `revision`
     #[prost(uint64, tag = "2")]
     pub unchanged_since: u64,
-    /// the newest known version, which may be a deletion; empty: none
+    /// the newest known version, which may be a deletion; empty: only its revision and time
     #[prost(bytes = "bytes", tag = "3")]
     pub key: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
@@ -1673,6 +1673,9 @@ pub mod watch_response {
 pub struct WatchCreated {
     #[prost(uint64, tag = "1")]
     pub from: u64,
+    /// the time of the revision before it; 0: unknown
+    #[prost(uint64, tag = "2")]
+    pub previous_at_ms: u64,
 }
 /// Complete revisions in order.
 #[derive(Clone, PartialEq, ::prost::Message)]

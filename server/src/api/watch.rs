@@ -164,6 +164,9 @@ impl Watcher {
         timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let created = Body::Created(v1::WatchCreated {
             from: cursor.from(),
+            previous_at_ms: store
+                .read(|state| seen::time_of(state, cursor.from().saturating_sub(1)))
+                .unwrap_or(0),
         });
         let mut outbox = VecDeque::from([created]);
         if starts_over && !create.snapshot {

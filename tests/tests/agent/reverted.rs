@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeMap, fs, path::Path, process::Command};
 
-use holdfast_client::{Client, Reason, Standing, WatchError, WatchItem, WatchOptions};
+use holdfast_client::{
+    Client, Reason, Revision, Standing, Watch, WatchError, WatchItem, WatchOptions,
+};
 use holdfast_tests::{
     harness::{
         Agent, Cluster, binaries,
@@ -169,6 +171,43 @@ async fn absent_clients_notice_a_revert_after_the_revisions_have_caught_up() {
     for values in [exec().await, agent.read("app/current/env")] {
         assert!(values.contains("=undone") && !values.contains("=added"));
     }
+    assert_reverted(&mut watch).await;
+
+    client.fleet().accept_revert().await.unwrap();
+    until_fleet(&client, 1, true).await;
+    for values in [exec().await, agent.read("app/current/env")] {
+        assert!(values.contains("=rewritten") && values.contains("=added"));
+    }
+    assert!(
+        matches!(watch.next().await, Ok(WatchItem::Reset { entries, .. }) if entries.len() == 2)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn watches_without_an_event_notice_a_revert() {
+    let (mut cluster, client) = one_node().await;
+    snapshot(&mut cluster).await;
+    let undone = client.put("other", "undone").await.unwrap().revision;
+    let mut watches = [None, Revision::new(undone.get() + 1)].map(|from| {
+        let options = WatchOptions {
+            from,
+            ..WatchOptions::default()
+        };
+        client.watch("app/", options)
+    });
+    for watch in &mut watches {
+        watch.established().await.unwrap();
+    }
+    revert(&mut cluster).await;
+    put(&client, &[("app/skipped", "")]).await;
+    put(&client, &[("app/later", "")]).await;
+    for watch in &mut watches {
+        assert_reverted(watch).await;
+    }
+}
+
+async fn assert_reverted(watch: &mut Watch) {
     let mut next = watch.next().await;
     while let Ok(WatchItem::Progress { .. }) = next {
         next = watch.next().await;
@@ -182,14 +221,5 @@ async fn absent_clients_notice_a_revert_after_the_revisions_have_caught_up() {
             })
         ),
         "{next:?}"
-    );
-
-    client.fleet().accept_revert().await.unwrap();
-    until_fleet(&client, 1, true).await;
-    for values in [exec().await, agent.read("app/current/env")] {
-        assert!(values.contains("=rewritten") && values.contains("=added"));
-    }
-    assert!(
-        matches!(watch.next().await, Ok(WatchItem::Reset { entries, .. }) if entries.len() == 2)
     );
 }

@@ -132,8 +132,14 @@ impl WatchSession {
                 }
             }
         };
-        self.send(self.header(), Body::Created(v1::WatchCreated { from }))
-            .await;
+        self.send(
+            self.header(),
+            Body::Created(v1::WatchCreated {
+                from,
+                previous_at_ms: 0,
+            }),
+        )
+        .await;
         true
     }
 

@@ -332,6 +332,9 @@ impl Watch {
                     self.seen.wire.unchanged_since = created.from - 1;
                     self.seen.record_age(Duration::ZERO);
                 }
+                if self.cursor == Cursor::From(created.from) {
+                    self.seen.record_start(&created);
+                }
                 Ok(None)
             }
             Body::Events(batch) => self.apply_events(batch),

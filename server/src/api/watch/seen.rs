@@ -114,24 +114,28 @@ fn has_unseen_change(state: &State, range: &KeyRange, seen: &WatchSeen) -> bool 
 }
 
 fn compare_newest_version(state: &State, seen: &WatchSeen) -> History {
-    let Ok(key) = holdfast_proto::Key::new(seen.key.clone()) else {
-        return History::Unknown;
-    };
-    // Versions are pruned oldest first, so an older one proves that the client's was not.
-    let mut versions = state.history(&seen.key).into_iter();
-    if let Some(meta) = versions.find(|meta| meta.revision.get() <= seen.modified) {
-        return same_if((meta.revision.get(), meta.at.as_millis()) == (seen.modified, seen.at_ms));
+    if let Ok(key) = holdfast_proto::Key::new(seen.key.clone()) {
+        // Versions are pruned oldest first, so an older one proves that the client's was not.
+        let mut versions = state.history(&seen.key).into_iter();
+        if let Some(meta) = versions.find(|meta| meta.revision.get() <= seen.modified) {
+            return same_if(
+                (meta.revision.get(), meta.at.as_millis()) == (seen.modified, seen.at_ms),
+            );
+        }
+        if seen.modified >= state.oldest_watchable_in(&KeyRange::single(&key)) {
+            return History::Different;
+        }
     }
-    if seen.modified >= state.oldest_watchable_in(&KeyRange::single(&key)) {
-        return History::Different;
-    }
-    let recent = state.recent_changes(seen.modified, 1).unwrap_or_default();
+    time_of(state, seen.modified).map_or(History::Unknown, |at_ms| same_if(at_ms == seen.at_ms))
+}
+
+/// When a recent revision was written.
+pub(super) fn time_of(state: &State, revision: u64) -> Option<u64> {
+    let recent = state.recent_changes(revision, 1)?;
     let change = recent
         .iter()
-        .find(|change| change.revision.get() == seen.modified);
-    change.map_or(History::Unknown, |change| {
-        same_if(change.at.as_millis() == seen.at_ms)
-    })
+        .find(|change| change.revision.get() == revision)?;
+    Some(change.at.as_millis())
 }
 
 fn same_if(is_equal: bool) -> History {

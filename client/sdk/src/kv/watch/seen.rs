@@ -52,6 +52,19 @@ impl Seen {
         }
     }
 
+    /// Until the first version, the time of the revision before the watch identifies the history.
+    pub(super) fn record_start(&mut self, created: &v1::WatchCreated) {
+        let wire = &mut self.wire;
+        if wire.modified > 0 || wire.digest.is_some() || created.previous_at_ms == 0 {
+            return;
+        }
+        (wire.modified, wire.at_ms) = (created.from.saturating_sub(1), created.previous_at_ms);
+        if wire.revision == 0 {
+            (wire.revision, wire.unchanged_since) = (wire.modified, wire.modified);
+            self.record_age(Duration::ZERO);
+        }
+    }
+
     /// Records how long ago the cluster still had this history. Earlier acceptances were meant for other reverts.
     pub(crate) fn record_age(&mut self, age: Duration) {
         let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();

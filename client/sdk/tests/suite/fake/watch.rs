@@ -51,7 +51,10 @@ impl Context {
             (true, _) | (_, 0) => newest + 1,
             (false, from) => from,
         };
-        let created = Body::Created(v1::WatchCreated { from: next });
+        let created = Body::Created(v1::WatchCreated {
+            from: next,
+            previous_at_ms: 0,
+        });
         self.send(&responses, created).await?;
         let too_old = next <= compacted;
         if too_old {
