@@ -215,3 +215,19 @@ async fn clients_become_silent_or_stale_and_a_test_restore_is_remembered() {
     );
     assert_eq!(find(&client, "backup-untested").await, None);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_node_that_still_runs_does_not_speak_for_the_cluster() {
+    let cluster = Cluster::start().await.unwrap();
+    let (client, context) = (cluster.client().await.unwrap(), cluster.context().unwrap());
+    let id = cluster.id(&client, 2).await.unwrap();
+    client.cluster().remove(id).await.unwrap();
+    until_found(&cluster.client_of(2).unwrap(), "node-failed").await;
+    until_gone(&cluster.client_of(0).unwrap(), "membership-changing").await;
+    // Each begins with any node of the context.
+    for _ in 0..20 {
+        let client = Client::lazy(&context, Default::default()).unwrap();
+        let health = client.cluster().health().await.unwrap();
+        assert_ne!(health.status.node, id, "{:?}", health.findings);
+    }
+}

@@ -1,11 +1,13 @@
 //! Health findings: everything in a cluster that needs attention.
 
-use std::fmt;
+use std::{fmt, future::ready};
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_proto::{NodeId, Timestamp, v1};
 use serde::{Deserialize, Serialize};
+use tonic::Response;
 
-use crate::{ClusterClient, ReadError, Role, Status, error::Failure};
+use crate::{ClusterClient, ReadError, Role, Status, error::Failure, transport::attempt::Attempt};
 
 /// The status of a cluster and its findings, as seen by one node.
 ///
@@ -74,20 +76,56 @@ pub struct Traffic {
 impl ClusterClient {
     /// Returns the status with everything that needs attention. Needs no majority.
     ///
-    /// An older node, or an agent that allows only the status, provides just [`Status::problems`] as findings.
+    /// If the node that responds has failed, was removed or is older than others, one of those is asked. If there is
+    /// none, an older node provides just [`Status::problems`] as findings, as does an agent that allows only the status.
     pub async fn health(&self) -> Result<ClusterHealth, ReadError> {
-        let response = self
-            .client
-            .call(self.client.read_call(), |attempt| async move {
-                let request = attempt.request(v1::HealthRequest {});
-                attempt.monitoring().health(request).await
-            });
-        match response.await {
-            Ok(response) => Ok(ClusterHealth::from_wire(response.message)),
-            Err(Failure::Refused(_)) => self.status().await.map(ClusterHealth::from),
-            Err(failure) => Err(failure.into()),
+        let first = match self.client.call(self.client.read_call(), ask).await {
+            Ok(response) => Some(response.message),
+            Err(Failure::Refused(_)) => None,
+            Err(failure) => return Err(failure.into()),
+        };
+        let best = match first.as_ref().is_some_and(is_reliable) {
+            true => first,
+            false => self.reliable_health().await.or(first),
+        };
+        match best {
+            Some(response) => Ok(ClusterHealth::from_wire(response)),
+            None => self.status().await.map(ClusterHealth::from),
         }
     }
+
+    async fn reliable_health(&self) -> Option<v1::HealthResponse> {
+        let nodes = self.client.nodes();
+        nodes.add_remembered();
+        let all = Some(nodes.all()).filter(|all| all.len() > 1)?;
+        let timeout = self
+            .client
+            .options()
+            .attempt_timeout
+            .min(self.client.timeout());
+        let asking = all.iter().map(|node| ask(Attempt::new(node, timeout)));
+        let answers = asking.collect::<FuturesUnordered<_>>();
+        let mut reliable = answers
+            .filter_map(|answer| ready(answer.ok().map(Response::into_inner).filter(is_reliable)));
+        tokio::time::timeout(timeout, reliable.next()).await.ok()?
+    }
+}
+
+async fn ask(attempt: Attempt) -> tonic::Result<Response<v1::HealthResponse>> {
+    let request = attempt.request(v1::HealthRequest {});
+    attempt.monitoring().health(request).await
+}
+
+/// Whether the responding node works, and notices outages. Its peers do not answer a removed node.
+fn is_reliable(response: &v1::HealthResponse) -> bool {
+    let id = response.header.as_ref().map(|header| header.member);
+    let mut rows = response.status.iter().flat_map(|status| &status.members);
+    let own = rows.find(|row| row.member.as_ref().map(|member| member.id) == id);
+    own.is_some_and(|row| {
+        let works =
+            |report: &v1::NodeReport| report.instance != 0 && row.problem == report.clock_problem;
+        row.report.as_ref().is_some_and(works)
+    })
 }
 
 impl ClusterHealth {
