@@ -20,8 +20,13 @@ struct Progress {
 }
 
 impl Stalls {
-    /// Compares the progress of all peers with that at the last call.
-    pub(crate) fn observe(&self, status: &ReplicaStatus, now: Instant) {
+    /// Compares the progress of all peers with that at the last call. A snapshot on its way is progress, too.
+    pub(crate) fn observe(
+        &self,
+        status: &ReplicaStatus,
+        receiving_snapshots: &[NodeId],
+        now: Instant,
+    ) {
         let mut known = self.0.lock();
         known.retain(|id, _| status.peers.iter().any(|peer| peer.id == *id));
         for peer in &status.peers {
@@ -31,8 +36,9 @@ impl Stalls {
                 since: None,
             });
             let has_moved = std::mem::replace(&mut progress.matched, peer.matched) != peer.matched;
+            let is_receiving = peer.is_responsive() && receiving_snapshots.contains(&peer.id);
             progress.since = match is_behind {
-                true if !has_moved => progress.since.or(Some(now)),
+                true if !has_moved && !is_receiving => progress.since.or(Some(now)),
                 true => Some(now),
                 false => None,
             };
@@ -80,14 +86,23 @@ mod tests {
         let (stalls, start) = (Stalls::default(), Instant::now());
         let at = |seconds| start + Duration::from_secs(seconds);
         let stalled = |seconds| stalls.stalled(NodeId(2), at(seconds)).as_secs();
-        stalls.observe(&status(9, 9), at(0));
+        stalls.observe(&status(9, 9), &[], at(0));
         assert_eq!(stalled(5), 0, "it has everything");
-        stalls.observe(&status(20, 9), at(5));
-        stalls.observe(&status(30, 9), at(8));
+        stalls.observe(&status(20, 9), &[], at(5));
+        stalls.observe(&status(30, 9), &[], at(8));
         assert_eq!(stalled(15), 10);
-        stalls.observe(&status(30, 12), at(16));
+        stalls.observe(&status(30, 12), &[], at(16));
         assert_eq!(stalled(17), 1, "it moves again");
-        stalls.observe(&status(30, 30), at(18));
+        stalls.observe(&status(30, 30), &[], at(18));
         assert_eq!(stalled(30), 0);
+
+        let mut far_behind = status(90, 30);
+        for seconds in [30, 40] {
+            stalls.observe(&far_behind, &[NodeId(2)], at(seconds));
+        }
+        assert_eq!(stalled(40), 10, "the leader does not reach it");
+        far_behind.peers[0].last_ack_ms = Some(1);
+        stalls.observe(&far_behind, &[NodeId(2)], at(50));
+        assert_eq!(stalled(50), 0, "it receives a snapshot");
     }
 }

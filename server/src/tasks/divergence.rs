@@ -3,15 +3,18 @@
 //! A node that differs from a majority of the members at the same log index has applied a command
 //! differently, because of faulty memory, a faulty disk or a bug. It fences itself and transfers
 //! leadership. The process continues only to report this, and does not start again with the same folder.
+//!
+//! So does a node that has returned to a time before others joined, and would continue as a second cluster.
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use holdfast_proto::peer::v1 as peer;
+use holdfast_proto::{NodeId, peer::v1 as peer};
 use holdfast_raft::PeerNode;
 
 use crate::{
@@ -23,23 +26,56 @@ use crate::{
 
 /// Runs until the node stops or is fenced.
 pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
+    let why = tokio::select! {
+        index = until_different(&context) => format!(
+            "this node's state differs from that of most other nodes at log index {index}, so it serves no \
+             requests; keep its folder for analysis, remove the member and join it again"
+        ),
+        () = until_second_cluster(&context) => SECOND_CLUSTER.to_owned(),
+        () = context.closing.cancelled() => return,
+    };
+    raise(&context, &dir, &why).await;
+}
+
+/// Returns the log index at which this node differs.
+async fn until_different(context: &NodeContext) -> u64 {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        tokio::select! {
-            _ = ticks.tick() => {}
-            () = context.closing.cancelled() => return,
-        }
+        ticks.tick().await;
         // Under load peers have already passed the newest index, but every node keeps the hashes of
         // milestones. While idle, the newest index covers the most.
         let applied = context.replica.store().applied();
         for index in [applied, applied - applied % MILESTONE] {
-            if differs_at(&context, index).await {
-                raise(&context, &dir, index).await;
+            if differs_at(context, index).await {
+                return index;
+            }
+        }
+    }
+}
+
+async fn until_second_cluster(context: &NodeContext) {
+    let mut ticks = super::ticks(FORK_INTERVAL);
+    loop {
+        ticks.tick().await;
+        let forked = context.replica.health().forked_from;
+        if !forked.is_empty() {
+            let status = context.replica.status();
+            // Learners cannot outnumber anybody.
+            let others = forked
+                .into_iter()
+                .filter(|id| !status.learners.contains(id));
+            if is_second_cluster(&status.voters, &others.collect::<Vec<_>>()) {
                 return;
             }
         }
     }
+}
+
+/// Whether the nodes with this history are a quorum only because they do not know all those with the other one.
+fn is_second_cluster(voters: &BTreeSet<NodeId>, forked: &[NodeId]) -> bool {
+    let here = voters.iter().filter(|id| !forked.contains(id)).count();
+    here * 2 > voters.len() && here <= forked.len()
 }
 
 /// Returns whether this node's hash at an index differs from that of a majority.
@@ -98,15 +134,11 @@ async fn hash_of(context: &NodeContext, peer: &PeerNode, index: u64) -> Option<B
     None
 }
 
-async fn raise(context: &NodeContext, dir: &NodeDir, index: u64) {
-    let why = format!(
-        "this node's state differs from that of most other nodes at log index {index}, so it serves no \
-         requests; keep its folder for analysis, remove the member and join it again"
-    );
-    if context.fence.raise(&why) {
-        tracing::error!(index, "{why}");
+async fn raise(context: &NodeContext, dir: &NodeDir, why: &str) {
+    if context.fence.raise(why) {
+        tracing::error!("{why}");
     }
-    if let Err(error) = dir.mark_fenced(&why) {
+    if let Err(error) = dir.mark_fenced(why) {
         tracing::error!(%error, "could not store that this node is fenced; do not start it again");
     }
     if context.leadership().leader == Some(context.id) {
@@ -118,6 +150,10 @@ async fn raise(context: &NodeContext, dir: &NodeDir, index: u64) {
     context.replica.shutdown().await;
 }
 
+const SECOND_CLUSTER: &str = "this node has returned to a time before other members joined, and has committed \
+     other writes than they, so it serves no requests; keep its folder, remove the member and join it again";
+/// Until the fence is raised, this node acknowledges writes.
+const FORK_INTERVAL: Duration = Duration::from_millis(100);
 /// The store keeps the hash of every index that is a multiple of this.
 const MILESTONE: u64 = 256;
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -134,6 +170,19 @@ mod tests {
             .iter()
             .map(|byte| Bytes::copy_from_slice(&[*byte]))
             .collect()
+    }
+
+    #[test]
+    fn only_a_quorum_that_is_outnumbered_is_a_second_cluster() {
+        let ids = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Vec<_>>();
+        let is =
+            |voters, forked| is_second_cluster(&ids(voters).into_iter().collect(), &ids(forked));
+        assert!(is(&[1], &[2, 3]) && is(&[1], &[2]) && is(&[1, 2, 3], &[3, 4, 5]));
+        assert!(
+            !is(&[1, 2, 3], &[1]) && !is(&[1, 2, 3], &[4]),
+            "the majority"
+        );
+        assert!(!is(&[1, 2, 3], &[1, 2, 4]), "a minority commits nothing");
     }
 
     #[test]

@@ -28,8 +28,10 @@ async fn probe_reads(context: &NodeContext) {
         }
         let changed = |known: &mut bool| std::mem::replace(known, has_quorum) != has_quorum;
         context.quorum.send_if_modified(changed);
-        let status = context.replica.status();
-        context.stalls.observe(&status, Instant::now());
+        let (status, health) = (context.replica.status(), context.replica.health());
+        context
+            .stalls
+            .observe(&status, &health.receiving_snapshots, Instant::now());
         sleep(if has_quorum { INTERVAL } else { RETRY_DELAY }).await;
     }
 }

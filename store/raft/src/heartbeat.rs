@@ -1,4 +1,5 @@
-//! The periodic work of a leader: sends heartbeats, and gives up the leadership if its log is not usable.
+//! The periodic work of a leader: sends heartbeats, and gives up the leadership if its log is not usable
+//! or the voters cannot connect to it.
 //!
 //! Consensus uses its heartbeat interval also as the deadline of the answers. That interval is therefore long, and this
 //! task requests the heartbeats in between.
@@ -49,19 +50,30 @@ impl Heartbeats {
 
     /// Transfers the leadership if necessary and possible. Returns whether it did.
     async fn resign(&self) -> bool {
+        let membership = self
+            .raft
+            .server_metrics()
+            .borrow_watched()
+            .membership_config
+            .clone();
+        let voters = membership.membership();
+        let excluded = voters
+            .voter_ids()
+            .filter(|id| self.log_check.is_unreachable_for(*id));
         let why = if self.log.pending_sync() >= DISK_TIMEOUT {
             "its disk does not respond"
         } else if self.log_check.last() < self.log_check.loss.required() {
             "its log has lost entries"
+        } else if is_quorum(voters, &excluded.collect::<Vec<_>>()) {
+            "most voters cannot connect to it"
         } else {
             return false;
         };
-        let metrics = self.raft.metrics().borrow_watched().clone();
-        let status = ReplicaStatus::of(&metrics);
+        let status = ReplicaStatus::of(&self.raft.metrics().borrow_watched());
         // If the other disks hang as well, an election would not help.
         let responsive = status.peers.iter().filter(|peer| peer.is_responsive());
         let responsive: Vec<u64> = responsive.map(|peer| peer.id.0).collect();
-        let can_elect = is_quorum(metrics.membership_config.membership(), &responsive);
+        let can_elect = is_quorum(voters, &responsive);
         let Some(to) = successor(&self.store, &status).filter(|_| can_elect) else {
             return false;
         };

@@ -36,6 +36,7 @@ mod background;
 mod backup;
 mod barrier;
 mod clock;
+mod config;
 mod cooperative_yield;
 mod disk_space;
 mod election;

@@ -15,9 +15,7 @@ use holdfast_proto::{
     limits::MESSAGE_BYTES,
     peer::v1::raft_server::{Raft as RaftService, RaftServer},
 };
-use openraft::{
-    Config, SnapshotPolicy, async_runtime::watch::WatchReceiver as _, storage::RaftLogReader as _,
-};
+use openraft::{async_runtime::watch::WatchReceiver as _, storage::RaftLogReader as _};
 use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -27,6 +25,7 @@ use tokio::{
 
 use crate::{
     barrier::Barrier,
+    config::config,
     disk_space,
     election::Elections,
     errors::{BarrierError, InitializeError, ProposeError, SnapshotError, StartError},
@@ -36,7 +35,7 @@ use crate::{
     leadership,
     log::LogStore,
     network::Network,
-    options::{PeerNode, ReplicaOptions, Timing},
+    options::{PeerNode, ReplicaOptions},
     peer::{
         channels::Channels, log_check::LogCheck, log_loss::LogLossDetector, service::PeerService,
     },
@@ -48,9 +47,6 @@ use crate::{
     status::{Leadership, ReplicaHealth, ReplicaRole, ReplicaStatus},
     types::{self, Raft},
 };
-
-/// Most entries in a replication message.
-const MAX_MESSAGE_ENTRIES: u64 = 1024;
 
 /// A running replica; clones share it. It runs until [`Replica::shutdown`].
 #[derive(Clone)]
@@ -144,7 +140,11 @@ impl Replica {
             requests,
         };
         tasks.spawn(snapshot_task.run());
-        tasks.spawn(log_check.clone().run(raft.clone(), channels.clone()));
+        tasks.spawn(
+            log_check
+                .clone()
+                .run(raft.clone(), channels.clone(), options.fresh),
+        );
         let heartbeats = Heartbeats {
             raft: raft.clone(),
             store: store.clone(),
@@ -307,6 +307,7 @@ impl Replica {
         } = &self.0.service;
         ReplicaHealth {
             pending_sync: self.0.log.pending_sync(),
+            receiving_snapshots: detector.channels.receiving_snapshots(),
             round_trips: detector.channels.round_trips(),
             failovers: detector.suspicion.failovers(),
             reverted_at_ms: log_check.loss.record().map(|record| record.noticed_at_ms),
@@ -415,41 +416,6 @@ async fn open(options: &ReplicaOptions) -> Result<(Log, Store, Option<Bytes>), S
     Ok((log, store, recovered.meta))
 }
 
-fn config(timing: &Timing) -> Result<Config, StartError> {
-    if timing.election_min_ms <= timing.heartbeat_ms
-        || timing.election_max_ms <= timing.election_min_ms
-    {
-        let why = "heartbeat_ms, election_min_ms and election_max_ms must rise in this order";
-        return Err(StartError::Timing(why.to_owned()));
-    }
-    let timing = timing.deadlines();
-    let config = Config {
-        cluster_name: "holdfast".to_owned(),
-        heartbeat_interval: timing.heartbeat_ms,
-        election_timeout_min: timing.election_min_ms,
-        election_timeout_max: timing.election_max_ms,
-        max_payload_entries: MAX_MESSAGE_ENTRIES,
-        // The snapshot task decides when, and purges the log itself.
-        snapshot_policy: SnapshotPolicy::Never,
-        max_in_snapshot_log_to_keep: u64::MAX,
-        broadcast_submitted_on_append: Some(true),
-        // `Elections` starts them, after pre-votes of its own.
-        enable_elect: false,
-        // A leader without a quorum stops sending heartbeats, so that the others can elect a leader that they
-        // all reach.
-        quorum_loss_probe_interval: Some(2 * timing.election_max_ms),
-        // A restarted leader has to be elected again.
-        enable_leader_restore: Some(false),
-        // A follower receives lost entries again. `LogLossDetector` restricts its votes until then.
-        allow_log_reversion: Some(true),
-        backoff: "50ms 100ms 200ms ...500ms".to_owned(),
-        ..Config::default()
-    };
-    config
-        .validate()
-        .map_err(|error| StartError::Timing(error.to_string()))
-}
-
 /// The leader, unless it is this node or may have another history.
 fn leader_of(
     raft: Raft,
@@ -463,38 +429,5 @@ fn leader_of(
         log_check
             .agrees_with(leader)
             .then(|| PeerNode::new(leader, info))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_default_timing_is_valid() {
-        let config = config(&Timing::default()).unwrap();
-        assert!(!config.enable_elect);
-        assert_eq!(config.snapshot_policy, SnapshotPolicy::Never);
-    }
-
-    #[test]
-    fn a_leader_without_a_quorum_is_quiet_for_at_least_two_elections() {
-        for election_max_ms in [240, 1_000, 10_000] {
-            let timing = Timing {
-                election_max_ms,
-                ..Timing::default()
-            };
-            let quiet = config(&timing).unwrap().quorum_loss_probe_interval.unwrap();
-            assert!(quiet >= 2 * election_max_ms);
-        }
-    }
-
-    #[test]
-    fn invalid_timing_is_refused() {
-        let timing = Timing {
-            heartbeat_ms: 500,
-            ..Timing::default()
-        };
-        assert!(matches!(config(&timing), Err(StartError::Timing(_))));
     }
 }

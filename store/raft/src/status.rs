@@ -61,6 +61,8 @@ impl PeerProgress {
 pub struct ReplicaHealth {
     /// How long the write in flight to the log has lasted.
     pub pending_sync: Duration,
+    /// Peers to which this node is sending a snapshot. A transfer without progress ends.
+    pub receiving_snapshots: Vec<NodeId>,
     /// The shortest of the last round trips to each peer.
     pub round_trips: Vec<(NodeId, Duration)>,
     /// Failed leaders that were replaced within ten minutes.

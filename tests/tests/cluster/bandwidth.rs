@@ -8,6 +8,8 @@ use holdfast_tests::{
     nightly,
 };
 
+use crate::findings::find;
+
 /// Writes a value of [`VALUE_BYTES`] for each number.
 pub(crate) async fn fill(client: &Client, numbers: Range<usize>) {
     let value = incompressible(VALUE_BYTES);
@@ -56,9 +58,11 @@ async fn catch_up(options: ClusterOptions, values: usize, by_snapshot: bool) {
     let reached = wait::until("the follower to catch up", TIMEOUT, || async {
         let sent = cluster.fabric().bytes_to(follower) - before;
         assert!(sent < needed * 3 / 2, "{sent} bytes were sent for {needed}");
-        status(&cluster, follower)
-            .await
-            .filter(|it| it.revision >= target.revision)
+        let own = status(&cluster, follower).await?;
+        if (needed / 4 * 3..needed / 8 * 7).contains(&sent) {
+            assert_eq!(find(&client, "node-lagging").await, None);
+        }
+        Some(own).filter(|it| it.revision >= target.revision)
     })
     .await
     .unwrap();

@@ -1,4 +1,4 @@
-//! A follower returns from a VM snapshot, without entries that it has acknowledged.
+//! A node returns from a VM snapshot, without entries that it has acknowledged.
 
 use std::time::Duration;
 
@@ -170,4 +170,54 @@ async fn after_a_fork_the_only_node_with_the_writes_can_be_backed_up() {
     assert_eq!(setup.count(keeper, 6).await, None);
     let made = client.backups().create(Some(id)).await.unwrap();
     assert!(made.backup.keys >= 5, "{made:?}");
+}
+
+/// The stopped founder of three nodes, with its folder from before the joins and the write of `later`.
+async fn with_reverted_founder() -> Cluster {
+    let mut cluster = Cluster::of(1).await.unwrap();
+    let snapshot = cluster.vm_snapshot(0).await.unwrap();
+    for _ in 0..2 {
+        cluster.add_node().await.unwrap();
+    }
+    cluster
+        .client()
+        .await
+        .unwrap()
+        .put("later", 1)
+        .await
+        .unwrap();
+    cluster.wait_until_converged().await.unwrap();
+    cluster.kill(0);
+    snapshot.revert().unwrap();
+    cluster
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_founder_from_before_the_joins_is_repaired() {
+    let mut cluster = with_reverted_founder().await;
+    cluster.run(0).unwrap();
+    let founder = cluster.client_of(0).unwrap();
+    assert!(founder.get("later").await.unwrap().is_some());
+    until_found_as(&founder, "node-reverted", Severity::Notice).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_founder_that_has_continued_alone_stops_when_it_meets_the_others() {
+    let mut cluster = with_reverted_founder().await;
+    let [founder, other] = [0, 1].map(|node| cluster.client_of(node).unwrap());
+    (1..3).for_each(|node| cluster.freeze(node));
+    cluster.run(0).unwrap();
+    founder.put("alone", 1).await.unwrap();
+    (1..3).for_each(|node| cluster.thaw(node));
+    for client in [&founder, &other] {
+        let finding = until_found_as(client, "node-failed", Severity::Critical).await;
+        assert!(
+            finding.description.contains("before other members joined"),
+            "{finding:?}"
+        );
+    }
+    let hasty = founder.with_timeout(Duration::from_secs(1));
+    hasty.put("alone", 2).await.unwrap_err();
+    assert!(other.get("later").await.unwrap().is_some());
 }

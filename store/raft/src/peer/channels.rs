@@ -7,7 +7,7 @@ use std::{
     collections::{HashMap, VecDeque},
     error::Error,
     io,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -41,6 +41,7 @@ pub(crate) struct Channels {
     dial: Arc<dyn Dial>,
     open: Mutex<HashMap<(u64, Purpose), (String, Channel)>>,
     round_trips: Mutex<HashMap<NodeId, VecDeque<Duration>>>,
+    snapshots: Mutex<HashMap<NodeId, Weak<()>>>,
 }
 
 impl Channels {
@@ -49,6 +50,7 @@ impl Channels {
             dial,
             open: Mutex::default(),
             round_trips: Mutex::default(),
+            snapshots: Mutex::default(),
         }
     }
 
@@ -108,6 +110,19 @@ impl Channels {
         samples.push_front(began.elapsed());
         samples.truncate(ROUND_TRIP_SAMPLES);
         Ok(answer)
+    }
+
+    /// The peer counts as receiving a snapshot until the result is dropped.
+    pub(crate) fn begin_snapshot(&self, peer: NodeId) -> Arc<()> {
+        let guard = Arc::new(());
+        self.snapshots.lock().insert(peer, Arc::downgrade(&guard));
+        guard
+    }
+
+    pub(crate) fn receiving_snapshots(&self) -> Vec<NodeId> {
+        let mut snapshots = self.snapshots.lock();
+        snapshots.retain(|_, guard| guard.strong_count() > 0);
+        snapshots.keys().copied().collect()
     }
 
     /// The shortest of the last round trips to each peer. The others may include handshakes and pauses.

@@ -2,20 +2,25 @@
 //! [other histories](super::forks).
 //!
 //! All members ping each other once a second, which also measures the round trips and keeps the channels open. A node
-//! takes part in consensus only after the first round.
+//! takes part in consensus only after the first round. A node without peers waits for one round of theirs: it may have
+//! returned to a time before they joined.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use holdfast_disk::Log;
 use holdfast_proto::peer::v1 as wire;
 use openraft::async_runtime::watch::WatchReceiver as _;
-use tokio::{sync::watch, time::sleep};
+use parking_lot::Mutex;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 use crate::{
     options::PeerNode,
     peer::{
-        channels::Channels,
+        channels::{ANSWER_TIMEOUT, Channels},
         forks::{Forks, Mark},
         log_loss::LogLossDetector,
     },
@@ -31,6 +36,8 @@ pub(crate) struct LogCheck {
     log: Log,
     applied: watch::Receiver<Option<LogId>>,
     has_started: watch::Sender<bool>,
+    /// Peers that answer this node's pings, and since when they have sent none themselves.
+    not_pinging: Mutex<BTreeMap<u64, Instant>>,
 }
 
 impl LogCheck {
@@ -47,13 +54,22 @@ impl LogCheck {
             log,
             applied,
             has_started: watch::Sender::new(false),
+            not_pinging: Mutex::default(),
         }
     }
 
     /// Runs until the replica stops.
-    pub(crate) async fn run(self: Arc<Self>, raft: Raft, channels: Arc<Channels>) {
+    pub(crate) async fn run(self: Arc<Self>, raft: Raft, channels: Arc<Channels>, is_fresh: bool) {
         // Consensus has published its members when it answers.
         drop(raft.with_raft_state(|_| ()).await);
+        if !is_fresh
+            && ReplicaStatus::of(&raft.metrics().borrow_watched())
+                .nodes
+                .len()
+                == 1
+        {
+            sleep(INTERVAL * 3 / 2).await;
+        }
         loop {
             let peers = ReplicaStatus::of(&raft.metrics().borrow_watched()).nodes;
             let peers = || peers.iter().filter(|peer| peer.id.0 != self.id);
@@ -133,9 +149,30 @@ impl LogCheck {
     pub(crate) async fn exchange(&self, channels: &Channels, peer: &PeerNode) {
         let log = Some(self.summary(peer.id.0));
         let answer = channels.ping(peer, wire::PingRequest { log }).await;
-        if let Some(theirs) = answer.ok().and_then(|answer| answer.log) {
-            self.compare(theirs).await;
-        }
+        let Some(theirs) = answer.ok().and_then(|answer| answer.log) else {
+            self.not_pinging.lock().remove(&peer.id.0);
+            return;
+        };
+        self.not_pinging
+            .lock()
+            .entry(peer.id.0)
+            .or_insert_with(Instant::now);
+        self.compare(theirs).await;
+    }
+
+    /// The other side of [`Self::exchange`].
+    pub(crate) async fn answer(&self, theirs: wire::LogSummary) -> wire::LogSummary {
+        let peer = theirs.from;
+        self.not_pinging.lock().remove(&peer);
+        self.compare(theirs).await;
+        self.summary(peer)
+    }
+
+    /// Whether this node reaches the peer, but the peer cannot connect to it, as behind a firewall.
+    pub(crate) fn is_unreachable_for(&self, peer: u64) -> bool {
+        let since = self.not_pinging.lock().get(&peer).copied();
+        // A silent third node lengthens the peer's rounds.
+        since.is_some_and(|since| since.elapsed() > ANSWER_TIMEOUT + INTERVAL)
     }
 
     fn contradicts(&self, theirs: Mark) -> bool {

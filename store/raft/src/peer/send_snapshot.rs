@@ -48,6 +48,7 @@ pub(crate) async fn send(
     let mut client = channels
         .client(peer, Purpose::Snapshot)
         .map_err(|error| StreamingError::from(unreachable(error.to_string())))?;
+    let _sending = channels.begin_snapshot(peer.id);
     let answer = tokio::select! {
         answer = client.install_snapshot(chunks) => answer,
         closed = cancel => return Err(StreamingError::Closed(closed)),

@@ -94,9 +94,7 @@ impl wire::raft_server::Raft for PeerService {
         let has_stopped = self.failure.borrow().is_some();
         let mut log = None;
         if let Some(theirs) = request.into_inner().log.filter(|_| !has_stopped) {
-            let peer = theirs.from;
-            self.log_check.compare(theirs).await;
-            log = Some(self.log_check.summary(peer));
+            log = Some(self.log_check.answer(theirs).await);
         }
         let evidence = self.detector.suspicion.evidence();
         Ok(Response::new(wire::PingResponse {

@@ -115,6 +115,18 @@ async fn a_single_follower_without_a_connection_does_not_replace_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_port_is_blocked_is_replaced() {
+    let cluster = Cluster::of(3).await;
+    assert_eq!(cluster.leader().await, 1);
+    for follower in [2, 3] {
+        cluster.network.set_answers(1, follower, Link::Hung);
+    }
+    write(cluster.node(2), "key").await;
+    assert_ne!(cluster.leader_among(&[2, 3]).await, 1);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposal_to_a_leader_without_a_quorum_ends_by_its_deadline() {
     let cluster = Cluster::of(3).await;
     let old = cluster.leader().await;
