@@ -96,7 +96,7 @@ pub enum EmbeddedError {
     Bootstrap(#[from] BootstrapError),
     /// No other replica founded the cluster in time.
     #[error(
-        "none of the other replicas admitted this one within {waited:?} ({last}); check that the first one of the list is \
+        "none of the other replicas admitted this one within {waited:.1?} ({last}); check that the first one of the list is \
          running"
     )]
     NoCluster {

@@ -214,7 +214,7 @@ pub(crate) fn not_proposed(error: &ProposeError) -> Status {
 pub(crate) fn not_confirmed(error: &BarrierError) -> Status {
     match error {
         BarrierError::NoQuorum { waited } => Reason::NoQuorum.status(format!(
-            "no leader with a quorum answered within {waited:?}; try again, or read with local \
+            "no leader with a quorum answered within {waited:.1?}; try again, or read with local \
              consistency"
         )),
         _ => Reason::Stopped.status(error.to_string()),

@@ -32,7 +32,7 @@ pub enum ReadError {
     },
     /// No server responded before the deadline.
     #[error(
-        "no server responded within {waited:?} (last: {last}); check that a majority of the nodes is running and that the context's endpoints are correct"
+        "no server responded within {waited:.1?} (last: {last}); check that a majority of the nodes is running and that the context's endpoints are correct"
     )]
     Unreachable {
         /// How long the client tried.
@@ -99,7 +99,7 @@ pub enum WriteError {
     /// May have been applied, or may still be: the deadline passed without a response to any
     /// attempt. Read the key to find out.
     #[error(
-        "no response within {waited:?} (last: {last}); the write may or may not have been applied, read the key to find out"
+        "no response within {waited:.1?} (last: {last}); the write may or may not have been applied, read the key to find out"
     )]
     Unknown {
         /// How long the client tried.
@@ -109,7 +109,7 @@ pub enum WriteError {
     },
     /// Not applied: no server accepted the request before the deadline.
     #[error(
-        "no server accepted the write within {waited:?} (last: {last}); nothing was written; check that a majority of the nodes is running and that the context's endpoints are correct"
+        "no server accepted the write within {waited:.1?} (last: {last}); nothing was written; check that a majority of the nodes is running and that the context's endpoints are correct"
     )]
     Unreachable {
         /// How long the client tried.
@@ -165,7 +165,7 @@ impl WriteError {
 pub enum WatchError {
     /// No server was reachable for the time allowed by [`crate::WatchOptions::give_up_after`].
     #[error(
-        "no server was reachable for {waited:?} (last: {last}); no change was missed so far, watch again from the last revision"
+        "no server was reachable for {waited:.1?} (last: {last}); no change was missed so far, watch again from the last revision"
     )]
     Unreachable {
         /// How long the client tried.
@@ -208,7 +208,7 @@ pub enum WatchError {
 #[non_exhaustive]
 pub enum LockError {
     /// Another client holds the lock, and the time to wait is over.
-    #[error("{name} is held by another client (waited {waited:?}); try again later or wait longer")]
+    #[error("{name} is held by another client (waited {waited:.1?}); try again later or wait longer")]
     Held {
         /// The lock's name.
         name: String,
@@ -261,7 +261,7 @@ pub enum ConnectError {
     NoEndpoints,
     /// The agent on this host was not reachable.
     #[error(
-        "no agent responded within {waited:?} (last: {last}); check that kvagent is running on this host and \
+        "no agent responded within {waited:.1?} (last: {last}); check that kvagent is running on this host and \
          that its [socket] setting has this path"
     )]
     NoAgent {
@@ -292,7 +292,7 @@ pub enum ConnectError {
     Runtime(String),
     /// No server responded in time.
     #[error(
-        "no server responded within {waited:?} (last: {last}); check that the nodes are running and that the context's endpoints are correct"
+        "no server responded within {waited:.1?} (last: {last}); check that the nodes are running and that the context's endpoints are correct"
     )]
     Unreachable {
         /// How long the client tried.

@@ -116,7 +116,7 @@ pub struct Stopped {
 
 /// Why a node is not ready.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node is not ready after {waited:?}: {why}")]
+#[error("the node is not ready after {waited:.1?}: {why}")]
 pub struct NotReady {
     /// How long the caller waited.
     pub waited: Duration,

@@ -48,7 +48,7 @@ pub enum InitializeError {
 #[non_exhaustive]
 pub enum ProposeError {
     /// Not applied: no leader accepted it in time.
-    #[error("no leader was found within {waited:?}; nothing was written")]
+    #[error("no leader was found within {waited:.1?}; nothing was written")]
     NoLeader {
         /// Time since the start of the call.
         waited: Duration,
@@ -78,7 +78,7 @@ pub enum ProposeError {
 #[non_exhaustive]
 pub enum BarrierError {
     /// No leader confirmed in time that it still leads.
-    #[error("no leader with a quorum answered within {waited:?}")]
+    #[error("no leader with a quorum answered within {waited:.1?}")]
     NoQuorum {
         /// Time since the start of the call.
         waited: Duration,
