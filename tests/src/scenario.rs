@@ -1,6 +1,6 @@
 //! Faults under load: starts a cluster and clients, injects a fault, and checks the recorded history.
 //!
-//! `HOLDFAST_SOAK=MINUTES` repeats each fault for that time. `HOLDFAST_SEED=SEED` repeats the random choices of
+//! `HOLDFAST_SOAK=MINUTES` repeats each fault for that time, and at least once. `HOLDFAST_SEED=SEED` repeats the random choices of
 //! an earlier run, but not its timing.
 
 use std::time::{Duration, Instant};
@@ -25,6 +25,8 @@ pub struct Scene {
     pub client: Client,
     /// For choices that the seed repeats.
     pub random: StdRng,
+    /// A scenario clears this if a soak run needs a new cluster to repeat it.
+    pub is_repeatable: bool,
 }
 
 impl Scene {
@@ -151,6 +153,7 @@ async fn run_once(
         load,
         client,
         random: StdRng::seed_from_u64(seed),
+        is_repeatable: !soak().is_zero(),
     };
     let ran = async {
         scene
@@ -159,7 +162,7 @@ async fn run_once(
             .await
             .context("before the fault")?;
         let began = Instant::now();
-        loop {
+        for round in 1.. {
             act(&mut scene).await?;
             scene
                 .load
@@ -167,7 +170,7 @@ async fn run_once(
                 .await
                 .context("after the fault")?;
             // The checker needs the complete history of each key, which is kept for a limited time.
-            if began.elapsed() >= soak().min(MAX_LENGTH) {
+            if !scene.is_repeatable || (round > 1 && began.elapsed() >= soak().min(MAX_LENGTH)) {
                 break;
             }
         }

@@ -208,7 +208,9 @@ pub enum WatchError {
 #[non_exhaustive]
 pub enum LockError {
     /// Another client holds the lock, and the time to wait is over.
-    #[error("{name} is held by another client (waited {waited:.1?}); try again later or wait longer")]
+    #[error(
+        "{name} is held by another client (waited {waited:.1?}); try again later or wait longer"
+    )]
     Held {
         /// The lock's name.
         name: String,

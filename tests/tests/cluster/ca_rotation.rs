@@ -111,6 +111,7 @@ async fn a_ca_rotation_under_load_fails_no_request_and_ends_trust_in_the_old_ca(
         ..LoadOptions::default()
     };
     let history = scenario::run(options, load, async |scene| {
+        scene.is_repeatable = false;
         let last = scene.cluster.len() - 1;
         let name = scene.cluster.name(last).to_owned();
         let context = scene.cluster.context_file();
@@ -368,6 +369,7 @@ async fn a_planned_ca_replacement_under_load_fails_no_request() {
         ..LoadOptions::default()
     };
     let history = scenario::run(ClusterOptions::default(), load, async |scene| {
+        scene.is_repeatable = false;
         let context = scene.cluster.context_file();
         let copy = copy_context(&context, scene.cluster.folder().join("copy"));
         let before = kvctl_json(&context, &["ca", "show"]).await;

@@ -28,6 +28,7 @@ async fn caught(
         };
         let outcome: anyhow::Result<History> =
             scenario::attempt(options, LoadOptions::default(), async |scene| {
+                scene.is_repeatable = false;
                 act(scene).await
             })
             .await;

@@ -45,6 +45,7 @@ async fn operate(program: Option<PathBuf>) {
         ..LoadOptions::default()
     };
     let history = scenario::run(options, load, async |scene| {
+        scene.is_repeatable = false;
         let operator = Operator(scene.cluster.context_file());
         upgrade(scene, &operator).await?;
         configure(scene, &operator).await;
