@@ -25,7 +25,7 @@ use crate::{certificate::CertificateSummary, settings::ProbeSettings};
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ProbeError {
     #[error(
-        "{address} still uses another certificate after {waited:.1?} (for {}, valid until {}, SHA-256 {}); \
+        "{address} still uses another certificate after {waited:?} (for {}, valid until {}, SHA-256 {}); \
          check that the service reads the installed files and that the hook reloads it",
         served.subject, served.expiry_date(), served.fingerprint
     )]
@@ -35,7 +35,7 @@ pub(super) enum ProbeError {
         served: CertificateSummary,
     },
     #[error(
-        "no TLS handshake with {address} within {waited:.1?}: {why}; check that the service runs, and its log"
+        "no TLS handshake with {address} within {waited:?}: {why}; check that the service runs, and its log"
     )]
     Handshake {
         address: String,
