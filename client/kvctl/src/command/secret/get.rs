@@ -116,7 +116,10 @@ impl Get {
             (Reason::ReasonRequired, _) => Err(CommandError::failed(format!(
                 "{message}; nothing was opened, add --reason TEXT"
             ))),
-            (Reason::KeyMissing, _) => Err(CommandError::failed(message)),
+            (Reason::KeyMissing, _) => Err(CommandError::failed(match message.contains("kvctl") {
+                true => message.clone(),
+                false => format!("{message}; `kvctl secret list` shows all secrets"),
+            })),
             _ => Err(error.into()),
         }
     }
