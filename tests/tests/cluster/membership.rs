@@ -39,8 +39,9 @@ async fn a_node_joins_under_load_and_the_leader_can_be_removed() {
             scene.fault("the fourth node leads, and is removed");
             scene.client.cluster().remove(id).await?;
             scene.load.progress(100).await?;
+            let folder = scene.cluster.dir(fourth).to_owned();
             scene.cluster.forget_last_node();
-            Ok(())
+            Ok(std::fs::remove_dir_all(folder)?)
         },
     )
     .await;
