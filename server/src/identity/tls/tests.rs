@@ -398,11 +398,15 @@ async fn a_client_of_a_retired_ca_receives_the_reason_and_is_disconnected() {
         let mut stream = connections.next().await.unwrap().unwrap();
         let mut answered = 0;
         loop {
-            match stream.read_u8().await {
-                Ok(byte) => stream.write_u8(byte).await.unwrap(),
-                Err(error) => return (answered, error.kind()),
+            // The time can end before any of these steps.
+            let answer = async {
+                let byte = stream.read_u8().await?;
+                stream.write_u8(byte).await?;
+                stream.flush().await
+            };
+            if let Err(error) = answer.await {
+                return (answered, error.kind());
             }
-            stream.flush().await.unwrap();
             answered += 1;
         }
     };
