@@ -193,16 +193,7 @@ async fn a_revoked_permission_ends_on_every_node_and_open_watch() {
     for node in 0..cluster.len() {
         cluster.run(node).unwrap();
     }
-    wait::until(
-        "the cluster to come back",
-        Duration::from_secs(60),
-        || async {
-            let status = kvctl(&admin, &["get", "shop/a"]).await;
-            (status.code == Some(0)).then_some(())
-        },
-    )
-    .await
-    .unwrap();
+    cluster.wait_until_converged().await.unwrap();
     kvctl(&shop, &["status"]).await.fails(1, &["was revoked"]);
 }
 
