@@ -9,6 +9,7 @@
 //! This crate contains no business logic, and accesses no clock, disk or network.
 
 pub mod access;
+pub mod backoff;
 #[cfg(feature = "grpc")]
 pub mod codec;
 #[cfg(feature = "grpc")]
@@ -28,6 +29,7 @@ pub mod revision;
 pub mod time;
 pub mod value;
 
+pub use backoff::Backoff;
 pub use key::{Key, KeyBounds, KeyError, KeyRange};
 pub use lease::LeaseId;
 pub use member::{NodeId, NodeName, NodeNameError};

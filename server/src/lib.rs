@@ -18,7 +18,9 @@
 //! | `health` | the status, and findings: what needs attention |
 //! | `alerts` | notifies receivers of findings |
 //! | `certificates` | certificates of services |
-//! | `schemas` | checks changes against what services expect |
+//! | `changes` | schemas, rollouts and proposals |
+//! | `admission`, `cluster_version` | the one way from a request to the log; calls back the rules of the three above |
+//! | `access` | callers and their rights |
 //! | `context` | what services and tasks share: replica, peers, clocks, fence |
 //! | [`backup`], `keyring`, `audit` | backup files, the keys for secrets, the audit log |
 //! | [`dir`] | the node's folder and `node.toml` |
@@ -30,6 +32,7 @@
 //! * **Every node serves every request.** A write is forwarded to the leader; a linearizable read is a barrier
 //!   followed by a local read. Followers ask the leader to renew leases and to change the membership.
 //! * **Access is denied by default**, for every method, range and event.
+//! * **Every change of keys passes `admission`**, also those of the leader's own tasks.
 //! * **An error says whether the write may have been applied.** It carries a code, one sentence, and a reason that
 //!   programs can match.
 //! * **Watchers have no queue.** A watch, like a waiting lock, is a cursor over the changes in the store. A slow
@@ -50,16 +53,19 @@ pub mod identity;
 pub mod node;
 pub mod status;
 
+mod access;
+mod admission;
 mod alerts;
 mod api;
 mod audit;
 mod certificates;
+mod changes;
 mod cli;
+mod cluster_version;
 mod context;
 mod etcd;
 mod health;
 mod keyring;
-mod schemas;
 mod tasks;
 
 pub use api::observe;

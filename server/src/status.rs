@@ -155,7 +155,7 @@ impl From<refusal::Reason> for Reason {
         use refusal::Reason as Refused;
         match reason {
             Refused::Unspecified => Self::Internal,
-            Refused::Conflict => Self::Conflict,
+            Refused::Conflict | Refused::Outdated => Self::Conflict,
             Refused::TooLarge => Self::TooLarge,
             Refused::StateFull => Self::StateFull,
             Refused::LeaseMissing => Self::LeaseMissing,

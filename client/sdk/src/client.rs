@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use holdfast_proto::v1;
+use holdfast_proto::{Backoff, v1};
 use holdfast_seal::SymmetricKey;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
@@ -38,6 +38,7 @@ pub struct Client {
     inner: Arc<Inner>,
     timeout: Duration,
     pub(crate) ignores_schemas: bool,
+    pub(crate) hides_records: bool,
 }
 
 pub(crate) struct Inner {
@@ -164,6 +165,7 @@ impl Client {
         Self {
             timeout: options.request_timeout.min(MAX_TIMEOUT),
             ignores_schemas: false,
+            hides_records: false,
             inner: Arc::new(Inner {
                 nodes,
                 sessions: Sessions::new(),
@@ -196,6 +198,16 @@ impl Client {
     pub fn ignoring_schemas(&self) -> Self {
         Self {
             ignores_schemas: true,
+            ..self.clone()
+        }
+    }
+
+    /// The same client, but its ranges and diffs leave out the records of Holdfast, such as schemas and certificates, unless
+    /// they are within the folder of those. Deletions and rollbacks always do.
+    #[must_use]
+    pub fn without_records(&self) -> Self {
+        Self {
+            hides_records: true,
             ..self.clone()
         }
     }
@@ -292,7 +304,7 @@ impl Client {
         let started = Instant::now();
         let mut rejected = None;
         let mut last = String::new();
-        let mut pause = Duration::from_millis(20);
+        let mut pause = BACKOFF.pauses();
         while started.elapsed() < self.timeout {
             let probe =
                 |node: Arc<Node>| async move { self.probe(&node).await.map_err(|e| (node, e)) };
@@ -329,8 +341,7 @@ impl Client {
             {
                 return Err(ConnectError::Unauthorized { message });
             }
-            tokio::time::sleep(jittered(pause, MAX_BACKOFF)).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
+            tokio::time::sleep(jittered(pause())).await;
         }
         let waited = started.elapsed();
         if last.is_empty() {
@@ -433,4 +444,4 @@ impl fmt::Debug for Client {
 const REJECTION_GRACE: Duration = Duration::from_secs(1);
 /// The store may expire a session that was idle for longer.
 const MAX_TIMEOUT: Duration = Duration::from_secs(300);
-const MAX_BACKOFF: Duration = Duration::from_millis(500);
+const BACKOFF: Backoff = Backoff::from_millis(20, 500);

@@ -106,6 +106,18 @@ pub mod gather {
     pub use crate::transport::coalescing_writer::CoalescingWriter as Gathered;
 }
 
+#[cfg(feature = "schema-checks")]
+pub use holdfast_model::schema::{
+    FieldDescription, SchemaChecker, SchemaError, SchemaProblem, UnknownField,
+};
+pub use holdfast_model::{
+    finding::Severity,
+    layer::Layer,
+    proposal::{ChangeState, ProposedChange, ProposedKey},
+    rollout::{Rollout, RolloutState, RolloutStep, RolloutStepError},
+    schema::ConfigSchema,
+    transaction::{Condition, Operation, Relation, Target, Transaction},
+};
 pub use holdfast_proto::{
     Key, KeyError, KeyRange, LeaseId, NodeId, Revision, Timestamp, Value, ValueKind,
     access::{Capabilities, Capability, Rule, RuleError},
@@ -133,7 +145,7 @@ pub use admin::fleet::{
     Fleet, FleetClient, FleetEntry, ForgetOptions, Report, ReportItem, ReportState,
     ReportedOverride, Reporter, ReporterStatus, Standing, Subject, default_instance,
 };
-pub use admin::health::{ClusterHealth, Finding, Severity, Traffic};
+pub use admin::health::{ClusterHealth, Finding, Traffic};
 pub use admin::keyring::{
     EpochStatus, HolderStatus, KeyringClient, KeyringStatus, NewRecovery, RecoveryChallenge,
     RecoveryKey,
@@ -147,17 +159,10 @@ pub use config::figment_provider::ConfigProvider;
 pub use config::kept_mirror::{KeptMirror, KeptMirrorBuilder, KeptMirrorError};
 pub use config::mirror::{Mirror, MirrorChanges, MirrorRead, MirrorView, Mirrored, MirroredSecret};
 pub use config::overrides::{Override, OverrideError, OverrideFormat, OverrideTerms};
-pub use config::rollout::{
-    NewRollout, Rollout, RolloutError, RolloutState, RolloutStep, RolloutStepError, RolloutsClient,
-};
-pub use config::schema::ConfigSchema;
-#[cfg(feature = "schema-checks")]
-pub use config::schema::{
-    FieldDescription, SchemaChecker, SchemaError, SchemaProblem, UnknownField,
-};
+pub use config::rollout::{NewRollout, RolloutError, RolloutsClient};
 pub use config::typed::{
     Chosen, Config, ConfigBuilder, ConfigError, ConfigLayers, ConfigRead, ConfigStatus,
-    Explanation, FieldError, InvalidKey, Layer, LayerEntry, Place, Rejected,
+    Explanation, FieldError, InvalidKey, LayerEntry, Place, Rejected,
 };
 pub use config::values::TypedReadError;
 pub use context::{Context, ContextError};
@@ -167,18 +172,14 @@ pub use coordination::lease::{Lease, LeaseInfo};
 pub use coordination::lock::LockGuard;
 pub use core_dump::forbid_core_dumps;
 pub use error::{ConnectError, LockError, ReadError, WatchError, WriteError};
-pub use kv::change::{
-    ChangeError, ChangeState, ChangesClient, ProposedChange, ProposedKey, StoredChange,
-};
+pub use kv::change::{ChangeError, ChangesClient, StoredChange};
 pub use kv::entry::{Entry, Found, Page};
 pub use kv::history::{Diff, Difference, History, HistoryOptions, Retention, RolledBack, Version};
 pub use kv::prefix::KeyPrefix;
 pub use kv::secret::{
     Alphabet, Recipe, RecipeError, Revealed, Secret, SecretError, SecretWritten, SecretsClient,
 };
-pub use kv::transaction::{
-    Condition, Operation, OperationResult, Relation, Target, Transacted, Transaction,
-};
+pub use kv::transaction::{OperationResult, Transacted};
 pub use kv::watch::{EventKind, Watch, WatchEvent, WatchItem};
 pub use kv::write::{Deleted, Expected, Written};
 pub use options::{

@@ -16,7 +16,7 @@
 //! assert_eq!(upload.limit, 5 << 20);
 //! ```
 
-/// A [`std::time::Duration`] as text with units: `500ms`, `30s`, `1h 30m`.
+/// A [`std::time::Duration`] as text with units: `500ms`, `30s`, `1h 30m`, `7d`.
 ///
 /// ```
 /// #[derive(serde::Deserialize)]
@@ -39,9 +39,7 @@ pub mod duration {
     /// Reads text with units.
     pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
         let text = String::deserialize(from)?;
-        let parsed = text.trim().parse::<jiff::SignedDuration>().ok();
-        parsed
-            .and_then(|duration| Duration::try_from(duration).ok())
+        holdfast_model::duration::parse(&text)
             .ok_or_else(|| D::Error::custom("expected a duration with its unit, such as 30s or 5m"))
     }
 }

@@ -18,9 +18,12 @@ pub struct Command {
     pub author: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub note: ::prost::alloc::string::String,
+    /// requires cluster version 2
+    #[prost(message, optional, tag = "4")]
+    pub guard: ::core::option::Option<Guard>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 40, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
+        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -64,6 +67,8 @@ pub mod command {
         AuthorityTaken(super::AuthorityTaken),
         #[prost(message, tag = "38")]
         AuthorityRetire(super::AuthorityRetire),
+        #[prost(message, tag = "39")]
+        ClusterVersion(super::ClusterVersion),
         #[prost(message, tag = "40")]
         Tick(super::Tick),
         /// 80-89: reserved for restore.
@@ -98,6 +103,36 @@ pub mod command {
         #[prost(message, tag = "91")]
         FleetForget(super::FleetForget),
     }
+}
+/// What a node found when it checked a change of keys.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Guard {
+    /// the revision that it checked
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// the command is refused if one of them has changed since
+    #[prost(message, repeated, tag = "2")]
+    pub unchanged: ::prost::alloc::vec::Vec<Unchanged>,
+    /// deletions leave out these keys; sorted and disjoint
+    #[prost(message, repeated, tag = "3")]
+    pub spared: ::prost::alloc::vec::Vec<super::super::v1::KeyRange>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Unchanged {
+    #[prost(message, optional, tag = "1")]
+    pub range: ::core::option::Option<super::super::v1::KeyRange>,
+    /// their number, which reveals deletions
+    #[prost(uint64, tag = "2")]
+    pub keys: u64,
+}
+/// Raises the version of the cluster. Itself a command of version 2.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterVersion {
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    /// those that support it; refused if there is another one
+    #[prost(uint64, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
 }
 /// Reports of several clients, collected by one node. Creates no revision.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -279,6 +314,9 @@ pub struct Delete {
 pub struct Compact {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
+    /// hides the revisions from etcd clients and keeps them; requires cluster version 2
+    #[prost(bool, tag = "2")]
+    pub only_for_etcd: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRetention {
@@ -531,6 +569,8 @@ pub mod refusal {
         IsSecret = 21,
         /// no administrator would be left
         LastAdmin = 22,
+        /// the guard does not hold; check again and repeat
+        Outdated = 23,
     }
     impl Reason {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -562,6 +602,7 @@ pub mod refusal {
                 Self::NotAllowed => "REASON_NOT_ALLOWED",
                 Self::IsSecret => "REASON_IS_SECRET",
                 Self::LastAdmin => "REASON_LAST_ADMIN",
+                Self::Outdated => "REASON_OUTDATED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -590,6 +631,7 @@ pub mod refusal {
                 "REASON_NOT_ALLOWED" => Some(Self::NotAllowed),
                 "REASON_IS_SECRET" => Some(Self::IsSecret),
                 "REASON_LAST_ADMIN" => Some(Self::LastAdmin),
+                "REASON_OUTDATED" => Some(Self::Outdated),
                 _ => None,
             }
         }
@@ -672,7 +714,7 @@ pub struct SnapshotMeta {
 pub struct StateRow {
     #[prost(
         oneof = "state_row::Row",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 20, 21, 22, 30, 31, 32, 33, 40, 50"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 30, 31, 32, 33, 40, 50"
     )]
     pub row: ::core::option::Option<state_row::Row>,
 }
@@ -703,6 +745,8 @@ pub mod state_row {
         Token(super::TokenRow),
         #[prost(message, tag = "11")]
         Authority(super::AuthorityRow),
+        #[prost(message, tag = "12")]
+        ClusterVersion(super::ClusterVersionRow),
         #[prost(message, tag = "20")]
         Role(super::super::super::v1::AccessRole),
         #[prost(message, tag = "21")]
@@ -722,6 +766,15 @@ pub mod state_row {
         #[prost(message, tag = "50")]
         Fleet(super::super::super::v1::FleetEntry),
     }
+}
+/// A row of its own, so that programs without cluster versions refuse the state.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClusterVersionRow {
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    /// 0: never
+    #[prost(uint64, tag = "2")]
+    pub etcd_compacted: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeKeyRow {

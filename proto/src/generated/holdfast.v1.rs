@@ -193,6 +193,9 @@ pub struct RangeRequest {
     pub revision: u64,
     #[prost(enumeration = "Consistency", tag = "6")]
     pub consistency: i32,
+    /// leave out the records of Holdfast, unless the range is within their folder
+    #[prost(bool, tag = "7")]
+    pub without_records: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RangeResponse {
@@ -554,6 +557,9 @@ pub struct DiffRequest {
     /// 0: newest
     #[prost(uint64, tag = "3")]
     pub to: u64,
+    /// as in RangeRequest
+    #[prost(bool, tag = "4")]
+    pub without_records: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DiffResponse {
@@ -608,6 +614,32 @@ pub struct ApproveRequest {
     /// write what a service does not accept; the note in the history says so
     #[prost(bool, tag = "5")]
     pub ignore_schemas: bool,
+    /// start a rollout of the values instead of writing them; requires cluster version 2
+    #[prost(message, optional, tag = "6")]
+    pub rollout: ::core::option::Option<ApprovedRollout>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ApprovedRollout {
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// such as "1" and "25%"
+    #[prost(string, repeated, tag = "2")]
+    pub steps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint64, tag = "3")]
+    pub wait_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CheckRequest {
+    #[prost(message, optional, tag = "1")]
+    pub transaction: ::core::option::Option<Transaction>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// why it would be refused
+    #[prost(string, repeated, tag = "2")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApproveResponse {
@@ -918,6 +950,25 @@ pub mod kv_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Kv", "Approve"));
             self.inner.unary(req, path, codec).await
         }
+        /// Checks a transaction against the rules of records and the schemas without applying it. Requires `read` on its keys.
+        pub async fn check(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CheckRequest>,
+        ) -> std::result::Result<tonic::Response<super::CheckResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Kv/Check");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Kv", "Check"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Compacts the history: removes all versions that were replaced at or before a revision.
         pub async fn compact(
             &mut self,
@@ -1024,6 +1075,11 @@ pub mod kv_server {
             &self,
             request: tonic::Request<super::ApproveRequest>,
         ) -> std::result::Result<tonic::Response<super::ApproveResponse>, tonic::Status>;
+        /// Checks a transaction against the rules of records and the schemas without applying it. Requires `read` on its keys.
+        async fn check(
+            &self,
+            request: tonic::Request<super::CheckRequest>,
+        ) -> std::result::Result<tonic::Response<super::CheckResponse>, tonic::Status>;
         /// Compacts the history: removes all versions that were replaced at or before a revision.
         async fn compact(
             &self,
@@ -1443,6 +1499,49 @@ pub mod kv_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ApproveSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Kv/Check" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckSvc<T: Kv>(pub Arc<T>);
+                    impl<T: Kv> tonic::server::UnaryService<super::CheckRequest>
+                    for CheckSvc<T> {
+                        type Response = super::CheckResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CheckRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Kv>::check(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -3790,6 +3889,9 @@ pub struct StatusResponse {
     /// what becomes a problem if nobody acts, most urgent first
     #[prost(string, repeated, tag = "18")]
     pub notices: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the `commands_version` that every member has and that new ones need
+    #[prost(uint32, tag = "19")]
+    pub cluster_version: u32,
 }
 /// When the leader last heard from a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5849,6 +5951,9 @@ pub struct SecretPutRequest {
     /// Precondition: the key's modified revision. 0: the key must not exist. Absent: none.
     #[prost(uint64, optional, tag = "6")]
     pub expected: ::core::option::Option<u64>,
+    /// write a key that a service does not accept; the note in the history says so
+    #[prost(bool, tag = "7")]
+    pub ignore_schemas: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretPutResponse {

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -36,7 +37,7 @@ struct Route {
 
 /// One check of one receiver.
 struct Round<'a> {
-    context: &'a NodeContext,
+    context: &'a Arc<NodeContext>,
     name: &'a ReceiverName,
     rule: AlertRule,
     findings: &'a [Finding],
@@ -47,7 +48,7 @@ impl Dispatcher {
     /// Sends what is due to all receivers, and waits for the results.
     pub(crate) async fn notify(
         &mut self,
-        context: &NodeContext,
+        context: &Arc<NodeContext>,
         status: &v1::StatusResponse,
         findings: &[Finding],
     ) {

@@ -6,7 +6,8 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::{AlertRule, Severity};
+use holdfast_client::AlertRule;
+use holdfast_model::finding::Severity;
 use holdfast_proto::NodeId;
 use serde::{Deserialize, Serialize};
 

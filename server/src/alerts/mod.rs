@@ -13,20 +13,25 @@ mod delivery;
 mod dispatcher;
 mod ledger;
 mod notification;
+pub(crate) mod rules;
 mod sender;
 mod stored;
 mod unrecorded;
 
-use holdfast_client::{AlertReceiver, ReceiverName, Severity};
+use std::sync::Arc;
+
+use holdfast_client::{AlertReceiver, ReceiverName};
 use holdfast_core::State;
+use holdfast_model::finding::Severity;
 use holdfast_proto::v1;
 
 use self::notification::Notification;
-pub(crate) use self::{dispatcher::Dispatcher, unrecorded::UnrecordedLedgers};
 use crate::context::{
     NodeContext,
     findings::{Finding, Visibility},
 };
+
+pub(crate) use self::{dispatcher::Dispatcher, unrecorded::UnrecordedLedgers};
 
 /// Receivers that get no notifications, or not the intended ones.
 pub(crate) fn findings(context: &NodeContext, state: &State) -> impl Iterator<Item = Finding> {
@@ -70,7 +75,7 @@ pub(crate) fn list(context: &NodeContext) -> Vec<v1::ReceiverStatus> {
 }
 
 /// Sends a test notification from this node. On the leader, success ends the pause after a failed delivery.
-pub(crate) async fn test(context: &NodeContext, name: &ReceiverName) -> Result<(), String> {
+pub(crate) async fn test(context: &Arc<NodeContext>, name: &ReceiverName) -> Result<(), String> {
     delivery::send(context, name, &Notification::test(context))
         .await
         .map_err(|error| error.why)?;

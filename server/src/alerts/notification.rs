@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::Severity;
+use holdfast_model::finding::Severity;
 use serde_json::{Value as Json, json};
 
 use crate::context::{NodeContext, findings::Finding};

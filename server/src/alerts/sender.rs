@@ -1,6 +1,6 @@
 //! Chooses the node that sends alerts. Nodes that see the same status choose the same one.
 
-use holdfast_client::Severity;
+use holdfast_model::finding::Severity;
 use holdfast_proto::{NodeId, v1};
 
 use crate::context::findings::Finding;

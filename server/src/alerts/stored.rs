@@ -1,18 +1,22 @@
 //! Receivers, rules and ledgers in the replicated state.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use holdfast_client::{
-    AlertError, AlertReceiver, AlertRule, Condition, Operation, ReceiverName, Transaction,
-};
+use holdfast_client::{AlertError, AlertReceiver, AlertRule, ReceiverName};
 use holdfast_core::State;
-use holdfast_proto::{
-    Key, Revision, Value,
-    log::v1::{command::Body, reply},
-};
+use holdfast_model::transaction::{Condition, Operation, Transaction};
+use holdfast_proto::{Key, Revision, Value, log::v1::reply};
 
 use super::ledger::Ledger;
-use crate::{certificates::stored::secret, context::NodeContext, keyring::Keys};
+use crate::{
+    admission::{Actor, Write},
+    certificates::stored::secret,
+    context::NodeContext,
+    keyring::Keys,
+};
 
 /// The result of writing a ledger.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -82,7 +86,7 @@ pub(super) fn ledger(state: &State, name: &ReceiverName) -> (Ledger, Option<Revi
 
 /// Writes a ledger if its key is still at `read_at` and the receiver still exists.
 pub(super) async fn replace_ledger(
-    context: &NodeContext,
+    context: &Arc<NodeContext>,
     name: &ReceiverName,
     read_at: Option<Revision>,
     ledger: &Ledger,
@@ -99,14 +103,14 @@ pub(super) async fn replace_ledger(
             |revision| Condition::modified_at(&key, revision),
         ))
         .then(Operation::put(&key, Value::Json(json)));
-    let (body, deadline) = (
-        Body::Transact(change.into_wire()),
-        Instant::now() + PROPOSAL_TIMEOUT,
-    );
+    let write = Write::new(Actor::Node(context.author()), change);
     let reply = context
-        .propose_own(context.author(), String::new(), body, deadline)
+        .write(write, Instant::now() + PROPOSAL_TIMEOUT)
         .await;
-    match reply.map(|reply| reply.into_wire().body) {
+    match reply
+        .map(|reply| reply.into_wire().body)
+        .map_err(tonic::Status::from)
+    {
         Ok(Some(reply::Body::Transact(result))) if result.succeeded => Outcome::Written,
         Ok(_) => Outcome::Conflict,
         Err(status) => {

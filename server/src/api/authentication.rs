@@ -6,7 +6,7 @@
 use tonic::Status;
 
 use crate::{
-    api::{access::Required, caller::Caller},
+    access::{Caller, Required},
     identity::Identity,
     status::Reason,
 };

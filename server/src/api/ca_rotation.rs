@@ -8,7 +8,7 @@
 use tonic::Status;
 
 use crate::{
-    api::caller::Caller, audit::Class, context::NodeContext, identity::tls::CertificateStatus,
+    access::Caller, audit::Class, context::NodeContext, identity::tls::CertificateStatus,
     status::Reason,
 };
 

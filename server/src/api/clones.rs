@@ -13,7 +13,8 @@ use holdfast_proto::{
 use tonic::Status;
 
 use crate::{
-    api::{caller::Caller, certificates},
+    access::Caller,
+    api::certificates,
     context::{NodeContext, instance::Instance},
 };
 

@@ -15,19 +15,17 @@ use futures::future::BoxFuture;
 use holdfast_core::{Role, State, access::Capability};
 use holdfast_proto::{
     NodeId,
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     peer::v1::{self as peer, change_membership_request::Change},
     v1::{self, cluster_server::Cluster},
 };
 use tonic::{Request, Response, Status};
 
 use crate::{
-    api::{
-        access::{Permit, Required},
-        caller::Caller,
-    },
+    access::{Caller, Permit, Required},
+    admission::{Body, Proposal},
     context::{
-        NodeContext, Proposal, deadline,
+        NodeContext, deadline,
         leader::{Leader, at_leader},
         peers::request_until,
     },

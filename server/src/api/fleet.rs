@@ -14,19 +14,17 @@ use bytes::Bytes;
 use holdfast_core::{Report, ReportKey, State};
 use holdfast_proto::{
     KeyRange, Timestamp, limits,
-    log::v1::{self as log, command::Body, reply},
+    log::v1::{self as log, reply},
     v1::{self, fleet_server::Fleet},
 };
 use tonic::{Request, Response, Status};
 
 use self::batch::{PendingReport, ReportBatcher};
 use crate::{
-    api::{
-        access::{Denied, Permit},
-        caller::Caller,
-        kv,
-    },
-    context::{NodeContext, Proposal, deadline},
+    access::{Caller, Denied, Permit},
+    admission::{Body, Proposal},
+    api::kv,
+    context::{NodeContext, deadline},
     status::invalid,
 };
 

@@ -5,15 +5,17 @@ use std::{sync::Arc, time::Instant};
 use bytes::Bytes;
 use holdfast_core::{EpochInfo, Recovery, State};
 use holdfast_proto::{
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     v1::{self, keyring_server::Keyring},
 };
 use holdfast_seal::{EscrowProof, Protector};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    api::{caller::Caller, cluster},
-    context::{NodeContext, Proposal, deadline},
+    access::Caller,
+    admission::{Body, Proposal},
+    api::cluster,
+    context::{NodeContext, deadline},
     status::{Reason, invalid},
     tasks::keyring::epochs,
 };

@@ -1,12 +1,9 @@
 //! `holdfast.v1.Kv`: reads, writes and history.
 //!
-//! A write is one proposal, evaluated when it is applied. A linearizable read is a barrier followed by a
+//! A write is one proposal, checked by [`admission`](crate::admission). A linearizable read is a barrier followed by a
 //! local read. Older values are read from disk, on a blocking thread.
 
-mod approve;
 pub(crate) mod history;
-mod json;
-mod plaintext;
 mod range;
 mod rollback;
 
@@ -14,16 +11,17 @@ pub(crate) use self::history::{on_blocking_thread, value};
 
 use std::sync::Arc;
 
-use holdfast_core::State;
 use holdfast_proto::{
-    log::v1::{self as log, command::Body, reply},
+    log::v1::{self as log, reply},
     v1::{self, kv_server::Kv},
 };
 use tonic::{Request, Response, Status};
 
 use crate::{
-    api::{access::Permit, caller::Caller},
-    context::{NodeContext, Proposal, deadline},
+    access::Caller,
+    admission::{Actor, Body, Change, Proposal, Write},
+    changes::proposals,
+    context::{NodeContext, deadline},
     status::Reason,
 };
 
@@ -67,26 +65,17 @@ impl Kv for KvService {
             replace_secret: request.replace_secret,
             seal: None,
         };
-        json::check_put(&put)?;
-        let check = |state: &State, permit: &Permit| permit.put(state, &put);
-        self.context.permit(&caller, deadline, check).await?;
-        plaintext::check_put(&self.context, &put, deadline).await?;
-        let author = caller.author().to_string();
-        let body = Body::Put(log::Put {
+        let put = log::Put {
             put: Some(put),
             expected: request.expected,
-        });
-        let proposal = Proposal {
-            request: request.request,
-            author,
-            note: request.note,
-            body,
         };
-        let reply = self
-            .context
-            .propose_checked(proposal, request.ignore_schemas, deadline)
-            .await?
-            .into_wire();
+        let write = Write {
+            request: request.request,
+            note: request.note,
+            ignores_schemas: request.ignore_schemas,
+            ..Write::new(Actor::Client(caller), Change::Put(put))
+        };
+        let reply = self.context.write(write, deadline).await?.into_wire();
         let Some(reply::Body::Put(result)) = reply.body else {
             return Err(unexpected());
         };
@@ -108,24 +97,17 @@ impl Kv for KvService {
             range: request.range,
             previous: request.previous,
         };
-        let check = |_: &State, permit: &Permit| permit.deletion(&delete);
-        self.context.permit(&caller, deadline, check).await?;
-        let author = caller.author().to_string();
-        let body = Body::Delete(log::Delete {
+        let delete = log::Delete {
             delete: Some(delete),
             expected: request.expected,
-        });
-        let proposal = Proposal {
-            request: request.request,
-            author,
-            note: request.note,
-            body,
         };
-        let reply = self
-            .context
-            .propose_checked(proposal, request.ignore_schemas, deadline)
-            .await?
-            .into_wire();
+        let write = Write {
+            request: request.request,
+            note: request.note,
+            ignores_schemas: request.ignore_schemas,
+            ..Write::new(Actor::Client(caller), Change::Delete(delete))
+        };
+        let reply = self.context.write(write, deadline).await?.into_wire();
         let Some(reply::Body::Delete(result)) = reply.body else {
             return Err(unexpected());
         };
@@ -150,23 +132,13 @@ impl Kv for KvService {
         let request = request.into_inner();
         let transaction = request.transaction.unwrap_or_default();
         refuse_sealed(&transaction)?;
-        json::check_transaction(&transaction)?;
-        let check = |state: &State, permit: &Permit| permit.transaction(state, &transaction);
-        self.context.permit(&caller, deadline, check).await?;
-        plaintext::check_transaction(&self.context, &transaction, deadline).await?;
-        let author = caller.author().to_string();
-        let body = Body::Transact(transaction);
-        let proposal = Proposal {
+        let write = Write {
             request: request.request,
-            author,
             note: request.note,
-            body,
+            ignores_schemas: request.ignore_schemas,
+            ..Write::new(Actor::Client(caller), Change::Transact(transaction))
         };
-        let reply = self
-            .context
-            .propose_checked(proposal, request.ignore_schemas, deadline)
-            .await?
-            .into_wire();
+        let reply = self.context.write(write, deadline).await?.into_wire();
         let Some(reply::Body::Transact(result)) = reply.body else {
             return Err(unexpected());
         };
@@ -212,9 +184,27 @@ impl Kv for KvService {
         request: Request<v1::ApproveRequest>,
     ) -> Result<Response<v1::ApproveResponse>, Status> {
         let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        approve::approve(&self.context, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        let revision =
+            proposals::approve(&self.context, request.into_inner(), &caller, deadline).await?;
+        Ok(Response::new(v1::ApproveResponse {
+            header: self.context.header(revision),
+            revision,
+        }))
+    }
+
+    async fn check(
+        &self,
+        request: Request<v1::CheckRequest>,
+    ) -> Result<Response<v1::CheckResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let transaction = request.into_inner().transaction.unwrap_or_default();
+        refuse_sealed(&transaction)?;
+        let write = Write::new(Actor::Client(caller), Change::Transact(transaction));
+        let problems = self.context.preview(write, deadline).await?;
+        Ok(Response::new(v1::CheckResponse {
+            header: self.context.header_now(),
+            problems,
+        }))
     }
 
     async fn compact(
@@ -226,6 +216,7 @@ impl Kv for KvService {
         let request = request.into_inner();
         let body = Body::Compact(log::Compact {
             revision: request.revision,
+            only_for_etcd: false,
         });
         let reply = self.write(request.request, author, body, deadline).await?;
         Ok(Response::new(v1::CompactResponse {

@@ -14,16 +14,18 @@ use futures::{Stream, StreamExt as _, future::BoxFuture, stream};
 use holdfast_core::State;
 use holdfast_proto::{
     Key, KeyRange, LeaseId, limits,
-    log::v1::{self as log, command::Body, reply},
+    log::v1::{self as log, reply},
     peer::v1 as peer,
     v1::{self, lease_server::Lease},
 };
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    api::{access::Permit, caller::Caller, convert},
+    access::{Caller, Permit},
+    admission::{Body, Proposal},
+    api::convert,
     context::{
-        NodeContext, Proposal, deadline,
+        NodeContext, deadline,
         leader::{Leader, at_leader, not_leader},
         peers::request_until,
         renewals::{Grant, Renewal},

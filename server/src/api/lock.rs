@@ -19,15 +19,17 @@ use futures::{Stream, stream};
 use holdfast_core::{State, lock};
 use holdfast_proto::{
     Key, LeaseId,
-    log::v1::{command::Body, reply},
+    log::v1::reply,
     v1::{self, lock_server::Lock, operation::Operation as Kind},
 };
 use tonic::{Request, Response, Status};
 
 use self::contender::Contender;
 use crate::{
-    api::{access::Permit, caller::Caller, convert},
-    context::{NodeContext, Proposal, deadline},
+    access::{Caller, Permit},
+    admission::{Actor, Change, Write},
+    api::convert,
+    context::{NodeContext, deadline},
     status::{Reason, invalid},
 };
 
@@ -274,19 +276,18 @@ impl LockService {
                 "0 is not a valid token; use the one that acquiring returned",
             ));
         }
-        let proposal = Proposal {
+        let change = Change::Transact(v1::Transaction {
+            compare: vec![contender::is_created_at(key, token)],
+            then: vec![v1::Operation {
+                operation: Some(operation),
+            }],
+            otherwise: Vec::new(),
+        });
+        let write = Write {
             request,
-            author,
-            note: String::new(),
-            body: Body::Transact(v1::Transaction {
-                compare: vec![contender::is_created_at(key, token)],
-                then: vec![v1::Operation {
-                    operation: Some(operation),
-                }],
-                otherwise: Vec::new(),
-            }),
+            ..Write::new(Actor::Contender(author), change)
         };
-        let reply = self.context.propose(proposal, deadline).await?.into_wire();
+        let reply = self.context.write(write, deadline).await?.into_wire();
         match reply.body {
             Some(reply::Body::Transact(result)) if result.succeeded => Ok(Some(reply.revision)),
             _ => Ok(None),

@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use holdfast_client::{AlertError, ReceiverName, Severity};
+use holdfast_client::{AlertError, ReceiverName};
 use holdfast_core::{State, access::Capability};
+use holdfast_model::finding::Severity;
 use holdfast_proto::{
     KeyRange, NodeId,
     v1::{self, monitoring_server::Monitoring},
@@ -12,12 +13,9 @@ use holdfast_raft::PeerNode;
 use tonic::{Code, Request, Response, Status};
 
 use crate::{
+    access::{Caller, Permit, Required},
     alerts,
-    api::{
-        access::{Permit, Required},
-        caller::Caller,
-        cluster,
-    },
+    api::cluster,
     context::{
         NodeContext, deadline,
         findings::{Finding, Visibility},
@@ -131,7 +129,7 @@ impl Monitoring for MonitoringService {
 }
 
 /// Sends a test notification from this node.
-pub(super) async fn test_here(context: &NodeContext, name: &ReceiverName) -> v1::TestDelivery {
+pub(super) async fn test_here(context: &Arc<NodeContext>, name: &ReceiverName) -> v1::TestDelivery {
     v1::TestDelivery {
         node: context.name.to_string(),
         problem: alerts::test(context, name).await.err().unwrap_or_default(),

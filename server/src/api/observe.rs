@@ -13,13 +13,8 @@ use tower::{Layer, Service};
 use tracing::Instrument as _;
 
 use crate::{
-    api::{
-        access::{Required, table::METHODS},
-        authentication, ca_rotation,
-        caller::Caller,
-        in_flight::InFlight,
-        witness,
-    },
+    access::{Caller, Required, table::METHODS},
+    api::{authentication, ca_rotation, in_flight::InFlight, witness},
     audit::Class,
     context::NodeContext,
     status::Reason,

@@ -12,10 +12,10 @@ use holdfast_proto::{
 use tonic::{Request, Response, Status};
 
 use crate::{
+    access::Caller,
     api::{
         audit::{self as audit, Records},
         backup::{self as backup, Parts},
-        caller::Caller,
         certificates, clones, cluster, lease, monitoring,
     },
     context::{NodeContext, deadline, leader::not_leader},

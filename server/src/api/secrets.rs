@@ -8,18 +8,20 @@ use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{State, ValueLocation, VersionId};
 use holdfast_proto::{
-    Key, KeyRange, Revision, Value,
-    log::v1::{self as log, command::Body, reply},
+    Key, Revision, Value,
+    log::v1::{self as log, reply},
     v1::{self, secrets_server::Secrets},
 };
 use holdfast_seal::{SecretBytes, envelope};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    api::{access::Permit, caller::Caller, convert, kv::history},
+    access::{Caller, Permit},
+    admission::{Actor, Change, Write},
+    api::{convert, kv::history},
     audit::Entry,
     context::{
-        NodeContext, Proposal,
+        NodeContext,
         deadline::{self, pause},
     },
     keyring::envelopes::{self, OPENS_SOON},
@@ -45,7 +47,6 @@ impl Secrets for SecretsService {
     ) -> Result<Response<v1::SecretPutResponse>, Status> {
         let deadline = deadline::of(request.metadata());
         let caller = Caller::of(&request);
-        let author = caller.author().to_string();
         let mut request = request.into_inner();
         let plaintext = SecretBytes::new(std::mem::take(&mut request.plaintext).to_vec());
         if plaintext.len() > envelope::MAX_PLAINTEXT {
@@ -88,13 +89,18 @@ impl Secrets for SecretsService {
                 }),
                 expected: request.expected,
             };
-            let proposal = Proposal {
+            let write = Write {
                 request: request.request.clone(),
-                author: author.clone(),
                 note: request.note.clone(),
-                body: Body::Put(put),
+                ignores_schemas: request.ignore_schemas,
+                ..Write::new(Actor::Client(caller.clone()), Change::Put(put))
             };
-            match self.context.propose(proposal, deadline).await {
+            match self
+                .context
+                .write(write, deadline)
+                .await
+                .map_err(Status::from)
+            {
                 Ok(reply) => {
                     let revision = reply.into_wire().revision;
                     // A repeated request receives its first result, for another version.
@@ -174,22 +180,17 @@ impl Secrets for SecretsService {
     ) -> Result<Response<v1::SecretDestroyResponse>, Status> {
         let deadline = deadline::of(request.metadata());
         let caller = Caller::of(&request);
-        let author = caller.author().to_string();
         let request = request.into_inner();
         let key = convert::key(request.key)?;
-        let range = KeyRange::single(&key);
-        let check = |_: &State, permit: &Permit| permit.delete(&range);
-        self.context.permit(&caller, deadline, check).await?;
-        let proposal = Proposal {
+        let write = Write {
             request: request.request,
-            author,
             note: request.note,
-            body: Body::SecretDestroy(log::SecretDestroy {
-                key: key.to_bytes(),
-                revision: request.revision,
-            }),
+            ..Write::new(
+                Actor::Client(caller),
+                Change::Destroy(key, request.revision),
+            )
         };
-        let reply = self.context.propose(proposal, deadline).await?.into_wire();
+        let reply = self.context.write(write, deadline).await?.into_wire();
         let destroyed = match reply.body {
             Some(reply::Body::Delete(result)) => result.deleted,
             _ => {

@@ -5,21 +5,23 @@
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_client::certificates::{
-    CertificateError, CertificateName, CertificatePart as Part, CertificatePurpose,
-    CertificateSettings, CertificateSource, KeyAlgorithm, KeyUri,
-};
 use holdfast_core::State;
+use holdfast_model::certificate::{
+    CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSettings,
+    CertificateSource, KeyAlgorithm, SERVICE_CA,
+};
+use holdfast_pki::{CertificateError, KeyUri};
 use holdfast_proto::v1::{self, certificates_server::Certificates};
 use holdfast_seal::SecretBytes;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    api::{access::Permit, caller::Caller},
+    access::{Caller, Permit},
+    admission::Actor,
     certificates::{
         approval,
         change::{Change, Origin},
-        plan::{self, Planner, SERVICE_CA},
+        plan::{self, Planner},
         stored,
     },
     context::{NodeContext, deadline},
@@ -248,14 +250,15 @@ impl Certificates for CertificatesService {
 impl Write {
     fn of<T>(request: &Request<T>, name: &str) -> Result<Self, Status> {
         let caller = Caller::of(request);
+        let name: CertificateName = name
+            .parse()
+            .map_err(|error: CertificateError| invalid(error))?;
         Ok(Self {
             deadline: deadline::of(request.metadata()),
-            name: name
-                .parse()
-                .map_err(|error: CertificateError| invalid(error))?,
+            name: name.clone(),
             origin: Origin {
                 request: None,
-                author: caller.author().to_string(),
+                actor: Actor::CertificateOwner(caller.clone(), name),
                 note: String::new(),
             },
             caller,

@@ -39,7 +39,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::cursor::{Advance, Cursor};
 use crate::{
-    api::{access::Permit, caller::Caller, convert},
+    access::{Caller, Permit},
+    api::convert,
     context::NodeContext,
     status::{self, Reason, invalid},
 };

@@ -63,13 +63,6 @@ macro_rules! act {
 
 /// Recorded before the service sees the request.
 const ADMIN: &[Act] = &[
-    act!("holdfast.v1.Kv/Approve", v1::ApproveRequest, |entry, it| {
-        entry
-            .target(it.key)
-            .revision(it.revision)
-            .reason(it.emergency)
-            .request(it.request.as_ref())
-    }),
     act!("holdfast.v1.Kv/Compact", v1::CompactRequest, |entry, it| {
         entry
             .target("history before this revision")
@@ -257,7 +250,11 @@ mod tests {
     use holdfast_proto::descriptors;
 
     /// Recorded by their services, which know the details.
-    const BY_THEIR_SERVICE: &[&str] = &["holdfast.v1.Cluster/Join", "holdfast.v1.Secrets/Reveal"];
+    const BY_THEIR_SERVICE: &[&str] = &[
+        "holdfast.v1.Cluster/Join",
+        "holdfast.v1.Kv/Approve",
+        "holdfast.v1.Secrets/Reveal",
+    ];
 
     /// Reads of plaintext values, writes that are in the Raft log, and messages between nodes.
     const NOT_RECORDED: &[&str] = &[
@@ -267,6 +264,7 @@ mod tests {
         "holdfast.v1.Kv/Transact",
         "holdfast.v1.Kv/History",
         "holdfast.v1.Kv/Diff",
+        "holdfast.v1.Kv/Check",
         "holdfast.v1.Kv/Rollback",
         "holdfast.v1.Watch/",
         "holdfast.v1.Lease/",

@@ -5,8 +5,8 @@
 
 use std::time::SystemTime;
 
-use holdfast_client::certificates::{CertificateName, CertificatePart as Part};
 use holdfast_core::State;
+use holdfast_model::certificate::{CertificateName, CertificatePart as Part};
 
 use super::{renewal, stored};
 

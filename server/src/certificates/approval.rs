@@ -5,14 +5,14 @@
 //! certificate's settings. If the settings are changed in another way, the revisions differ and nothing is renewed:
 //! someone who may write only the certificate does not choose the names of the next one.
 
-use holdfast_client::certificates::{
-    CertificateName, CertificatePart as Part, CertificateSettings, CertificateSource,
-};
 use holdfast_core::State;
+use holdfast_model::certificate::{
+    CertificateName, CertificatePart as Part, CertificateSettings, CertificateSource, approval_key,
+};
 use holdfast_proto::{Key, Value};
 use tonic::Status;
 
-use super::{change::Change, plan::SERVICE_CA, stored};
+use super::{change::Change, stored};
 use crate::status::Reason;
 
 /// Whether the cluster obtains certificates with these settings by itself.
@@ -54,16 +54,11 @@ pub(crate) fn pending_request(
 
 fn is_approved(state: &State, name: &CertificateName, part: Part) -> bool {
     let written = |key: Key| Some(state.get(key.as_bytes())?.meta.revision);
-    let approved = written(record(name));
+    let approved = written(approval_key(name));
     approved.is_some() && approved == written(name.key(part))
 }
 
 /// Approves the settings that the same change writes.
 pub(crate) fn grant(change: &mut Change, name: &CertificateName, settings: &CertificateSettings) {
-    change.put(record(name), Value::Json(settings.to_json()));
-}
-
-fn record(name: &CertificateName) -> Key {
-    let key = format!("{}{SERVICE_CA}/issued/{name}", CertificateName::PREFIX);
-    Key::try_from(key.as_str()).expect("names are short")
+    change.put(approval_key(name), Value::Json(settings.to_json()));
 }

@@ -1,12 +1,12 @@
 //! Writes plaintext and secrets in one revision.
 
-use std::time::Instant;
+use std::{sync::Arc, time::Instant};
 
-use holdfast_client::certificates::{CertificateName, CertificatePart};
 use holdfast_core::State;
+use holdfast_model::certificate::{CertificateName, CertificatePart};
 use holdfast_proto::{
     Key, KeyRange, Revision, Value,
-    log::v1::{command::Body, reply},
+    log::v1::reply,
     v1::{
         self,
         compare::{Relation, Target},
@@ -17,7 +17,8 @@ use holdfast_seal::SecretBytes;
 use tonic::Status;
 
 use crate::{
-    context::{NodeContext, Proposal, deadline::pause},
+    admission::{self, Actor, Write},
+    context::{NodeContext, deadline::pause},
     keyring::envelopes::{self, OPENS_SOON},
     status::{Reason, invalid},
 };
@@ -34,7 +35,7 @@ pub(crate) struct Change {
 #[derive(Clone)]
 pub(crate) struct Origin {
     pub(crate) request: Option<v1::RequestId>,
-    pub(crate) author: String,
+    pub(crate) actor: Actor,
     pub(crate) note: String,
 }
 
@@ -93,7 +94,7 @@ impl Change {
     /// has to be planned again.
     pub(crate) async fn commit(
         &self,
-        context: &NodeContext,
+        context: &Arc<NodeContext>,
         origin: &Origin,
         deadline: Instant,
     ) -> Result<Option<Revision>, Status> {
@@ -107,17 +108,17 @@ impl Change {
                 }
                 sealed => sealed?,
             };
-            let proposal = Proposal {
+            let change = admission::Change::Transact(v1::Transaction {
+                compare: self.unchanged.clone(),
+                then: operations,
+                otherwise: Vec::new(),
+            });
+            let write = Write {
                 request: origin.request.clone(),
-                author: origin.author.clone(),
                 note: origin.note.clone(),
-                body: Body::Transact(v1::Transaction {
-                    compare: self.unchanged.clone(),
-                    then: operations,
-                    otherwise: Vec::new(),
-                }),
+                ..Write::new(origin.actor.clone(), change)
             };
-            let reply = match context.propose(proposal, deadline).await {
+            let reply = match context.write(write, deadline).await.map_err(Status::from) {
                 // A new epoch started after the secrets were encrypted. Nothing remains of this attempt.
                 Err(status) if Reason::Reseal.is_of(&status) => {
                     pause(deadline, status).await?;

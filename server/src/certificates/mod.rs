@@ -11,6 +11,7 @@
 //! | [`approval`] | what may be renewed |
 //! | [`stored`] | reads what is stored |
 //! | [`change`] | writes plaintext and secrets in one revision |
+//! | [`rules`] | what every write must leave of a certificate |
 //! | [`renewal`] | when a certificate is due |
 //!
 //! Not here: signing ([`crate::identity::service_ca`]), requests of clients ([`crate::api::service_certificates`]), the loop
@@ -21,4 +22,5 @@ pub(crate) mod approval;
 pub(crate) mod change;
 pub(crate) mod plan;
 pub(crate) mod renewal;
+pub(crate) mod rules;
 pub(crate) mod stored;

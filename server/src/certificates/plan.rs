@@ -5,12 +5,14 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_client::certificates::{
-    CertificateChain, CertificateError, CertificateFile, CertificateName, CertificatePart as Part,
-    CertificatePurpose as Purpose, CertificateSettings, CertificateSource as Source, KeyAlgorithm,
-    KeyUri, KeyedCertificate, PrivateKey,
-};
 use holdfast_core::State;
+use holdfast_model::certificate::{
+    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, CertificateSettings,
+    CertificateSource as Source, KeyAlgorithm, SERVICE_CA,
+};
+use holdfast_pki::{
+    CertificateChain, CertificateError, CertificateFile, KeyUri, KeyedCertificate, PrivateKey,
+};
 use holdfast_proto::Value;
 use holdfast_seal::SecretBytes;
 use tonic::Status;
@@ -22,9 +24,6 @@ use crate::{
     keyring::Keys,
     status::{Reason, invalid},
 };
-
-/// The name of the CA that issues certificates of services.
-pub(crate) const SERVICE_CA: &str = "service-ca";
 
 /// Plans changes of certificates from one state.
 pub(crate) struct Planner<'a> {

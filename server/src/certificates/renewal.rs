@@ -2,7 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_client::certificates::{CertificateInfo, CertificateName};
+use holdfast_model::certificate::CertificateName;
+use holdfast_pki::CertificateInfo;
 
 /// After two thirds of the validity, and up to a thirtieth of it later: certificates of the same age are not all
 /// renewed at once. Every node computes the same time.
@@ -53,7 +54,7 @@ fn valid(info: &CertificateInfo, seconds: u64) -> Duration {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_client::certificates::CertificateChain;
+    use holdfast_pki::CertificateChain;
 
     use super::*;
     use crate::identity::service_ca;

@@ -1,10 +1,8 @@
 //! Reads the certificates in the replicated state.
 
-use holdfast_client::certificates::{
-    CertificateChain, CertificateFile, CertificateName, CertificatePart, CertificateSettings,
-    PrivateKey,
-};
 use holdfast_core::{State, VersionId};
+use holdfast_model::certificate::{CertificateName, CertificatePart, CertificateSettings};
+use holdfast_pki::{CertificateChain, CertificateFile, PrivateKey};
 use holdfast_proto::{Key, KeyRange, Value};
 use holdfast_seal::SecretBytes;
 use tonic::Status;

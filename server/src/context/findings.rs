@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_client::Severity;
+use holdfast_model::finding::Severity;
 use parking_lot::Mutex;
 
 /// Something that needs attention. Id and subject together identify it.
@@ -46,7 +46,7 @@ impl Finding {
         description: impl Into<String>,
         solution: impl Into<String>,
     ) -> Self {
-        debug_assert!(holdfast_client::Finding::IDS.contains(&id), "{id}");
+        debug_assert!(holdfast_model::finding::IDS.contains(&id), "{id}");
         Self {
             id,
             severity,

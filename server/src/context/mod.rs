@@ -29,11 +29,9 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use bytes::Bytes;
-use holdfast_core::{Command, Reply, Role, State};
-use holdfast_proto::{NodeId, NodeName, limits, log, peer::v1::node_client::NodeClient, v1};
+use holdfast_core::{Role, State};
+use holdfast_proto::{NodeId, NodeName, peer::v1::node_client::NodeClient, v1};
 use holdfast_raft::{Leadership, PeerNode, Replica};
-use prost::Message as _;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, transport::Channel};
@@ -47,12 +45,12 @@ use crate::{
     alerts::UnrecordedLedgers,
     audit::Audit,
     backup::Backups,
+    changes::schemas::Schemas,
     identity::{
         CertificateAuthority,
         tls::{PeerAddresses, Trust},
     },
     keyring::Keys,
-    schemas::Schemas,
     status::{self, Reason, invalid},
 };
 
@@ -102,14 +100,6 @@ pub(crate) struct NodeContext {
     pub(crate) schemas: Schemas,
     /// Cancelled when the node starts to stop, which ends long waits.
     pub(crate) closing: CancellationToken,
-}
-
-/// A write with its author and note.
-pub(crate) struct Proposal {
-    pub(crate) request: Option<v1::RequestId>,
-    pub(crate) author: String,
-    pub(crate) note: String,
-    pub(crate) body: log::v1::command::Body,
 }
 
 impl NodeContext {
@@ -184,61 +174,6 @@ impl NodeContext {
         })?;
         let current = self.ca.current()?;
         (current.certificate()[..] == certificate[..]).then_some(current)
-    }
-
-    /// Proposes a caller's write and returns its result.
-    pub(crate) async fn propose(
-        &self,
-        proposal: Proposal,
-        deadline: Instant,
-    ) -> Result<Reply, Status> {
-        let command = log::v1::Command {
-            request: proposal.request,
-            author: proposal.author,
-            note: proposal.note,
-            body: Some(proposal.body),
-        };
-        let bytes = Bytes::from(command.encode_to_vec());
-        if bytes.len() > limits::REQUEST_BYTES {
-            return Err(Reason::TooLarge.status(format!(
-                "the request has {} bytes, the limit is {}; split it into several",
-                bytes.len(),
-                limits::REQUEST_BYTES
-            )));
-        }
-        let founds = matches!(command.body, Some(log::v1::command::Body::ClusterInit(_)));
-        Command::try_from(command).map_err(|error| status::refused(&error.to_refusal()))?;
-        if !founds {
-            self.founded()?;
-        }
-        let applied = self
-            .replica
-            .propose(bytes, deadline.into())
-            .await
-            .map_err(|error| status::not_proposed(&error))?;
-        match applied.reply.refusal() {
-            Some(refusal) => Err(status::refused(refusal)),
-            None => Ok(applied.reply),
-        }
-    }
-
-    /// Proposes a write of the node itself. It is applied at most once, also if it is repeated after an
-    /// unknown outcome.
-    pub(crate) async fn propose_own(
-        &self,
-        author: String,
-        note: String,
-        body: log::v1::command::Body,
-        deadline: Instant,
-    ) -> Result<Reply, Status> {
-        let request = self.session.request();
-        let proposal = Proposal {
-            request: Some(request.id().into()),
-            author,
-            note,
-            body,
-        };
-        self.propose(proposal, deadline).await
     }
 
     /// Returns the author of the node's own writes.

@@ -10,11 +10,12 @@ use bytes::Bytes;
 use holdfast_core::TokenDigest;
 use holdfast_proto::{
     limits,
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     v1,
 };
 
 use crate::{
+    admission::Body,
     context::NodeContext,
     identity::{
         CaPin, JoinToken,

@@ -18,10 +18,8 @@ use tower::{Layer, Service};
 
 use super::{EtcdApi, error, kv::KvService, permit::METHODS};
 use crate::{
-    api::{
-        access::Required, authentication, ca_rotation, caller::Caller, in_flight::InFlight,
-        observe::code_name,
-    },
+    access::{Caller, Required},
+    api::{authentication, ca_rotation, in_flight::InFlight, observe::code_name},
     audit::{Audit, Class, Who},
 };
 

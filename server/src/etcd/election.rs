@@ -5,13 +5,15 @@ use std::{pin::Pin, sync::Arc};
 use bytes::Bytes;
 use futures::{Stream, stream};
 use holdfast_core::{State, lock};
-use holdfast_proto::KeyRange;
-use holdfast_proto::etcd::{
-    mvccpb::KeyValue,
-    v3electionpb::{
-        CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse,
-        ProclaimRequest, ProclaimResponse, ResignRequest, ResignResponse,
-        election_server::Election,
+use holdfast_proto::{
+    KeyRange,
+    etcd::{
+        mvccpb::KeyValue,
+        v3electionpb::{
+            CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse,
+            ProclaimRequest, ProclaimResponse, ResignRequest, ResignResponse,
+            election_server::Election,
+        },
     },
 };
 use tonic::{Request, Response, Status};
@@ -22,7 +24,7 @@ use super::{
     permit,
 };
 use crate::{
-    api::{access::Permit, caller::Caller},
+    access::{Caller, Permit},
     context::deadline,
 };
 

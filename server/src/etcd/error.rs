@@ -6,7 +6,7 @@ use holdfast_core::{ReadError, Reason, Refusal};
 use holdfast_raft::{BarrierError, ProposeError};
 use tonic::{Code, Status};
 
-use crate::{api::access::Denied, audit::WHY};
+use crate::{access::Denied, admission::Failure, audit::WHY, status};
 
 pub(super) fn empty_key() -> Status {
     Status::new(Code::InvalidArgument, "etcdserver: key is not provided")
@@ -103,15 +103,21 @@ pub(super) fn denied(denied: &Denied) -> Status {
     status
 }
 
-/// A service does not accept a value. etcd has no such error, and its clients show the text.
-pub(super) fn schema(status: Status) -> Status {
+/// A command has no result.
+pub(super) fn failed(failure: Failure) -> Status {
+    let status = match failure {
+        Failure::Denied(why) => return denied(&why),
+        Failure::Refused(refusal) => return refused(&refusal),
+        Failure::NotProposed(error) => return not_proposed(&error),
+        Failure::Other(status) => status,
+    };
     match status.code() {
-        Code::FailedPrecondition => Status::new(
-            Code::InvalidArgument,
-            format!("etcdserver: {}", status.message()),
-        ),
-        Code::DeadlineExceeded => timed_out(),
-        _ => no_leader(),
+        _ if status::Reason::TooLarge.is_of(&status) => too_large(),
+        _ if status::Reason::IsSecret.is_of(&status) => permission_denied(),
+        Code::Unavailable => no_leader(),
+        Code::Aborted | Code::DeadlineExceeded => timed_out(),
+        // A rule or a schema is broken. etcd has no such error, and its clients show the text.
+        _ => Status::invalid_argument(format!("etcdserver: {}", status.message())),
     }
 }
 
@@ -172,7 +178,7 @@ pub(super) fn unimplemented(instead: &'static str) -> Status {
 }
 
 /// A command was refused when it was applied.
-pub(super) fn refused(refusal: &Refusal) -> Status {
+fn refused(refusal: &Refusal) -> Status {
     match refusal.reason {
         Reason::LeaseMissing => lease_not_found(),
         Reason::LeaseExists => lease_exists(),
@@ -190,7 +196,7 @@ pub(super) fn refused(refusal: &Refusal) -> Status {
 }
 
 /// A proposal failed or has an unknown outcome.
-pub(super) fn not_proposed(error: &ProposeError) -> Status {
+fn not_proposed(error: &ProposeError) -> Status {
     match error {
         ProposeError::NoLeader { .. } => no_leader(),
         ProposeError::Unknown { .. } => timed_out(),

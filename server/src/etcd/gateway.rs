@@ -31,12 +31,14 @@ use prost_reflect::MethodDescriptor;
 use tonic::{Status, Streaming, body::Body, client::Grpc, metadata::MetadataMap};
 use tower::{BoxError, Service};
 
-pub(crate) use self::probes::Probes;
 use super::{auth_layer::NEEDS_LEADER, error};
 use crate::{
-    api::{access::Required, authentication, ca_rotation, caller::Caller},
+    access::{Caller, Required},
+    api::{authentication, ca_rotation},
     context::NodeContext,
 };
+
+pub(crate) use self::probes::Probes;
 
 /// Serves HTTP requests, and passes gRPC on.
 #[derive(Clone)]

@@ -2,20 +2,22 @@
 
 use std::sync::Arc;
 
-use holdfast_core::{ReplyBody, State};
+use holdfast_core::ReplyBody;
 use holdfast_proto::{
     etcd::etcdserverpb::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
         PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse, kv_server::Kv,
     },
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     v1,
 };
 use tonic::{Request, Response, Status};
 
-use super::{EtcdApi, check, convert, error, permit, transaction::put};
+use super::{EtcdApi, check, convert, error, transaction::put};
 use crate::{
-    api::{access::Permit, caller::Caller},
+    access::Caller,
+    admission::{Actor, Body, Change},
+    cluster_version,
     context::deadline,
 };
 
@@ -40,16 +42,16 @@ impl Kv for KvService {
         let caller = Caller::of(&request);
         let request = request.into_inner();
         check::put(&request)?;
-        let may = |state: &State, permit: &Permit| permit::put(state, permit, &request);
-        self.0.permit(&caller, deadline, may).await?;
         self.0
             .allow_write(&convert::range(&request.key, &bytes::Bytes::new()))?;
-        let body = Body::Put(log::Put {
+        let change = Change::Put(log::Put {
             put: Some(put(request)),
             expected: None,
         });
-        self.0.check_schemas(&caller, &body, deadline).await?;
-        let reply = self.0.propose(caller.author(), body, deadline).await?;
+        let reply = self
+            .0
+            .write(Actor::Client(caller), change, deadline)
+            .await?;
         let ReplyBody::Put(result) = reply.body else {
             return Err(error::unexpected());
         };
@@ -67,19 +69,19 @@ impl Kv for KvService {
         let caller = Caller::of(&request);
         let request = request.into_inner();
         check::delete(&request)?;
-        let may = |_: &State, permit: &Permit| permit::delete(permit, &request);
-        self.0.permit(&caller, deadline, may).await?;
         self.0
             .allow_write(&convert::range(&request.key, &request.range_end))?;
-        let body = Body::Delete(log::Delete {
+        let change = Change::Delete(log::Delete {
             delete: Some(v1::DeleteOperation {
                 range: Some(convert::wire_range(request.key, request.range_end)),
                 previous: request.prev_kv,
             }),
             expected: None,
         });
-        self.0.check_schemas(&caller, &body, deadline).await?;
-        let reply = self.0.propose(caller.author(), body, deadline).await?;
+        let reply = self
+            .0
+            .write(Actor::Client(caller), change, deadline)
+            .await?;
         let ReplyBody::Delete(result) = reply.body else {
             return Err(error::unexpected());
         };
@@ -106,7 +108,12 @@ impl Kv for KvService {
     ) -> Result<Response<CompactionResponse>, Status> {
         let deadline = deadline::of(request.metadata());
         let caller = Caller::of(&request);
+        // While older nodes are members, a compaction deletes the versions, as it does on them.
+        let raised =
+            cluster_version::require(&self.0.context, cluster_version::GUARDS, "this", deadline)
+                .await;
         let body = Body::Compact(log::Compact {
+            only_for_etcd: raised.is_ok(),
             revision: u64::try_from(request.into_inner().revision).unwrap_or(0),
         });
         let reply = self.0.propose(caller.author(), body, deadline).await?;

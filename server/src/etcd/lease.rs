@@ -19,13 +19,15 @@ use holdfast_proto::{
         LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, lease_server::Lease,
     },
     limits,
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
 };
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{EtcdApi, convert, error, secret_filter};
 use crate::{
-    api::{access::Permit, caller::Caller, lease},
+    access::{Caller, Permit},
+    admission::Body,
+    api::lease,
     context::deadline,
 };
 

@@ -18,7 +18,7 @@ use tonic::transport::server::Connected;
 
 use super::authority_filter::AuthorityFilter;
 use crate::{
-    api::caller::Caller,
+    access::Caller,
     identity::tls::{self, NodeTls, PeerStream},
 };
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdfast_core::State;
 use holdfast_proto::{
     etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock},
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     v1,
 };
 use tonic::{Request, Response, Status};
@@ -15,7 +15,8 @@ use super::{
     lock_queue::{self, Contender, ContenderRequest},
 };
 use crate::{
-    api::{access::Permit, caller::Caller},
+    access::{Caller, Permit},
+    admission::{Actor, Change},
     context::deadline,
 };
 
@@ -73,14 +74,21 @@ impl Lock for LockService {
         }
         let may = |state: &State, permit: &Permit| permit.leave_lock(state, &key);
         self.0.permit(&caller, deadline, may).await?;
-        let body = Body::Delete(log::Delete {
+        let change = Change::Delete(log::Delete {
             delete: Some(v1::DeleteOperation {
                 range: Some(convert::wire_range(key, bytes::Bytes::new())),
                 previous: false,
             }),
             expected: None,
         });
-        let reply = self.0.propose(caller.author(), body, deadline).await?;
+        let reply = self
+            .0
+            .write(
+                Actor::Contender(caller.author().to_string()),
+                change,
+                deadline,
+            )
+            .await?;
         Ok(Response::new(UnlockResponse {
             header: self.0.header(reply.revision),
         }))

@@ -15,14 +15,18 @@ use holdfast_proto::{
     LeaseId,
     etcd::mvccpb::KeyValue,
     limits,
-    log::v1::command::Body,
-    v1::{self, compare::Relation, compare::Target, operation::Operation as Kind},
+    v1::{
+        self,
+        compare::{Relation, Target},
+        operation::Operation as Kind,
+    },
 };
 use tonic::Status;
 
 use super::{EtcdApi, convert, error, permit};
 use crate::{
-    api::{access::Permit, caller::Caller},
+    access::{Caller, Permit},
+    admission::{Actor, Change},
     context::deadline,
 };
 
@@ -74,7 +78,11 @@ impl Contender {
             otherwise: vec![operation(read)],
         };
         let reply = api
-            .propose(&entering.author, Body::Transact(transaction), deadline)
+            .write(
+                Actor::Contender(entering.author.to_string()),
+                Change::Transact(transaction),
+                deadline,
+            )
             .await?;
         let ReplyBody::Transact(result) = reply.body else {
             return Err(error::unexpected());
@@ -224,7 +232,11 @@ async fn if_created(
         otherwise: Vec::new(),
     };
     let reply = api
-        .propose(author, Body::Transact(transaction), deadline)
+        .write(
+            Actor::Contender(author.to_owned()),
+            Change::Transact(transaction),
+            deadline,
+        )
         .await?;
     match reply.body {
         ReplyBody::Transact(result) => Ok((reply.revision, result.succeeded)),

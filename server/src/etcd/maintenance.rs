@@ -18,7 +18,8 @@ use tonic::{Request, Response, Status};
 
 use super::{EtcdApi, convert, error, snapshot};
 use crate::{
-    api::{access::Permit, caller::Caller, kv::on_blocking_thread},
+    access::{Caller, Permit},
+    api::kv::on_blocking_thread,
     context::deadline,
     health,
 };
@@ -104,7 +105,7 @@ impl Maintenance for MaintenanceService {
         request: Request<HashKvRequest>,
     ) -> Result<Response<HashKvResponse>, Status> {
         let asked = u64::try_from(request.into_inner().revision).unwrap_or(0);
-        let state = self.0.context.replica.store().view();
+        let state = self.0.view();
         let (newest, compacted) = (state.revision(), state.compacted());
         let at = if asked == 0 { newest } else { asked };
         let hash = match Revision::new(at) {

@@ -20,12 +20,9 @@ use holdfast_proto::{
 use tonic::Status;
 
 use super::{EtcdApi, convert, error, transaction::put as converted};
-use crate::api::{
-    access::{
-        Denied, Permit, Required,
-        table::{cluster, keys},
-    },
-    caller::Caller,
+use crate::access::{
+    Caller, Denied, Permit, Required,
+    table::{cluster, keys},
 };
 
 impl EtcdApi {
@@ -59,7 +56,7 @@ pub(super) fn range(permit: &Permit, request: &RangeRequest) -> Result<(), Denie
     }
 }
 
-pub(super) fn put(state: &State, permit: &Permit, request: &PutRequest) -> Result<(), Denied> {
+fn put(state: &State, permit: &Permit, request: &PutRequest) -> Result<(), Denied> {
     // The value does not matter and may be large.
     let request = PutRequest {
         value: Bytes::new(),
@@ -68,7 +65,7 @@ pub(super) fn put(state: &State, permit: &Permit, request: &PutRequest) -> Resul
     permit.put(state, &converted(request))
 }
 
-pub(super) fn delete(permit: &Permit, request: &DeleteRangeRequest) -> Result<(), Denied> {
+fn delete(permit: &Permit, request: &DeleteRangeRequest) -> Result<(), Denied> {
     permit.deletion(&v1::DeleteOperation {
         range: Some(convert::wire_range(
             request.key.clone(),

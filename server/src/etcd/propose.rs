@@ -9,18 +9,13 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bytes::Bytes;
 use holdfast_core::{Reply, State};
-use holdfast_proto::{
-    RequestId, SessionId, limits,
-    log::v1::{Command, command::Body},
-};
+use holdfast_proto::{RequestId, SessionId};
 use parking_lot::Mutex;
-use prost::Message as _;
 use tonic::Status;
 
 use super::{EtcdApi, error};
-use crate::api::caller::Caller;
+use crate::admission::{Actor, Body, Change, Failure, Proposal, Write};
 
 /// Idle sessions, used last in, first out, so that there are no more than concurrent requests.
 #[derive(Default)]
@@ -70,7 +65,22 @@ impl Drop for BorrowedSession<'_> {
 }
 
 impl EtcdApi {
-    /// Proposes a validated write and returns its result.
+    /// Checks and proposes a change of keys, and returns its result.
+    pub(super) async fn write(
+        &self,
+        actor: Actor,
+        change: Change,
+        deadline: Instant,
+    ) -> Result<Reply, Status> {
+        let session = self.sessions.take();
+        let write = Write {
+            request: Some(session.request().into()),
+            ..Write::new(actor, change)
+        };
+        self.answer(self.context.write(write, deadline).await)
+    }
+
+    /// Proposes another command and returns its result.
     pub(super) async fn propose(
         &self,
         author: &str,
@@ -78,42 +88,24 @@ impl EtcdApi {
         deadline: Instant,
     ) -> Result<Reply, Status> {
         let session = self.sessions.take();
-        let command = Command {
+        let proposal = Proposal {
             request: Some(session.request().into()),
             author: author.to_owned(),
             note: String::new(),
-            body: Some(body),
+            body,
         };
-        let bytes = Bytes::from(command.encode_to_vec());
-        if bytes.len() > limits::REQUEST_BYTES {
-            return Err(error::too_large());
-        }
-        self.context.founded().map_err(|_| error::no_leader())?;
-        let applied = self
-            .context
-            .replica
-            .propose(bytes, deadline.into())
-            .await
-            .map_err(|error| error::not_proposed(&error))?;
-        match applied.reply.refusal() {
-            Some(refusal) => Err(error::refused(refusal)),
-            None => {
-                self.answered
-                    .fetch_max(applied.reply.revision, Ordering::Relaxed);
-                Ok(applied.reply)
-            }
-        }
+        self.answer(self.context.submit(proposal, deadline).await)
     }
 
-    /// Refuses values that a service does not accept.
-    pub(super) async fn check_schemas(
-        &self,
-        caller: &Caller,
-        body: &Body,
-        deadline: Instant,
-    ) -> Result<(), Status> {
-        let checked = self.context.check_schemas(caller.author(), body, deadline);
-        checked.await.map_err(error::schema)
+    fn answer(&self, result: Result<Reply, Failure>) -> Result<Reply, Status> {
+        let reply = result.map_err(error::failed)?;
+        self.answered.fetch_max(reply.revision, Ordering::Relaxed);
+        Ok(reply)
+    }
+
+    /// The newest state, with the compactions of etcd clients.
+    pub(super) fn view(&self) -> State {
+        self.context.replica.store().view().for_etcd()
     }
 
     /// Waits until this node has applied every write that it has acknowledged itself.

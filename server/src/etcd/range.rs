@@ -22,7 +22,8 @@ use tonic::Status;
 
 use super::{EtcdApi, check, convert, error, permit, secret_filter};
 use crate::{
-    api::{access::Permit, caller::Caller, kv::on_blocking_thread},
+    access::{Caller, Permit},
+    api::kv::on_blocking_thread,
     context::{NodeContext, range_counts::Visible},
     status,
 };
@@ -53,7 +54,7 @@ impl EtcdApi {
                 more: false,
             });
         }
-        let state = self.context.replica.store().view();
+        let state = self.view();
         let revision = state.revision();
         let mut answer = self.range_of(state, &request).await?;
         answer.header = self.header(revision);

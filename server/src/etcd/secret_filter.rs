@@ -13,6 +13,7 @@ use holdfast_proto::{
 use tonic::Status;
 
 use super::{EtcdApi, convert, error};
+use crate::admission::records;
 
 /// Returns whether etcd clients must not see an entry.
 pub(super) fn hides(entry: &Entry) -> bool {
@@ -24,10 +25,18 @@ fn is_over(state: &State, range: &KeyRange) -> bool {
     state.has_secrets() && state.range(range).any(|(_, entry)| hides(entry))
 }
 
+/// Like [`is_over`], without the records that a deletion leaves out.
+fn writes_secret(state: &State, range: &KeyRange) -> bool {
+    state.has_secrets()
+        && state
+            .range(range)
+            .any(|(key, entry)| hides(entry) && !records::is_left_out(state, range, key))
+}
+
 impl EtcdApi {
     /// Refuses a write to a range that contains a secret.
     pub(super) fn allow_write(&self, range: &KeyRange) -> Result<(), Status> {
-        match self.context.read(|state| is_over(state, range)) {
+        match self.context.read(|state| writes_secret(state, range)) {
             true => Err(error::permission_denied()),
             false => Ok(()),
         }
@@ -56,7 +65,9 @@ fn is_touching(state: &State, request: &TxnRequest, only_reads: bool) -> bool {
         || steps.any(|step| match &step.request {
             Some(Request::RequestRange(range)) => !only_reads && over(&range.key, &range.range_end),
             Some(Request::RequestPut(put)) => over(&put.key, &Bytes::new()),
-            Some(Request::RequestDeleteRange(delete)) => over(&delete.key, &delete.range_end),
+            Some(Request::RequestDeleteRange(delete)) => {
+                writes_secret(state, &convert::range(&delete.key, &delete.range_end))
+            }
             Some(Request::RequestTxn(inner)) => is_touching(state, inner, only_reads),
             None => false,
         })

@@ -11,19 +11,20 @@ mod plan;
 use std::time::Instant;
 
 use holdfast_core::{Compare, ReplyBody, State};
-use holdfast_proto::{
-    etcd::etcdserverpb::{
-        RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse, request_op::Request,
-        response_op::Response,
-    },
-    log::v1::command::Body,
+use holdfast_proto::etcd::etcdserverpb::{
+    RangeRequest, RangeResponse, ResponseOp, TxnRequest, TxnResponse, request_op::Request,
+    response_op::Response,
 };
 use tonic::Status;
 
 use self::plan::Branches;
-pub(super) use self::plan::put;
 use super::{EtcdApi, check, error, header::of_part, permit};
-use crate::api::{access::Permit, caller::Caller};
+use crate::{
+    access::{Caller, Permit},
+    admission::{Actor, Change},
+};
+
+pub(super) use self::plan::put;
 
 impl EtcdApi {
     /// `KV.Txn`.
@@ -47,15 +48,17 @@ impl EtcdApi {
             }
             // Check again: the state may have a newer policy after the barrier.
             self.permit(caller, deadline, may).await?;
-            return self
-                .read_only(self.context.replica.store().view(), request)
-                .await;
+            return self.read_only(self.view(), request).await;
         }
         let early = self.read_early(&request, deadline).await?;
         let (transaction, mut plan) = plan::plan(request, &mut early.into_iter());
-        let body = Body::Transact(transaction);
-        self.check_schemas(caller, &body, deadline).await?;
-        let reply = self.propose(caller.author(), body, deadline).await?;
+        let reply = self
+            .write(
+                Actor::Client(caller.clone()),
+                Change::Transact(transaction),
+                deadline,
+            )
+            .await?;
         let ReplyBody::Transact(result) = reply.body else {
             return Err(error::unexpected());
         };
@@ -107,7 +110,7 @@ impl EtcdApi {
             return Ok(Vec::new());
         }
         self.barrier(deadline).await?;
-        let state = self.context.replica.store().view();
+        let state = self.view();
         let mut read = Vec::with_capacity(ranges.len());
         for range in ranges {
             read.push(self.range_of(state.clone(), range).await.ok());

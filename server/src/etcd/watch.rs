@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use self::stream::Watches;
 use super::{EtcdApi, auth_layer::NEEDS_LEADER};
-use crate::api::caller::Caller;
+use crate::access::Caller;
 
 /// `etcdserverpb.Watch` of one node.
 pub(super) struct WatchService(pub(super) Arc<EtcdApi>);

@@ -1,6 +1,6 @@
 //! Findings about the backups on the reachable nodes.
 
-use holdfast_client::Severity::{Notice, Warning};
+use holdfast_model::finding::Severity::{Notice, Warning};
 use holdfast_proto::{Timestamp, v1};
 
 use super::{DAY_MS, MINUTE_MS};

@@ -1,8 +1,8 @@
 //! Findings about the limits at which the store refuses the writes of services. Older versions and reports of clients
 //! make room by themselves.
 
-use holdfast_client::Severity::{Critical, Warning};
 use holdfast_core::State;
+use holdfast_model::finding::Severity::{Critical, Warning};
 use holdfast_proto::limits;
 
 use crate::context::findings::Finding;

@@ -1,7 +1,7 @@
 //! Findings about the cluster's members, CA, emergency overrides and recovery shares.
 
-use holdfast_client::Severity::{Critical, Warning};
 use holdfast_core::{Role, State};
+use holdfast_model::finding::Severity::{Critical, Warning};
 use holdfast_proto::Timestamp;
 use holdfast_raft::ReplicaStatus;
 

@@ -2,13 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_client::{
-    Severity,
-    certificates::{
-        CertificateChain, CertificateName, CertificatePart, CertificatePurpose, CertificateSource,
-    },
-};
 use holdfast_core::State;
+use holdfast_model::{
+    certificate::{CertificateName, CertificatePart, CertificatePurpose, CertificateSource},
+    finding::Severity,
+};
+use holdfast_pki::CertificateChain;
 use rustls_pki_types::CertificateDer;
 
 use crate::{

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use holdfast_client::{
-    Severity::{Critical, Warning},
-    certificates::CertificateName,
-};
 use holdfast_core::State;
+use holdfast_model::{
+    certificate::CertificateName,
+    finding::Severity::{Critical, Warning},
+};
 use holdfast_proto::{KeyRange, Timestamp, v1};
 
 use super::MINUTE_MS;

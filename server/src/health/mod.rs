@@ -23,7 +23,7 @@ use holdfast_proto::v1;
 use tonic::Status;
 
 use crate::{
-    alerts,
+    alerts, certificates, changes,
     context::{
         NodeContext,
         findings::{Finding, Visibility},
@@ -53,6 +53,8 @@ pub(crate) async fn check(
         findings.extend(fleet::findings(&state, now, *context.quorum.borrow()));
         findings.extend(processes::findings(&status));
         findings.extend(capacity::findings(&state));
+        findings.extend(changes::findings(&context, &state, now));
+        findings.extend(certificates::rules::findings(&context.keys, &state));
         findings.extend(alerts::findings(&context, &state));
         let findings = context.findings.replace(limited(findings), now.as_millis());
         (status, findings)

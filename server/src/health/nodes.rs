@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::Severity::{Critical, Notice, Warning};
+use holdfast_model::finding::Severity::{Critical, Notice, Warning};
 use holdfast_proto::v1;
 
 use crate::context::findings::Finding;

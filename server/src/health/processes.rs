@@ -1,6 +1,6 @@
 //! Findings about members whose process keeps failing, or exists twice. One node that has seen it is enough.
 
-use holdfast_client::Severity::Warning;
+use holdfast_model::finding::Severity::Warning;
 use holdfast_proto::v1;
 
 use super::nodes::{LOG, on};

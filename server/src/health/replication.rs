@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::Severity::{Critical, Notice, Warning};
+use holdfast_model::finding::Severity::{Critical, Notice, Warning};
 use holdfast_proto::{Timestamp, v1};
 
 use super::{

@@ -42,6 +42,7 @@ pub(crate) fn local(context: &NodeContext) -> v1::StatusResponse {
         leader: replica.leader.map_or(0, |leader| leader.0),
         members: Vec::from_iter(own.map(|own| own_row(context, &replica, &state, own.to_wire()))),
         limits: limits_of(&state),
+        cluster_version: state.cluster_version(),
         keys: usage.keys,
         compacted: state.compacted(),
         leases: usage.leases,

@@ -1,4 +1,4 @@
-use holdfast_client::Severity;
+use holdfast_model::finding::Severity;
 use holdfast_proto::Timestamp;
 
 use super::*;
@@ -206,7 +206,7 @@ fn many_findings_of_one_kind_do_not_displace_others() {
 #[test]
 fn every_finding_is_documented() {
     let page = include_str!("../../../docs/monitoring.md");
-    for id in holdfast_client::Finding::IDS {
+    for id in holdfast_model::finding::IDS {
         assert!(page.contains(&format!("| `{id}` |")), "{id}");
     }
 }

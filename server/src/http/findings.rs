@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_client::Severity;
+use holdfast_model::finding::Severity;
 
 use crate::context::findings::{Finding, Visibility};
 

@@ -3,9 +3,8 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_client::certificates::{
-    CertificateError, CertificatePurpose, KeyAlgorithm, KeyedCertificate, PrivateKey,
-};
+use holdfast_model::certificate::{CertificatePurpose, KeyAlgorithm};
+use holdfast_pki::{CertificateError, KeyedCertificate, PrivateKey};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, RsaKeySize, SanType, string::Ia5String,

@@ -7,12 +7,14 @@ use std::{
 
 use bytes::Bytes;
 use holdfast_proto::{
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     v1,
 };
 use holdfast_raft::{InitializeError, PeerNode};
 
-use crate::{context::NodeContext, dir::NodeDir, identity::Identity};
+use crate::{
+    admission::Body, cluster_version, context::NodeContext, dir::NodeDir, identity::Identity,
+};
 
 /// Forms the cluster if this is its first node on its first start. Then waits until the node is a member, and records that
 /// it was ready.
@@ -72,6 +74,17 @@ async fn form_cluster(context: &NodeContext, dir: &NodeDir, public_key: Bytes) {
         }
     }
     tracing::info!(cluster = %configuration.cluster_name, "the cluster was formed");
+    // Otherwise the leader's task raises it.
+    let deadline = Instant::now() + PROPOSAL_TIMEOUT;
+    drop(
+        cluster_version::require(
+            context,
+            holdfast_core::COMMANDS_VERSION,
+            "a new cluster",
+            deadline,
+        )
+        .await,
+    );
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(25);

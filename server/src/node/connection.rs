@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint, Uri, server::Connected};
 
 use crate::{
-    api::caller::Caller,
+    access::Caller,
     identity::tls::{self, NodeTls, PeerStream},
 };
 

@@ -29,13 +29,14 @@ use tokio::{
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::transport::Channel;
 
-pub use self::health::Health;
 use self::{runtime::NodeRuntime, services::Serving};
 use crate::{
+    access::Caller,
     alerts::UnrecordedLedgers,
-    api::{caller::Caller, in_flight::InFlight, serving::Running},
+    api::{in_flight::InFlight, serving::Running},
     audit::Audit,
     backup::Backups,
+    changes::schemas::Schemas,
     context::{
         NodeContext, ca_keys::CaKeys, clocks::Clocks, clones::RefusedClones, failures::Failures,
         fence::Fence, findings::Findings, instance::Instance, outage::Outage, peers::Peers,
@@ -46,9 +47,10 @@ use crate::{
     etcd,
     identity::tls::PeerDialer,
     keyring::Keys,
-    schemas::Schemas,
     tasks::{self, membership},
 };
+
+pub use self::health::Health;
 
 /// A running node, with threads of its own. Dropping it without [`Node::shutdown`] is like a power loss: when `drop` returns,
 /// the node has stopped, and its folder and ports are free.
@@ -245,7 +247,8 @@ impl Node {
         tasks.spawn(tasks::keyring::run(context.clone()));
         tasks.spawn(tasks::backup::run(context.clone(), backups));
         tasks.spawn(tasks::monitoring::run(context.clone()));
-        tasks.spawn(tasks::rollouts::run(context.clone()));
+        tasks.spawn(crate::changes::rollouts::task::run(context.clone()));
+        tasks.spawn(crate::cluster_version::run(context.clone()));
         tasks.spawn(tasks::service_certificates::run(
             context.clone(),
             Commands::issuers(dir.path()),

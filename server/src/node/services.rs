@@ -20,12 +20,11 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 use super::connection::Connection;
 use crate::{
     api::{
-        access::service::AccessService, audit::AuditService, backup::BackupService,
-        cluster::ClusterService, fleet::FleetService, health, in_flight::InFlight,
-        keyring::KeyringService, kv::KvService, lease::LeaseService, lock::LockService,
-        monitoring::MonitoringService, observe::Observe, peer::PeerService, reflection::Reflection,
-        secrets::SecretsService, service_certificates::CertificatesService, serving::Running,
-        watch::WatchService,
+        access::AccessService, audit::AuditService, backup::BackupService, cluster::ClusterService,
+        fleet::FleetService, health, in_flight::InFlight, keyring::KeyringService, kv::KvService,
+        lease::LeaseService, lock::LockService, monitoring::MonitoringService, observe::Observe,
+        peer::PeerService, reflection::Reflection, secrets::SecretsService,
+        service_certificates::CertificatesService, serving::Running, watch::WatchService,
     },
     context::NodeContext,
 };

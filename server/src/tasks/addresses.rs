@@ -13,7 +13,7 @@ use std::{
 
 use futures::future::join_all;
 use holdfast_proto::{
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     peer::v1 as peer,
     v1,
 };
@@ -21,6 +21,7 @@ use holdfast_raft::PeerNode;
 use tonic::Code;
 
 use crate::{
+    admission::Body,
     context::{NodeContext, instance::Instance, peers::request_within},
     dir::NodeDir,
 };

@@ -7,9 +7,9 @@ use std::{
 
 use bytes::Bytes;
 use holdfast_core::Anchor;
-use holdfast_proto::log::v1::{self as log, command::Body};
+use holdfast_proto::log::v1::{self as log};
 
-use crate::{audit::Head, context::NodeContext};
+use crate::{admission::Body, audit::Head, context::NodeContext};
 
 /// Runs until the node stops. Anchors after [`MAX_RECORDS`] records or [`INTERVAL`].
 pub(crate) async fn run(context: Arc<NodeContext>) {

@@ -11,14 +11,14 @@ use bytes::Bytes;
 use holdfast_core::{State, VersionId};
 use holdfast_proto::{
     limits,
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
 };
 use holdfast_seal::{
     Context, Epoch, Keyring, Kind, OsRandom, PayloadDigest, PublicKey, Recipient, RewrapPlan,
     envelope,
 };
 
-use crate::{context::NodeContext, keyring::lineage};
+use crate::{admission::Body, context::NodeContext, keyring::lineage};
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {

@@ -5,9 +5,12 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_proto::log::v1::{self as log, command::Body};
+use holdfast_proto::log::v1::{self as log};
 
-use crate::context::{NodeContext, renewals::Grant};
+use crate::{
+    admission::Body,
+    context::{NodeContext, renewals::Grant},
+};
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {

@@ -16,7 +16,6 @@ pub(crate) mod member_file;
 pub(crate) mod membership;
 pub(crate) mod monitoring;
 pub(crate) mod quorum;
-pub(crate) mod rollouts;
 pub(crate) mod service_certificates;
 pub(crate) mod witness;
 
@@ -25,7 +24,7 @@ use std::{sync::LazyLock, time::Duration};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
 /// Ticks at once, and then together with the other tasks: waking up costs an idle node more than their work.
-fn ticks(period: Duration) -> Interval {
+pub(crate) fn ticks(period: Duration) -> Interval {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     let mut ticks = interval_at(*START, period);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);

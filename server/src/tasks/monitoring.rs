@@ -36,7 +36,7 @@ async fn check(context: &Arc<NodeContext>, results: watch::Sender<Checked>) {
     }
 }
 
-async fn notify(context: &NodeContext, mut latest: watch::Receiver<Checked>) {
+async fn notify(context: &Arc<NodeContext>, mut latest: watch::Receiver<Checked>) {
     let mut dispatcher = Dispatcher::default();
     while latest.changed().await.is_ok() && !context.closing.is_cancelled() {
         let (status, findings) = latest.borrow_and_update().clone();

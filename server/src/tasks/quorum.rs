@@ -7,10 +7,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_proto::log::v1::{Tick, command::Body};
+use holdfast_proto::log::v1::Tick;
 use tokio::time::sleep;
 
-use crate::context::NodeContext;
+use crate::{admission::Body, context::NodeContext};
 
 /// Keeps [`NodeContext::quorum`] and [`NodeContext::outage`] up to date until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {

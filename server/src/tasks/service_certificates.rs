@@ -10,14 +10,15 @@ use std::{
 };
 
 use futures::future::join_all;
-use holdfast_client::certificates::{
+use holdfast_core::State;
+use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSource,
 };
-use holdfast_core::State;
-use holdfast_proto::Value;
+use holdfast_proto::{Backoff, Value};
 use tonic::Status;
 
 use crate::{
+    admission::Actor,
     certificates::{
         activation, approval,
         change::{Change, Origin},
@@ -61,8 +62,8 @@ enum Step {
 struct Renewals {
     /// When each certificate is due, by the revision of the certificate.
     due: HashMap<CertificateName, (u64, Option<SystemTime>)>,
-    /// After failures: when to try again, and the delay before that.
-    retries: HashMap<CertificateName, (Instant, Duration)>,
+    /// After failures: when to try again, and their number.
+    retries: HashMap<CertificateName, (Instant, u32)>,
 }
 
 impl Renewals {
@@ -87,13 +88,12 @@ impl Renewals {
                     self.retries.remove(&name);
                 }
                 Err(why) => {
-                    let before = self.retries.get(&name);
-                    let delay = before.map_or(MIN_RETRY_DELAY, |(_, delay)| {
-                        (*delay * 2).min(MAX_RETRY_DELAY)
-                    });
+                    let earlier = self.retries.get(&name).map_or(0, |(_, failures)| *failures);
+                    let delay = BACKOFF.pause(earlier);
                     tracing::warn!(certificate = %name, %why, ?delay, "could not renew a certificate");
                     report(context, &name, why).await;
-                    self.retries.insert(name, (Instant::now() + delay, delay));
+                    self.retries
+                        .insert(name, (Instant::now() + delay, earlier + 1));
                 }
             }
         }
@@ -175,7 +175,7 @@ async fn take(
 }
 
 /// Stores why a renewal failed, for `kvctl status` and `kvctl certificate show`.
-async fn report(context: &NodeContext, name: &CertificateName, why: String) {
+async fn report(context: &Arc<NodeContext>, name: &CertificateName, why: String) {
     let key = name.key(Part::Problem);
     let change = {
         let state = context.replica.store().view();
@@ -193,11 +193,10 @@ async fn report(context: &NodeContext, name: &CertificateName, why: String) {
 }
 
 /// If someone else has changed the certificate, nothing is written and nothing is left to do.
-async fn commit(context: &NodeContext, change: &Change, note: &str) -> Result<(), Status> {
-    let request = context.session.request();
+async fn commit(context: &Arc<NodeContext>, change: &Change, note: &str) -> Result<(), Status> {
     let origin = Origin {
-        request: Some(request.id().into()),
-        author: context.author(),
+        request: None,
+        actor: Actor::Node(context.author()),
         note: note.to_owned(),
     };
     change
@@ -212,5 +211,4 @@ fn said(status: Status) -> String {
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(10);
-const MIN_RETRY_DELAY: Duration = Duration::from_secs(5);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60 * 60);
+const BACKOFF: Backoff = Backoff::from_millis(5_000, 3_600_000);

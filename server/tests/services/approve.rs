@@ -25,6 +25,7 @@ async fn a_repeated_approval_gets_its_first_reply() {
     let text = proposal(r#"{"type":"text","value":"1"}"#);
     let proposed = kv.put(put("changes/1", &text)).await.unwrap().into_inner();
     let approve = |sequence| v1::ApproveRequest {
+        rollout: None,
         request: request(sequence),
         key: "changes/1".into(),
         revision: proposed.revision,
@@ -46,6 +47,7 @@ async fn a_proposal_cannot_write_invalid_json() {
     let text = proposal(r#"{"type":"json","value":"{"}"#);
     let proposed = kv.put(put("changes/1", &text)).await.unwrap().into_inner();
     let approve = v1::ApproveRequest {
+        rollout: None,
         request: request(1),
         key: "changes/1".into(),
         revision: proposed.revision,

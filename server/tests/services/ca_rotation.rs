@@ -20,6 +20,10 @@ use crate::nodes::{Clients as _, Nodes, PATIENCE, eventually};
 const REMOVED: u64 = 3;
 
 /// Returns whether the request succeeded or was refused.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "no API proposes single steps of a rotation"
+)]
 async fn propose(node: &Node, body: Body) -> bool {
     let command = log::Command {
         author: "client/admin".to_owned(),

@@ -168,6 +168,7 @@ async fn an_invalid_join_is_refused_with_the_reason() {
         address: "127.0.0.1:7102".to_owned(),
         certificate_request: key.certificate_request().unwrap().into(),
         node_time_ms: now,
+        commands_version: holdfast_core::COMMANDS_VERSION,
         ..v1::JoinRequest::default()
     };
     let with = |change: fn(&mut v1::JoinRequest)| {

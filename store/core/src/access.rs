@@ -22,7 +22,7 @@ use holdfast_proto::{Timestamp, access::RuleError, limits};
 use imbl::OrdMap;
 
 pub use self::{
-    rights::{Decision, GrantedRule, Rights, Target},
+    rights::{APPROVALS, Decision, EMERGENCY, GrantedRule, Rights, Target},
     role::{ADMIN, BUILT_IN, OPERATOR, READER, REVEALER, Role, built_in, is_built_in},
 };
 use crate::{

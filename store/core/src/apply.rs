@@ -12,6 +12,7 @@ use crate::{
     command::{Body, Command},
     commit::{Staged, Stamp, check_capacity, commit},
     entry::{RetiredValue, VersionId},
+    guard::Spared,
     keyring,
     member::RemovalRecord,
     recent::Change,
@@ -115,10 +116,11 @@ fn apply_once(
         revision: state.revision,
         body,
     };
-    // The node seals the value again and repeats the request with the same id, which must then be applied.
-    let is_reseal = |refusal: &Refusal| refusal.reason == Reason::Reseal;
+    // The node seals or checks again and repeats the request with the same id, which must then be applied.
+    let is_repeated =
+        |refusal: &Refusal| matches!(refusal.reason, Reason::Reseal | Reason::Outdated);
     if let Some(request) = &request
-        && !reply.refusal().is_some_and(is_reseal)
+        && !reply.refusal().is_some_and(is_repeated)
     {
         store_reply(state, request, &reply);
     }
@@ -137,6 +139,10 @@ fn perform(
     command: Command,
     effects: &mut Effects,
 ) -> Result<ReplyBody, Refusal> {
+    let spared = match command.guard {
+        Some(guard) => guard.check(state)?,
+        None => Spared::default(),
+    };
     let now = state.clock.now;
     let stamp = Stamp {
         revision: Revision::after(Revision::new(state.revision)),
@@ -152,18 +158,27 @@ fn perform(
             Ok(ReplyBody::Put(result))
         }
         Body::Delete(delete) => {
-            let (result, staged) = transaction::delete(state, &delete)?;
+            let (result, staged) = transaction::delete(state, &delete, &spared)?;
             commit(state, &stamp, staged, effects);
             Ok(ReplyBody::Delete(result))
         }
         Body::Transact(transaction) => {
-            let (result, staged) = transaction::transact(state, &stamp, transaction)?;
+            let (result, staged) = transaction::transact(state, &stamp, transaction, &spared)?;
             check_capacity(state, &staged)?;
             commit(state, &stamp, staged, effects);
             Ok(ReplyBody::Transact(result))
         }
         Body::Compact(revision) => {
             retention::compact(state, revision, effects)?;
+            Ok(ReplyBody::Done)
+        }
+        Body::CompactForEtcd(revision) => {
+            retention::check_compaction(state, state.compacted_for_etcd(), revision)?;
+            state.etcd_compacted = revision;
+            Ok(ReplyBody::Done)
+        }
+        Body::ClusterVersion { version, members } => {
+            state.raise_version(version, &members)?;
             Ok(ReplyBody::Done)
         }
         Body::SetRetention { prefix, retention } => {

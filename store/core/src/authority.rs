@@ -121,12 +121,6 @@ impl State {
         })
     }
 
-    /// The [`COMMANDS_VERSION`](crate::COMMANDS_VERSION) that a node needs to apply the log that led to this state.
-    pub fn commands_version(&self) -> u32 {
-        let mut causes = self.authorities().filter_map(|one| one.cause.as_ref());
-        u32::from(causes.any(|cause| cause.member.is_none()))
-    }
-
     pub(crate) fn want_authority(
         &mut self,
         wanted: AuthorityWanted,

@@ -19,6 +19,7 @@ use crate::{
     authority::{AuthorityBegin, AuthorityTaken, AuthorityWanted},
     entry::VersionId,
     fleet::{Report, ReportKey},
+    guard::Guard,
     keyring::{EpochBegin, EpochWrap, NodeKey, RecoverySet},
     lease::Expiry,
     member::Role,
@@ -27,14 +28,6 @@ use crate::{
     retention::Retention,
     token::TokenDigest,
 };
-
-/// Increases with each command that older programs cannot apply. Such a command may enter the log only if
-/// every member reports at least its version.
-///
-/// | version | adds |
-/// |---|---|
-/// | 1 | [`Body::AuthorityWanted`] without a member |
-pub const COMMANDS_VERSION: u32 = 1;
 
 /// A command and who issued it.
 #[derive(Clone, Debug, PartialEq)]
@@ -45,6 +38,8 @@ pub struct Command {
     pub author: Arc<str>,
     /// A comment by the author. May be empty.
     pub note: Arc<str>,
+    /// What the check of a change of keys relied on.
+    pub guard: Option<Box<Guard>>,
     /// The operation.
     pub body: Body,
 }
@@ -60,6 +55,8 @@ pub enum Body {
     Delete(Delete),
     /// Compaction: forget every version that was replaced at or before this revision.
     Compact(u64),
+    /// A compaction that only etcd clients see. The versions stay.
+    CompactForEtcd(u64),
     /// Sets the history retention under a prefix. `None`: inherit from the next shorter prefix.
     SetRetention {
         /// Empty: the default for all keys.
@@ -131,6 +128,13 @@ pub enum Body {
     AuthorityRetire(u64),
     /// Initializes the cluster. Always its first command.
     ClusterInit(Box<ClusterInit>),
+    /// Raises the cluster version.
+    ClusterVersion {
+        /// The new version.
+        version: u32,
+        /// The members that support it.
+        members: Vec<NodeId>,
+    },
     /// Creates or replaces a role.
     RoleSet(AccessRole),
     /// Removes a role that is not granted to anyone.
@@ -285,6 +289,7 @@ impl Command {
             request: None,
             author: author.into(),
             note: Arc::default(),
+            guard: None,
             body,
         }
     }

@@ -44,6 +44,7 @@ mod commit;
 mod compare;
 pub mod entry;
 pub mod fleet;
+mod guard;
 pub mod hash;
 pub mod history;
 pub mod keyring;
@@ -64,16 +65,16 @@ mod state;
 pub mod token;
 mod transaction;
 pub mod usage;
+mod version;
 mod wire;
 
 pub use apply::{Context, Outcome, apply};
 pub use audit::{Anchor, AnchorHash};
 pub use authority::{Authority, AuthorityBegin, AuthorityTaken, AuthorityWanted, RotationCause};
-pub use command::{
-    Body, COMMANDS_VERSION, ClusterInit, Command, CommandError, Delete, Expected, Put,
-};
+pub use command::{Body, ClusterInit, Command, CommandError, Delete, Expected, Put};
 pub use entry::{Entry, KeyEntry, RetiredValue, ValueLocation, VersionId, VersionMeta};
 pub use fleet::{Fleet, Report, ReportKey, StoredReport};
+pub use guard::Guard;
 pub use hash::{Digest, StateHash};
 pub use history::{Difference, OlderChanges, OlderEvent};
 pub use keyring::{
@@ -99,3 +100,4 @@ pub use row::RowError;
 pub use state::State;
 pub use token::{Token, TokenDigest};
 pub use usage::Usage;
+pub use version::COMMANDS_VERSION;

@@ -246,17 +246,7 @@ pub(crate) fn compact(
     revision: u64,
     effects: &mut Effects,
 ) -> Result<(), Refusal> {
-    if revision <= state.compacted {
-        let message = format!("revision {} is compacted already", state.compacted);
-        return Err(Refusal::new(Reason::Compacted, message).numbers(state.compacted, revision));
-    }
-    if revision > state.revision {
-        let message = format!(
-            "the newest revision is {}; compact up to that",
-            state.revision
-        );
-        return Err(Refusal::new(Reason::FutureRevision, message).numbers(state.revision, revision));
-    }
+    check_compaction(state, state.compacted, revision)?;
     state.compacted = revision;
     while let Some((by, key)) = state.keys.first_replaced() {
         if *by > revision {
@@ -264,6 +254,26 @@ pub(crate) fn compact(
         }
         let key = key.clone();
         prune(state, &key, false, effects);
+    }
+    Ok(())
+}
+
+/// Checks that a compaction is after the previous one, and not in the future.
+pub(crate) fn check_compaction(
+    state: &State,
+    compacted: u64,
+    revision: u64,
+) -> Result<(), Refusal> {
+    if revision <= compacted {
+        let message = format!("revision {} is compacted already", compacted);
+        return Err(Refusal::new(Reason::Compacted, message).numbers(compacted, revision));
+    }
+    if revision > state.revision {
+        let message = format!(
+            "the newest revision is {}; compact up to that",
+            state.revision
+        );
+        return Err(Refusal::new(Reason::FutureRevision, message).numbers(state.revision, revision));
     }
     Ok(())
 }

@@ -40,6 +40,9 @@ pub enum RowError {
     /// A row is empty or of an unknown kind.
     #[error("a row has an unknown kind; the snapshot may be from a newer version")]
     Unknown,
+    /// The cluster version is newer than this program.
+    #[error("the state has cluster version {0}, which needs a newer program")]
+    Newer(u32),
     /// The first row is not the head, or there are several heads.
     #[error("the rows do not begin with exactly one head; the snapshot is damaged")]
     Head,
@@ -67,7 +70,12 @@ impl State {
         let marks = keys
             .histories(&KeyRange::all())
             .filter(|(_, history)| history.pruned_until > 0);
+        let version = wire::ClusterVersionRow {
+            version: self.version,
+            etcd_compacted: self.etcd_compacted,
+        };
         std::iter::once(Row::Head(self.head()))
+            .chain((self.version != 0).then_some(Row::ClusterVersion(version)))
             .chain(
                 self.policies
                     .all
@@ -219,6 +227,12 @@ impl State {
     fn restore(&mut self, row: Row) -> Result<(), RowError> {
         match row {
             Row::Head(_) => return Err(RowError::Head),
+            Row::ClusterVersion(row) if row.version > crate::COMMANDS_VERSION => {
+                return Err(RowError::Newer(row.version));
+            }
+            Row::ClusterVersion(row) => {
+                (self.version, self.etcd_compacted) = (row.version, row.etcd_compacted)
+            }
             Row::NodeKey(row) => self.keyring.restore_node_key(row)?,
             Row::Recovery(row) => self.keyring.restore_recovery(row)?,
             Row::Epoch(row) => self.keyring.restore_epoch(row)?,

@@ -35,6 +35,10 @@ pub struct State {
     pub(crate) revision: u64,
     /// Reads and watches below this revision are refused. 0: never compacted.
     pub(crate) compacted: u64,
+    /// The same for etcd clients alone.
+    pub(crate) etcd_compacted: u64,
+    /// The stored cluster version. 0: none.
+    pub(crate) version: u32,
     /// The key after which the next sweep of histories continues.
     pub(crate) sweep_from: Bytes,
     pub(crate) keys: Keyspace,
@@ -66,6 +70,8 @@ impl State {
             clock: Clock::default(),
             revision: 0,
             compacted: 0,
+            etcd_compacted: 0,
+            version: 0,
             sweep_from: Bytes::new(),
             keys: Keyspace::default(),
             policies: Policies::default(),
@@ -91,6 +97,18 @@ impl State {
     /// Reads below this revision are refused. 0: never compacted.
     pub fn compacted(&self) -> u64 {
         self.compacted
+    }
+
+    /// Reads of etcd clients below this revision are refused.
+    pub fn compacted_for_etcd(&self) -> u64 {
+        self.compacted.max(self.etcd_compacted)
+    }
+
+    /// This state for reads of etcd clients, with their compactions.
+    #[must_use]
+    pub fn for_etcd(mut self) -> Self {
+        self.compacted = self.compacted_for_etcd();
+        self
     }
 
     /// The first revision from which a watch can start with regard to compaction. Retention may have removed
@@ -123,6 +141,14 @@ impl State {
         };
         let mut sum = RollingHash::default();
         sum.add(head.finish());
+        if self.version != 0 {
+            sum.add(
+                RowBuffer::new(b'V')
+                    .number(self.version.into())
+                    .number(self.etcd_compacted)
+                    .finish(),
+            );
+        }
         sum.join(self.keys.hash)
             .join(self.policies.hash)
             .join(self.leases.hash)

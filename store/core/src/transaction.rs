@@ -15,6 +15,7 @@ use crate::{
     commit::{Staged, Stamp},
     compare::decide,
     entry::{Entry, KeyEntry, VersionMeta, value_size},
+    guard::Spared,
     hash::Digest,
     keyring::Wrap,
     lease,
@@ -54,7 +55,11 @@ pub(crate) fn put(
 }
 
 /// Evaluates a single deletion.
-pub(crate) fn delete(state: &State, command: &Delete) -> Result<(DeleteResult, Staged), Refusal> {
+pub(crate) fn delete(
+    state: &State,
+    command: &Delete,
+    spared: &Spared,
+) -> Result<(DeleteResult, Staged), Refusal> {
     let range = &command.delete.range;
     if let Some(expected) = command.expected {
         let Some(key) = range.as_single() else {
@@ -69,7 +74,11 @@ pub(crate) fn delete(state: &State, command: &Delete) -> Result<(DeleteResult, S
     }
     let mut result = DeleteResult::default();
     let mut staged = Staged::default();
-    for (key, entry) in state.keys.range(range) {
+    for (key, entry) in state
+        .keys
+        .range(range)
+        .filter(|(key, _)| !spared.contains(key.as_bytes()))
+    {
         result.deleted += 1;
         if command.delete.previous {
             result.previous.push(KeyEntry::redacted(key, entry));
@@ -85,6 +94,7 @@ pub(crate) fn transact(
     state: &State,
     stamp: &Stamp,
     transaction: Transaction,
+    spared: &Spared,
 ) -> Result<(TransactionResult, Staged), Refusal> {
     check_duplicates(&transaction)?;
     let mut decisions = Vec::new();
@@ -93,6 +103,7 @@ pub(crate) fn transact(
     let mut execution = Execution {
         state,
         stamp,
+        spared,
         writes: BTreeMap::new(),
         wraps: BTreeMap::new(),
         reply_bytes: 0,
@@ -287,6 +298,7 @@ fn check_reply_size(bytes: u64) -> Result<(), Refusal> {
 struct Execution<'a> {
     state: &'a State,
     stamp: &'a Stamp,
+    spared: &'a Spared,
     writes: BTreeMap<Key, Option<Arc<Entry>>>,
     wraps: BTreeMap<Key, Wrap>,
     reply_bytes: u64,
@@ -356,7 +368,13 @@ impl Execution<'_> {
             };
             Refusal::new(reason, format!("{message} {found}")).numbers(found, revision.get())
         };
-        let found = self.state.range_at(range, revision).map_err(refusal)?;
+        // Only the etcd API uses this operation.
+        let found = self
+            .state
+            .clone()
+            .for_etcd()
+            .range_at(range, revision)
+            .map_err(refusal)?;
         Ok(RangeResult {
             count: found.len() as u64,
             ..RangeResult::default()
@@ -379,6 +397,7 @@ impl Execution<'_> {
 
     fn delete(&mut self, delete: &DeleteOperation) -> Result<DeleteResult, Refusal> {
         let mut found = self.range_with_writes(&delete.range);
+        found.retain(|found| !self.spared.contains(found.key.as_bytes()));
         for found in &found {
             self.writes.insert(found.key.clone(), None);
         }

@@ -15,7 +15,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use holdfast_proto::{NodeId, peer::v1 as wire};
+use holdfast_proto::{Backoff, NodeId, peer::v1 as wire};
 use openraft::{LinearizerOption, ReadPolicy, errors::ForwardReason};
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -39,9 +39,8 @@ use crate::{
 type ReadIndex = Result<u64, Option<NodeId>>;
 type Reader = oneshot::Sender<ReadIndex>;
 
-/// Delay between two attempts, which doubles up to `MAX_RETRY_DELAY`.
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(2);
-const MAX_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Delay between two attempts.
+const BACKOFF: Backoff = Backoff::from_millis(2, 50);
 /// After this time without readers, the stream to the leader is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Most readers that share a confirmation.
@@ -128,7 +127,7 @@ impl Barrier {
         deadline: Instant,
     ) -> Result<(), BarrierError> {
         let began = Instant::now();
-        let mut delay = MIN_RETRY_DELAY;
+        let mut delay = BACKOFF.pauses();
         let mut leadership = leadership.clone();
         loop {
             if let Some(why) = failure.borrow().clone() {
@@ -160,12 +159,11 @@ impl Barrier {
                     waited: began.elapsed(),
                 });
             }
-            let until = deadline.min(Instant::now() + delay);
+            let until = deadline.min(Instant::now() + delay());
             let changed = timeout_at(until, leadership.changed()).await;
             if matches!(changed, Ok(Err(_))) {
                 tokio::time::sleep_until(until).await;
             }
-            delay = (delay * 2).min(MAX_RETRY_DELAY);
         }
     }
 }

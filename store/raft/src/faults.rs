@@ -33,6 +33,7 @@ pub(crate) fn misapply(command: Bytes) -> Bytes {
             request,
             author,
             note,
+            guard,
             body: Body::Put(mut put),
         }) if put.put.key.as_bytes().starts_with(b"misapply/") => {
             put.put.value = Some("misapplied".into());
@@ -41,6 +42,7 @@ pub(crate) fn misapply(command: Bytes) -> Bytes {
                 request,
                 author,
                 note,
+                guard,
                 body,
             }
             .encode()

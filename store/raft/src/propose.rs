@@ -4,18 +4,15 @@
 //! have been accepted, it is repeated only if it has a request id, which makes repeats harmless; otherwise the
 //! outcome is *unknown*.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-    time::Duration,
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
 };
 
 use bytes::Bytes;
 use holdfast_core::Reply;
 use holdfast_disk::{Admission, Log, LogError, Store};
-use holdfast_proto::{NodeId, limits::MESSAGE_BYTES};
+use holdfast_proto::{Backoff, NodeId, limits::MESSAGE_BYTES};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, timeout_at},
@@ -54,9 +51,8 @@ pub(crate) enum Outcome {
     Unknown(String),
 }
 
-/// Delay between two attempts, which doubles up to `MAX_RETRY_DELAY`.
-const MIN_RETRY_DELAY: Duration = Duration::from_millis(2);
-const MAX_RETRY_DELAY: Duration = Duration::from_millis(50);
+/// Delay between two attempts.
+const BACKOFF: Backoff = Backoff::from_millis(2, 50);
 /// Space in a message that is reserved for other fields, bytes.
 const ENVELOPE_BYTES: usize = 64 * 1024;
 
@@ -155,7 +151,7 @@ impl Proposer {
         self.started.fetch_add(1, Ordering::Relaxed);
         let began = Instant::now();
         let mut leadership = self.leadership.clone();
-        let mut delay = MIN_RETRY_DELAY;
+        let mut delay = BACKOFF.pauses();
         let mut unknown: Option<String> = None;
         loop {
             if let Some(why) = self.failure.borrow().clone() {
@@ -197,13 +193,12 @@ impl Proposer {
                     },
                 });
             }
-            let until = deadline.min(Instant::now() + delay);
+            let until = deadline.min(Instant::now() + delay());
             // A closed channel means that the replica is stopping.
             let changed = timeout_at(until, leadership.changed()).await;
             if matches!(changed, Ok(Err(_))) {
                 tokio::time::sleep_until(until).await;
             }
-            delay = (delay * 2).min(MAX_RETRY_DELAY);
         }
     }
 

@@ -38,6 +38,7 @@ mod hybrid;
 #[cfg(test)]
 mod known_answers;
 mod padding;
+mod plaintext;
 mod protector;
 mod random;
 mod secret;
@@ -47,6 +48,7 @@ pub use epoch::{Check, Epoch, EpochError, EpochKey, EscrowProof, Lineage, Recipi
 pub use hybrid::{KeyPairError, PUBLIC_KEY_LENGTH, PublicKey};
 pub use keyring::{EpochRecord, Keyring, KeyringError};
 pub use node_key::{NodeKey, NodeKeyError, Protect, Unlock};
+pub use plaintext::{SECRET_NEWTYPE, Secret, SecretError};
 pub use protector::{PassphraseCost, Protector};
 pub use rand_core::CryptoRng;
 pub use random::OsRandom;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use holdfast_client::{Mirror, Origin};
-use holdfast_proto::{KeyRange, v1};
+use holdfast_proto::{Backoff, KeyRange, v1};
 use parking_lot::RwLock;
 
 use crate::values::MirrorPool;
@@ -24,7 +24,7 @@ pub(super) struct Freshness {
 impl PreloadedMirrors {
     /// Opens a mirror. Retries with increasing delays, because each attempt may transfer all values.
     pub(super) async fn open(&self, mirrors: &Arc<MirrorPool>, prefix: String, reveals: bool) {
-        let mut delay = FIRST_RETRY_DELAY;
+        let mut delay = BACKOFF.pauses();
         loop {
             match mirrors.mirror(&prefix, reveals).await {
                 Ok(mirror) => {
@@ -39,8 +39,7 @@ impl PreloadedMirrors {
                         let plain = (prefix.clone(), false);
                         self.mirrors.write().insert(plain, mirror);
                     }
-                    tokio::time::sleep(delay).await;
-                    delay = (delay * 2).min(MAX_RETRY_DELAY);
+                    tokio::time::sleep(delay()).await;
                 }
             }
         }
@@ -102,5 +101,4 @@ fn millis(age: Duration) -> u64 {
     u64::try_from(age.as_micros().div_ceil(1_000)).unwrap_or(u64::MAX)
 }
 
-const FIRST_RETRY_DELAY: Duration = Duration::from_secs(2);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::from_millis(2_000, 60_000);

@@ -257,7 +257,7 @@ impl AuditTail {
             let last = describe(&status);
             return Err(Failure::Unreachable { waited, last }.into());
         }
-        tokio::time::sleep(jittered(RETRY_DELAY, RETRY_DELAY)).await;
+        tokio::time::sleep(jittered(RETRY_DELAY)).await;
         Ok(())
     }
 }

@@ -85,6 +85,8 @@ pub struct ClusterInfo {
     pub name: String,
     /// What becomes a problem if nobody acts, such as certificates that expire soon.
     pub notices: Vec<String>,
+    /// The cluster version, which rises when all members support it. 0: some run a release before 0.2.
+    pub version: u32,
 }
 
 /// The status of a member, as seen by the responding node.
@@ -218,6 +220,7 @@ impl ClusterClient {
         Ok(ClusterInfo {
             name: response.message.cluster_name,
             notices: response.message.notices,
+            version: response.message.cluster_version,
         })
     }
 

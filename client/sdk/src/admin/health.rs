@@ -1,10 +1,10 @@
 //! Health findings: everything in a cluster that needs attention.
 
-use std::{fmt, future::ready};
+use std::future::ready;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use holdfast_model::finding::Severity;
 use holdfast_proto::{NodeId, Timestamp, v1};
-use serde::{Deserialize, Serialize};
 use tonic::Response;
 
 use crate::{ClusterClient, ReadError, Role, Status, error::Failure, transport::attempt::Attempt};
@@ -47,18 +47,6 @@ pub struct Finding {
     pub description: String,
     /// The command that solves it, or that shows its cause.
     pub solution: String,
-}
-
-/// How urgent a finding is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Severity {
-    /// Worth knowing.
-    Notice,
-    /// Act soon.
-    Warning,
-    /// Act now: something does not work.
-    Critical,
 }
 
 /// Requests for keys and secrets that a node has received from clients since its start.
@@ -186,51 +174,7 @@ impl Status {
 
 impl Finding {
     /// The kinds of findings of this version.
-    pub const IDS: &[&str] = &[
-        "no-quorum",
-        "no-leader",
-        "not-committing",
-        "node-not-serving",
-        "node-reverted",
-        "history-forked",
-        "membership-changing",
-        "disk-stalled",
-        "link-slow",
-        "elections-frequent",
-        "quorum-at-risk",
-        "two-voters",
-        "node-down",
-        "node-failed",
-        "node-flapping",
-        "node-cloned",
-        "node-lagging",
-        "clock-wrong",
-        "keyring-closed",
-        "audit-failed",
-        "history-unavailable",
-        "disk-full",
-        "disk-nearly-full",
-        "disk-slow",
-        "mixed-versions",
-        "store-nearly-full",
-        "backup-failed",
-        "backup-missing",
-        "backup-old",
-        "backup-untested",
-        "recovery-unverified",
-        "ca-rotation",
-        "certificate-expiring",
-        "certificate-not-renewed",
-        "certificate-not-served",
-        "cluster-reverted",
-        "client-silent",
-        "client-stale",
-        "client-rejected",
-        "client-unhealthy",
-        "hook-failed",
-        "override-active",
-        "alert-failed",
-    ];
+    pub const IDS: &[&str] = holdfast_model::finding::IDS;
 
     fn from_wire(wire: v1::Finding) -> Self {
         Self {
@@ -245,25 +189,5 @@ impl Finding {
             description: wire.description,
             solution: wire.solution,
         }
-    }
-}
-
-impl Severity {
-    /// Most severe first.
-    pub const ALL: [Self; 3] = [Self::Critical, Self::Warning, Self::Notice];
-
-    /// Its name in lower case.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Notice => "notice",
-            Self::Warning => "warning",
-            Self::Critical => "critical",
-        }
-    }
-}
-
-impl fmt::Display for Severity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
     }
 }

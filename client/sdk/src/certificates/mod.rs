@@ -20,45 +20,38 @@
 //! Services that use rustls need no restart for a renewal: a [`TlsCertificate`] follows the cluster, and
 //! [`TrustedRoots`] follow the certificates of a CA.
 
-mod chain;
 mod client;
 #[cfg(feature = "envelopes")]
 mod encryption;
 #[cfg(feature = "envelopes")]
 pub mod envelope;
-mod error;
-mod file;
-mod key;
-mod key_uri;
-#[cfg(feature = "keystore")]
-pub mod keystore;
 mod live;
 mod load_error;
 mod loader;
-mod name;
-mod pair;
 #[cfg(feature = "hsm")]
 mod security_module;
-mod settings;
 mod tls_certificate;
 mod trusted_roots;
 
+pub use holdfast_model::certificate::{
+    CertificateName, CertificatePart, CertificatePurpose, CertificateSettings, CertificateSource,
+    KeyAlgorithm,
+};
+#[cfg(feature = "keystore")]
+pub use holdfast_pki::keystore;
 #[cfg(feature = "identities")]
-pub(crate) use chain::pem;
-pub use chain::{CertificateChain, CertificateInfo};
+pub(crate) use holdfast_pki::pem;
+pub use holdfast_pki::{
+    CertificateChain, CertificateError, CertificateFile, CertificateInfo, KeyUri, KeyedCertificate,
+    PrivateKey,
+};
+
 pub use client::{CertificateWritten, CertificatesClient, IssueCertificate, StoredCertificate};
 #[cfg(feature = "envelopes")]
 pub use encryption::{CertificateDecryptor, DecryptionError};
-pub use error::CertificateError;
-pub use file::CertificateFile;
-pub use key::PrivateKey;
-pub use key_uri::KeyUri;
 pub use load_error::CertificateLoadError;
 pub use loader::CertificateLoader;
-pub use name::{CertificateName, CertificatePart};
-pub use pair::KeyedCertificate;
 #[cfg(feature = "hsm")]
 pub use security_module::SecurityModule;
-pub use settings::{CertificatePurpose, CertificateSettings, CertificateSource, KeyAlgorithm};
 pub use tls_certificate::{TlsCertificate, TlsCertificateStatus};
 pub use trusted_roots::{TrustedRoots, TrustedRootsStatus};

@@ -5,6 +5,7 @@ mod deserialize;
 mod error;
 mod explain;
 mod follower;
+mod health;
 mod layers;
 mod open;
 mod override_watcher;
@@ -15,13 +16,11 @@ mod tree;
 pub use self::{
     error::{ConfigError, FieldError},
     explain::{ConfigLayers, LayerEntry},
-    layers::{Chosen, InvalidKey, Layer, Place},
+    layers::{Chosen, InvalidKey, Place},
     open::ConfigBuilder,
 };
 
 #[cfg(any(feature = "formats", feature = "schema-checks"))]
-pub(crate) use self::layers::split_name;
-
 use std::{
     collections::BTreeMap,
     fmt,
@@ -35,7 +34,7 @@ use holdfast_proto::{Key, Revision, Timestamp};
 use parking_lot::Mutex;
 use tokio::{sync::watch, task::JoinSet};
 
-use crate::{Mirror, Origin, Override, Reporter, config::cache::CacheStatus};
+use crate::{Layer, Mirror, Origin, Override, Reporter, config::cache::CacheStatus};
 
 /// The configuration of a service as its own type. Clones share it; updates stop when the last one
 /// is dropped.
@@ -175,7 +174,7 @@ struct Shared<T> {
     /// Why an existing override is not in use.
     override_problem: watch::Sender<Option<String>>,
     /// What the service says of itself; `None`: nothing.
-    health: watch::Sender<Option<Result<(), String>>>,
+    health: watch::Sender<health::Health>,
 }
 
 /// An accepted state.
@@ -257,8 +256,8 @@ impl<T> Config<T> {
     }
 
     /// Reports whether the service works with its configuration, for `kvctl fleet` and for rollouts, which stop and revert
-    /// a change that makes a service unhealthy. Call it after each check; the latest result counts. The reason must not
-    /// contain secrets.
+    /// a change that makes a service unhealthy. Call it after each check; the latest result counts. Once a service
+    /// has called it, a rollout waits for a check with its values. The reason must not contain secrets.
     ///
     /// ```no_run
     /// # struct Billing {}
@@ -268,11 +267,11 @@ impl<T> Config<T> {
     /// # }
     /// ```
     pub fn report_health<E: fmt::Display>(&self, health: Result<(), E>) {
-        let health = Some(health.map_err(|why| why.to_string()));
-        self.shared.health.send_if_modified(|known| {
-            let is_new = *known != health;
-            *known = health;
-            is_new
+        let result = health.map_err(|why| why.to_string());
+        self.shared.health.send_if_modified(|health| {
+            let before = health.item();
+            health.record(result);
+            health.item() != before
         });
     }
 
@@ -306,7 +305,7 @@ impl<T> Shared<T> {
             processed: watch::Sender::new(first.revision),
             pending: watch::Sender::new(0),
             override_problem: watch::Sender::new(None),
-            health: watch::Sender::new(None),
+            health: watch::Sender::default(),
             loaded: ArcSwap::from_pointee(first),
             rejected: Mutex::new(None),
             outdated: Mutex::new(None),
@@ -331,6 +330,18 @@ impl<T> Shared<T> {
 
     fn accept(&self, loaded: Loaded<T>) {
         let (value, revision) = (Arc::clone(&loaded.value), loaded.revision);
+        // Before the new revision can be reported.
+        let before = self.loaded.load_full();
+        let sources = loaded.sources.iter();
+        let changed: Vec<_> = sources
+            .filter(|(field, source)| before.sources.get(*field) != Some(source))
+            .collect();
+        if !changed.is_empty() {
+            let is_staged = |layer: &Layer| matches!(layer, Layer::Role(name) if name == holdfast_model::rollout::ROLE);
+            let by_rollout = changed.iter().any(|(_, source)| is_staged(&source.layer));
+            self.health
+                .send_modify(|health| health.values_changed(by_rollout));
+        }
         self.swap(loaded);
         *self.rejected.lock() = None;
         *self.outdated.lock() = None;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_proto::{Revision, Value, v1};
+use holdfast_proto::{Backoff, Revision, Value, v1};
 use tonic::{Status, Streaming};
 
 use crate::{
@@ -240,8 +240,7 @@ impl Observer {
             }
             _ => {}
         }
-        let pause = MIN_BACKOFF * 2u32.pow(self.failures.min(6));
-        tokio::time::sleep(jittered(pause, MAX_BACKOFF)).await;
+        tokio::time::sleep(jittered(BACKOFF.pause(self.failures))).await;
         Ok(())
     }
 }
@@ -254,5 +253,4 @@ impl std::fmt::Debug for Observer {
     }
 }
 
-const MIN_BACKOFF: Duration = Duration::from_millis(20);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(20, 1_000);

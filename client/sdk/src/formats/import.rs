@@ -1,7 +1,11 @@
 //! Importing a document into a cluster: read the current state, plan, write.
 
+use std::collections::BTreeSet;
+
+use holdfast_model::record::Record;
+
 use crate::{
-    Client, Entry, KeyRange, RangeOptions, ReadError, Revision, Transacted, WriteError,
+    Client, Entry, Key, KeyRange, RangeOptions, ReadError, Revision, Transacted, WriteError,
     formats::{Current, Document, ImportPlan, PlanError, import_prefix, plan::Comparison},
 };
 
@@ -59,7 +63,8 @@ pub async fn plan(
 }
 
 /// Like [`plan`], without a copy of the document. With `deletes_rest`, the keys under `prefix` that the document does not
-/// contain are deleted, except secrets: no file contains them.
+/// contain are deleted, except secrets, which no file contains, and the records of Holdfast, unless `prefix` is
+/// within their folder.
 pub async fn compare(
     client: &Client,
     prefix: &str,
@@ -78,9 +83,31 @@ pub async fn compare(
         options.revision = Revision::new(page.revision);
         match page.next {
             Some(next) if page.more => range = range.continue_from(next.to_bytes()),
-            _ => return Ok(comparison.finish()),
+            _ => break,
         }
     }
+    let mut plan = comparison.finish();
+    let deleted = plan
+        .changes()
+        .iter()
+        .filter(|change| change.after.is_none());
+    let deleted = deleted
+        .map(|change| &change.key)
+        .filter(|key| Record::possible_at(key.as_bytes()).is_some());
+    let mut records: BTreeSet<Key> = deleted.cloned().collect();
+    if !records.is_empty() {
+        options.keys_only = true;
+        let own = client.without_records();
+        for entry in own
+            .range_all(KeyRange::prefix(import_prefix(prefix)), options)
+            .await?
+            .entries
+        {
+            records.remove(&entry.key);
+        }
+        plan.keep(&records);
+    }
+    Ok(plan)
 }
 
 impl ImportPlan {

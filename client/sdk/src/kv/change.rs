@@ -1,17 +1,14 @@
-//! Changes that need the approval of a second person.
-//!
-//! A proposal is a key such as `changes/billing/3f9a1c2b`. A server applies it when another identity, which may write the
-//! keys or `approvals/` followed by them, approves exactly the revision that it has seen. Together with a role that denies
-//! direct writes, this is the rule that no one changes a prefix alone.
+//! Proposes, approves and rejects changes that need a second person.
 
-use std::fmt;
+use std::time::Duration;
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
+use holdfast_model::proposal::{ChangeState, ProposedChange};
 use holdfast_proto::{Key, KeyRange, Revision, Value, v1};
-use serde::{Deserialize, Serialize};
 
 use super::{entry::InvalidResponse, write::Expected};
-use crate::{Client, Entry, PutOptions, RangeOptions, ReadError, WriteError, error::Failure};
+use crate::{
+    Client, Entry, PutOptions, RangeOptions, ReadError, RolloutStep, WriteError, error::Failure,
+};
 
 /// Proposes, lists, approves and rejects changes.
 ///
@@ -30,49 +27,6 @@ use crate::{Client, Entry, PutOptions, RangeOptions, ReadError, WriteError, erro
 #[derive(Clone, Debug)]
 pub struct ChangesClient {
     client: Client,
-}
-
-/// A proposal as it is stored.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct ProposedChange {
-    /// What it changes.
-    pub keys: Vec<ProposedKey>,
-    /// The comment for the history.
-    pub note: String,
-    /// Whether it was decided.
-    pub state: ChangeState,
-    /// Why it was rejected, or applied without approval; empty: neither.
-    #[serde(default)]
-    pub reason: String,
-}
-
-/// A key that a proposal changes.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct ProposedKey {
-    /// The key.
-    pub key: String,
-    /// The revision of the version that it replaces; 0: the key did not exist.
-    pub replaces: u64,
-    /// The new value; `None`: the key is deleted.
-    #[serde(with = "stored_value")]
-    pub value: Option<Value>,
-}
-
-/// The state of a proposal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[non_exhaustive]
-pub enum ChangeState {
-    /// Nobody has decided yet.
-    Proposed,
-    /// It was applied.
-    Approved,
-    /// It was applied by its author alone, in an emergency.
-    Emergency,
-    /// It was not applied.
-    Rejected,
 }
 
 /// A proposal with its key, author and revision.
@@ -112,33 +66,6 @@ pub enum ChangeError {
     /// The change was refused, or its outcome is unknown.
     #[error(transparent)]
     Write(#[from] WriteError),
-}
-
-impl ChangeState {
-    /// The state as a word.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Proposed => "proposed",
-            Self::Approved => "approved",
-            Self::Emergency => "emergency",
-            Self::Rejected => "rejected",
-        }
-    }
-}
-
-impl ProposedChange {
-    /// The prefix of all proposals.
-    pub const PREFIX: &'static str = "changes/";
-
-    /// Parses a stored proposal.
-    pub fn from_json(json: &str) -> Result<Self, serde_json::Error> {
-        serde_json::from_str(json)
-    }
-
-    /// The value to store.
-    pub fn to_json(&self) -> String {
-        serde_json::to_string(self).expect("its numbers were checked")
-    }
 }
 
 impl Client {
@@ -183,30 +110,19 @@ impl ChangesClient {
             if present.as_ref().map(|found| found.value()) == value.as_ref() {
                 continue;
             }
-            keys.push(ProposedKey {
-                key: key.to_string(),
-                replaces: present.map_or(0, |found| found.entry.modified.get()),
+            keys.push((
+                key,
+                present.map_or(0, |found| found.entry.modified.get()),
                 value,
-            });
+            ));
         }
         if keys.is_empty() {
             return Err(ChangeError::Invalid(
                 "all keys already have these values".to_owned(),
             ));
         }
-        let change = ProposedChange {
-            keys,
-            note: note.into(),
-            state: ChangeState::Proposed,
-            reason: String::new(),
-        };
-        let folder = prefix.trim_end_matches('/');
-        let separator = if folder.is_empty() { "" } else { "/" };
-        let id: u32 = rand::random();
-        let key = Key::new(format!(
-            "{}{folder}{separator}{id:08x}",
-            ProposedChange::PREFIX
-        ));
+        let change = ProposedChange::new(keys, note.into());
+        let key = ProposedChange::key(&prefix, rand::random());
         let key = key.map_err(|error| ChangeError::Invalid(error.to_string()))?;
         let options = PutOptions {
             expected: Some(Expected::Absent),
@@ -236,7 +152,7 @@ impl ChangesClient {
     /// Applies a proposal of someone else, exactly as it was read. Fails if one of its keys has changed since it was
     /// proposed.
     pub async fn approve(&self, proposed: &StoredChange) -> Result<Revision, ChangeError> {
-        self.apply(proposed, String::new()).await
+        self.apply(proposed, String::new(), None).await
     }
 
     /// Applies the caller's own proposal without a second person. The history, the audit log and the list of proposals show
@@ -246,7 +162,30 @@ impl ChangesClient {
         proposed: &StoredChange,
         reason: impl Into<String>,
     ) -> Result<Revision, ChangeError> {
-        self.apply(proposed, reason.into()).await
+        self.apply(proposed, reason.into(), None).await
+    }
+
+    /// Like [`Self::approve`], but starts a [rollout](crate::RolloutsClient) of the values for the services under `prefix`.
+    /// Also requires the right to write the rollout's record.
+    pub async fn roll_out(
+        &self,
+        proposed: &StoredChange,
+        prefix: &str,
+        steps: &[RolloutStep],
+        wait: Duration,
+    ) -> Result<Revision, ChangeError> {
+        // An older node would ignore the request for a rollout, and write the values for everyone.
+        if self.client.cluster().info().await?.version < ROLLOUTS_VERSION {
+            return Err(ChangeError::Invalid(format!(
+                "the rollout of a proposal needs cluster version {ROLLOUTS_VERSION}; update every node first"
+            )));
+        }
+        let rollout = v1::ApprovedRollout {
+            prefix: prefix.to_owned(),
+            steps: steps.iter().map(ToString::to_string).collect(),
+            wait_ms: u64::try_from(wait.as_millis()).unwrap_or(u64::MAX),
+        };
+        self.apply(proposed, String::new(), Some(rollout)).await
     }
 
     /// Rejects a proposal, or withdraws an own one.
@@ -256,11 +195,10 @@ impl ChangesClient {
         reason: impl Into<String>,
     ) -> Result<Revision, ChangeError> {
         proposed.check_open()?;
-        let rejected = ProposedChange {
-            state: ChangeState::Rejected,
-            reason: reason.into(),
-            ..proposed.change.clone()
-        };
+        let rejected =
+            proposed
+                .change
+                .decided(&proposed.author, ChangeState::Rejected, reason.into());
         let options = PutOptions {
             expected: Some(Expected::At(proposed.revision)),
             ..PutOptions::default()
@@ -274,6 +212,7 @@ impl ChangesClient {
         &self,
         proposed: &StoredChange,
         emergency: String,
+        rollout: Option<v1::ApprovedRollout>,
     ) -> Result<Revision, ChangeError> {
         proposed.check_open()?;
         let write = self.client.begin_write();
@@ -282,6 +221,7 @@ impl ChangesClient {
             key: proposed.key.to_bytes(),
             revision: proposed.revision.get(),
             emergency,
+            rollout,
             ignore_schemas: self.client.ignores_schemas,
         };
         let response = self
@@ -321,68 +261,5 @@ impl StoredChange {
     }
 }
 
-impl fmt::Display for ChangeState {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
-/// A value with its type as JSON: `{"type": "integer", "value": 30}`.
-mod stored_value {
-    use serde::{Deserializer, Serializer, de::Error as _, ser::Error as _};
-
-    use super::*;
-
-    #[derive(Serialize, Deserialize)]
-    #[serde(tag = "type", content = "value", rename_all = "snake_case")]
-    enum Stored {
-        Text(String),
-        Integer(i64),
-        Float(f64),
-        Boolean(bool),
-        Json(String),
-        List(Vec<String>),
-        /// Base64.
-        Bytes(String),
-    }
-
-    pub(super) fn serialize<S: Serializer>(
-        value: &Option<Value>,
-        to: S,
-    ) -> Result<S::Ok, S::Error> {
-        let stored = value.as_ref().map(|value| {
-            Ok(match value {
-                Value::Text(text) => Stored::Text(text.clone()),
-                Value::Integer(number) => Stored::Integer(*number),
-                Value::Float(number) => Stored::Float(*number),
-                Value::Boolean(flag) => Stored::Boolean(*flag),
-                Value::Json(text) => Stored::Json(text.clone()),
-                Value::List(items) => Stored::List(items.clone()),
-                Value::Bytes(bytes) => Stored::Bytes(BASE64_STANDARD.encode(bytes)),
-                Value::Sealed(_) => return Err(S::Error::custom("a secret cannot be proposed")),
-            })
-        });
-        stored.transpose()?.serialize(to)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
-        from: D,
-    ) -> Result<Option<Value>, D::Error> {
-        let stored = Option::<Stored>::deserialize(from)?;
-        let value = stored.map(|stored| {
-            Ok(match stored {
-                Stored::Text(text) => Value::Text(text),
-                Stored::Integer(number) => Value::Integer(number),
-                Stored::Float(number) => Value::Float(number),
-                Stored::Boolean(flag) => Value::Boolean(flag),
-                Stored::Json(text) => Value::Json(text),
-                Stored::List(items) => Value::List(items),
-                Stored::Bytes(text) => {
-                    let bytes = BASE64_STANDARD.decode(text);
-                    Value::Bytes(bytes.map_err(D::Error::custom)?.into())
-                }
-            })
-        });
-        value.transpose()
-    }
-}
+/// The cluster version from which nodes roll out proposals.
+const ROLLOUTS_VERSION: u32 = 2;

@@ -136,6 +136,7 @@ impl Client {
         to: Option<Revision>,
     ) -> Result<Diff, ReadError> {
         let request = v1::DiffRequest {
+            without_records: self.hides_records,
             range: Some(range.into()),
             from: from.get(),
             to: to.map_or(0, Revision::get),

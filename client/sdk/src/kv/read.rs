@@ -63,6 +63,7 @@ impl Client {
             call.needs = Needs::Node;
         }
         let request = v1::RangeRequest {
+            without_records: self.hides_records,
             range: Some(range.into()),
             limit: options.limit,
             keys_only: options.keys_only,

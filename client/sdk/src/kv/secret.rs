@@ -8,7 +8,6 @@
 //! Every [`Secret`] is wiped when dropped, and so are the request and response messages that
 //! carried it. The transport's own buffers are not wiped.
 
-mod plaintext;
 mod recipe;
 
 use std::{fmt, time::Duration};
@@ -18,8 +17,7 @@ use holdfast_proto::{Key, LeaseId, Revision, Value, limits, v1};
 use prost::Message as _;
 use zeroize::Zeroize as _;
 
-pub(crate) use plaintext::SECRET;
-pub use plaintext::{Secret, SecretError};
+pub use holdfast_seal::{Secret, SecretError};
 pub use recipe::{Alphabet, Recipe, RecipeError};
 
 use crate::{
@@ -123,6 +121,7 @@ impl SecretsClient {
         }
         let write = self.client.begin_write();
         let request = v1::SecretPutRequest {
+            ignore_schemas: self.client.ignores_schemas,
             request: Some(write.id().into()),
             key: key.to_bytes(),
             // All attempts share these bytes. They are wiped when the last reference is dropped.

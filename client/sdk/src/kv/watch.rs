@@ -10,10 +10,9 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use holdfast_proto::{KeyRange, Revision, v1};
+use holdfast_proto::{Backoff, KeyRange, Revision, v1};
 use tonic::Status;
 
-pub use self::item::{EventKind, WatchEvent, WatchItem};
 use self::{connection::Connection, seen::Seen};
 use crate::{
     Client, Entry, WatchError, WatchOptions,
@@ -26,6 +25,8 @@ use crate::{
         response_meta::{Origin, ResponseMeta},
     },
 };
+
+pub use self::item::{EventKind, WatchEvent, WatchItem};
 
 /// An open watch. It ends when dropped.
 ///
@@ -447,8 +448,7 @@ impl Watch {
             return Err(WatchError::Unreachable { waited, last });
         }
         if self.failures >= all {
-            let doublings = (self.failures / all).min(6);
-            tokio::time::sleep(jittered(MIN_BACKOFF * 2u32.pow(doublings), MAX_BACKOFF)).await;
+            tokio::time::sleep(jittered(BACKOFF.pause(self.failures / all))).await;
         }
         Ok(())
     }
@@ -469,5 +469,4 @@ fn invalid(error: InvalidResponse) -> WatchError {
     }
 }
 
-const MIN_BACKOFF: Duration = Duration::from_millis(20);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(20, 1_000);

@@ -6,7 +6,7 @@ use holdfast_proto::{Key, KeyRange, LeaseId, Revision, Value, v1};
 use prost::Message as _;
 
 use crate::{
-    Client, DeleteOptions, Entry, PutOptions, Transacted, Transaction, WriteError,
+    Client, DeleteOptions, Entry, PutOptions, ReadError, Transacted, Transaction, WriteError,
     error::Failure,
     kv::entry::{InvalidResponse, entries},
     reason::{self, Reason},
@@ -191,6 +191,22 @@ impl Client {
             )
             .await?;
         Ok(Transacted::from_wire(response.message)?)
+    }
+
+    /// Describes the schemas and the rules of records that a transaction would break, without applying it. Requires the right
+    /// to read its keys.
+    pub async fn preview(&self, transaction: Transaction) -> Result<Vec<String>, ReadError> {
+        let request = v1::CheckRequest {
+            transaction: Some(transaction.into_wire()),
+        };
+        let response = self.call(
+            self.read_call().carrying(request.encoded_len()),
+            |attempt| {
+                let request = attempt.request(request.clone());
+                async move { attempt.kv().check(request).await }
+            },
+        );
+        Ok(response.await?.message.problems)
     }
 }
 

@@ -360,7 +360,7 @@ impl Progress {
             .elapsed();
         match (self.failures as usize) < nodes {
             true => Duration::ZERO,
-            false => jittered((outage / 4).max(MIN_BACKOFF), MAX_BACKOFF),
+            false => jittered((outage / 4).clamp(MIN_BACKOFF, MAX_BACKOFF)),
         }
     }
 
@@ -411,6 +411,7 @@ impl_has_header!(
     DiffResponse,
     RollbackResponse,
     ApproveResponse,
+    CheckResponse,
     CompactResponse,
     SetRetentionResponse,
     LeaseGrantResponse,

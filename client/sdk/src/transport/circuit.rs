@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use holdfast_proto::Backoff;
 use rand::RngExt as _;
 
 #[derive(Default)]
@@ -78,7 +79,7 @@ impl CircuitBreaker {
         if first {
             let before = self.failures.fetch_add(1, Relaxed).min(8);
             let (shortest, longest) = kind.open_period();
-            let pause = jittered(shortest * 2u32.pow(before), longest);
+            let pause = jittered(Backoff::new(shortest, longest).pause(before));
             let until = now_ms + pause.as_millis() as u64;
             self.open_until_ms.store(until.max(1), Relaxed);
         }
@@ -105,11 +106,9 @@ impl FailureKind {
     }
 }
 
-/// A random duration between half of `pause` and `pause`, which is capped at `longest`.
-pub(crate) fn jittered(pause: Duration, longest: Duration) -> Duration {
-    pause
-        .min(longest)
-        .mul_f64(rand::rng().random_range(0.5..1.0))
+/// A random duration between half of `pause` and `pause`.
+pub(crate) fn jittered(pause: Duration) -> Duration {
+    pause.mul_f64(rand::rng().random_range(0.5..1.0))
 }
 
 /// How long a probe keeps its slot. Its caller may have been cancelled.

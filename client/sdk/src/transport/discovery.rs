@@ -7,6 +7,8 @@
 
 use std::{net::SocketAddr, sync::Weak, time::Duration};
 
+use holdfast_proto::Backoff;
+
 use crate::{client::Inner, transport::circuit::jittered};
 
 /// The prefix of an endpoint to resolve.
@@ -67,7 +69,7 @@ impl Discovery {
                 Some(why) => {
                     tracing::warn!(why, "an SRV name of the context could not be resolved");
                     failures += 1;
-                    jittered(MIN_BACKOFF * 2_u32.pow(failures.min(8)), MAX_BACKOFF)
+                    jittered(BACKOFF.pause(failures))
                 }
                 None => {
                     failures = 0;
@@ -143,5 +145,4 @@ async fn resolve(_: &str, _: Option<SocketAddr>) -> Result<SrvTargets, String> {
 
 const MIN_TTL: Duration = Duration::from_secs(1);
 const MAX_TTL: Duration = Duration::from_secs(3600);
-const MIN_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::from_millis(100, 30_000);

@@ -1,7 +1,8 @@
 //! Notifications in the formats of other systems. Descriptions contain text from clients, so chats get them in elements
 //! without markup.
 
-use holdfast_client::{ReceiverKind, Severity};
+use holdfast_client::ReceiverKind;
+use holdfast_model::finding::Severity;
 use serde_json::{Value as Json, json};
 
 use crate::alerts::notification::{Alert, Change, Notification, rfc3339};

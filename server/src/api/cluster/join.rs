@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use holdfast_core::{State, TokenDigest};
+use holdfast_core::{COMMANDS_VERSION, State, TokenDigest};
 use holdfast_proto::{
     NodeName, limits,
-    log::v1::{self as log, command::Body, reply},
+    log::v1::{self as log, reply},
     v1,
 };
 use http::Extensions;
@@ -14,7 +14,9 @@ use tonic::Status;
 
 use super::{ClusterService, members};
 use crate::{
-    api::{caller::Caller, certificates},
+    access::Caller,
+    admission::Body,
+    api::certificates,
     audit::Entry,
     context::NodeContext,
     identity::{JoinToken, PublicKey},
@@ -142,6 +144,11 @@ pub(super) async fn join(
             "this request id was already used for another kind of request",
         ));
     };
+    if request.commands_version < COMMANDS_VERSION {
+        // The version may have been raised just before the admission.
+        context.barrier(deadline).await?;
+        check_version(context, request.commands_version)?;
+    }
     tracing::info!(node = %name, id = admitted.id, address = %request.address, "a node joined");
     // Every voter can admit nodes; learners and witnesses do not have the CA's key.
     let ca_key = match admitted.role == i32::from(v1::Role::Voter) {
@@ -173,7 +180,7 @@ fn check_no_rotation(context: &NodeContext) -> Result<(), Status> {
 
 /// Refuses a node that could not apply the log.
 fn check_version(context: &NodeContext, found: u32) -> Result<(), Status> {
-    if found >= context.read(State::commands_version) {
+    if found >= context.read(State::cluster_version) {
         return Ok(());
     }
     Err(Reason::NotPossible.status(

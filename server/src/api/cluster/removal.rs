@@ -15,14 +15,15 @@ use futures::future::BoxFuture;
 use holdfast_core::{Member, Role, State};
 use holdfast_proto::{
     NodeId, Timestamp,
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     v1,
 };
 use tonic::Status;
 
 use super::{ClusterService, is_witness, rotation, status, transfer};
 use crate::{
-    api::caller::Caller,
+    access::Caller,
+    admission::Body,
     context::{
         NodeContext,
         leader::{Leader, TRANSFER_TIMEOUT, at_leader},

@@ -2,13 +2,14 @@
 
 use std::time::{Duration, Instant};
 
-use holdfast_core::{COMMANDS_VERSION, State};
+use holdfast_core::State;
 use holdfast_proto::v1;
 use tonic::Status;
 
 use super::{rotation, statuses};
 use crate::{
-    api::caller::Caller, context::NodeContext, identity::authority::to_pem, status::Reason,
+    access::Caller, cluster_version, context::NodeContext, identity::authority::to_pem,
+    status::Reason,
 };
 
 /// `Cluster.AuthorityStatus`.
@@ -45,7 +46,13 @@ pub(super) async fn replace(
     context.barrier(deadline).await?;
     rotation::check_caller(context, caller, |_| true)?;
     if context.read(current).is_none() {
-        statuses(context).await.iter().try_for_each(check_version)?;
+        let what = "a planned replacement of the CA";
+        cluster_version::require(context, cluster_version::PLANNED_ROTATIONS, what, deadline)
+            .await?;
+        statuses(context)
+            .await
+            .iter()
+            .try_for_each(check_reachable)?;
         rotation::start(context, None, caller, deadline).await?;
     }
     let generation = context.read(current).ok_or_else(rotation::unknown)?;
@@ -71,51 +78,15 @@ fn current(state: &State) -> Option<u64> {
     (since < REPEATED_WITHIN.as_millis() as u64).then_some(newest.generation)
 }
 
-/// Refuses to start while a member may be unable to apply the request: its state would differ from then on.
-fn check_version(row: &v1::MemberStatus) -> Result<(), Status> {
-    let name = row
-        .member
-        .as_ref()
-        .map_or("a member", |member| &member.name);
-    if !row.reachable {
-        return Err(Reason::NotPossible.status(format!(
-            "{name} does not respond, so it is unknown whether its version supports a planned replacement of the \
-             CA; start or remove it first"
-        )));
+/// Refuses to start what a member could not complete.
+fn check_reachable(row: &v1::MemberStatus) -> Result<(), Status> {
+    match &row.member {
+        Some(member) if !row.reachable => Err(Reason::NotPossible.status(format!(
+            "{} does not respond, and every member has to adopt the new CA; start or remove it first",
+            member.name
+        ))),
+        _ => Ok(()),
     }
-    if row.commands_version < COMMANDS_VERSION {
-        return Err(Reason::NotPossible.status(format!(
-            "{name} runs a version without planned replacements of the CA; update every node first"
-        )));
-    }
-    Ok(())
 }
 
 const REPEATED_WITHIN: Duration = Duration::from_secs(60 * 60);
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_member_has_to_respond_and_to_support_the_command() {
-        let row = v1::MemberStatus {
-            reachable: true,
-            commands_version: COMMANDS_VERSION,
-            ..v1::MemberStatus::default()
-        };
-        check_version(&row).unwrap();
-        let older = v1::MemberStatus {
-            commands_version: 0,
-            ..row.clone()
-        };
-        let refused = check_version(&older).unwrap_err();
-        assert!(refused.message().contains("update every node first"));
-        let away = v1::MemberStatus {
-            reachable: false,
-            ..row
-        };
-        let refused = check_version(&away).unwrap_err();
-        assert!(refused.message().contains("does not respond"));
-    }
-}

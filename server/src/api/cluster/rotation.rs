@@ -11,15 +11,17 @@ use bytes::Bytes;
 use holdfast_core::{Authority, Role, RotationCause, State};
 use holdfast_proto::{
     NodeId, Timestamp,
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     v1,
 };
 use tonic::Status;
 
 use super::{ClusterService, statuses};
 use crate::{
-    api::{ca_rotation, caller::Caller},
-    context::{NodeContext, Proposal},
+    access::Caller,
+    admission::{Body, Proposal},
+    api::ca_rotation,
+    context::NodeContext,
     identity::{Identity, PublicKey, authority::to_pem, tls::CertificateStatus},
     status::{Reason, invalid},
 };

@@ -11,13 +11,14 @@ use std::{
 use holdfast_core::{ReplyBody, Report};
 use holdfast_proto::{
     limits,
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
 };
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
 use crate::{
+    admission::Body,
     context::{NodeContext, deadline},
     status,
 };

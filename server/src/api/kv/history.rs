@@ -9,7 +9,9 @@ use holdfast_proto::{Key, KeyRange, Revision, Value, v1};
 use tonic::Status;
 
 use crate::{
-    api::{access::Permit, caller::Caller, convert},
+    access::{Caller, Permit},
+    admission::records,
+    api::convert,
     context::NodeContext,
     status::{self, Reason, invalid},
 };
@@ -96,8 +98,10 @@ pub(super) async fn diff(
     // Revision 0 is the empty keyspace, so there is no earlier revision to compare with.
     let to = Revision::new(to).ok_or_else(|| invalid("the store is empty; there is no diff"))?;
     let store = context.replica.store().clone();
-    let differences =
-        on_blocking_thread(move || differences(&state, &store, &range, from, to)).await?;
+    let differences = on_blocking_thread(move || {
+        differences(&state, &store, &range, from, to, request.without_records)
+    })
+    .await?;
     Ok(v1::DiffResponse {
         header: context.header_now(),
         differences,
@@ -112,10 +116,11 @@ fn differences(
     range: &KeyRange,
     from: Revision,
     to: Revision,
+    without_records: bool,
 ) -> Result<Vec<v1::Difference>, Status> {
     let mut bytes = 0;
     let mut differences = Vec::new();
-    for difference in changed(state, range, from, to)? {
+    for difference in changed(store, state, range, from, to, without_records)? {
         let before = difference
             .before
             .map(|row| resolve(store, &row))
@@ -143,14 +148,23 @@ fn differences(
 
 /// Lists the keys whose values differ between two revisions, in order.
 pub(super) fn changed(
+    store: &Store,
     state: &State,
     range: &KeyRange,
     from: Revision,
     to: Revision,
+    without_records: bool,
 ) -> Result<Vec<Difference>, Status> {
-    state
+    let mut changed = state
         .diff(range, from, to)
-        .map_err(|error| status::not_readable(&error))
+        .map_err(|error| status::not_readable(&error))?;
+    let is_record = |key: &Key| {
+        [from, to]
+            .into_iter()
+            .any(|at| records::was_left_out(store, state, range, key, at))
+    };
+    changed.retain(|difference| !(without_records && is_record(&difference.key)));
+    Ok(changed)
 }
 
 fn resolve(store: &Store, row: &AtRevision) -> Result<v1::Entry, Status> {

@@ -2,13 +2,17 @@
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_core::{Entry, State, ValueLocation};
+use holdfast_core::{Entry, State, ValueLocation, access::Capability};
+use holdfast_model::{record::Record, schema::ConfigSchema};
 use holdfast_proto::{Key, KeyRange, Revision, ValueKind, v1};
 use tonic::Status;
 
 use super::history;
 use crate::{
-    api::{access::Permit, caller::Caller, convert},
+    access::{Caller, Permit},
+    admission::records,
+    api::convert,
+    changes::schemas,
     context::{NodeContext, range_counts::Visible},
     status,
 };
@@ -21,18 +25,44 @@ pub(super) async fn range(
     deadline: Instant,
 ) -> Result<v1::RangeResponse, Status> {
     let range = convert::range(request.range)?;
-    let wanted = Wanted {
+    let mut wanted = Wanted {
+        shown: if request.without_records {
+            Shown::WithoutRecords
+        } else {
+            Shown::All
+        },
         limit: request.limit,
         keys_only: request.keys_only,
         count_only: request.count_only,
     };
     context.freshen(request.consistency, deadline).await?;
-    let check = |permit: &Permit| match wanted.keys_only || wanted.count_only {
-        true => permit.list(&range),
-        false => permit.read(&range),
+    let capability = if wanted.keys_only || wanted.count_only {
+        Capability::List
+    } else {
+        Capability::Read
+    };
+    let check = |permit: &Permit| match capability {
+        Capability::List => permit.list(&range),
+        _ => permit.read(&range),
+    };
+    if range.start().starts_with(ConfigSchema::PREFIX.as_bytes())
+        && context.read(|state| {
+            let permit = caller.permit(state);
+            check(&permit).is_err() && schemas::may_read(state, permit.rights(), capability, &range)
+        })
+    {
+        wanted.shown = Shown::OnlySchemas;
+    }
+    let check = |permit: &Permit| {
+        check(permit).or_else(|denied| {
+            (wanted.shown == Shown::OnlySchemas)
+                .then_some(())
+                .ok_or(denied)
+        })
     };
     let mut answer = if let Some(key) = range.as_single()
         && request.revision == 0
+        && wanted.shown != Shown::OnlySchemas
     {
         let read =
             context.read(|state| check(&caller.permit(state)).map(|()| one(state, key, wanted)));
@@ -72,6 +102,17 @@ struct Wanted {
     limit: u64,
     keys_only: bool,
     count_only: bool,
+    shown: Shown,
+}
+
+/// Which keys of a range the response contains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shown {
+    All,
+    /// Without the records that the range does not name.
+    WithoutRecords,
+    /// The caller may read only the configuration that they describe.
+    OnlySchemas,
 }
 
 impl Wanted {
@@ -107,7 +148,12 @@ fn now(
 ) -> Result<v1::RangeResponse, Status> {
     let mut page = Page::new(state.revision());
     if !wanted.count_only {
-        for (key, entry) in state.range(range) {
+        let shown = state.range(range).filter(|(key, _)| match wanted.shown {
+            Shown::All => true,
+            Shown::WithoutRecords => !records::is_left_out(state, range, key),
+            Shown::OnlySchemas => records::kind(state, key) == Some(Record::Schema),
+        });
+        for (key, entry) in shown {
             if !page.has_room(wanted.limit) {
                 page.continue_at(key);
                 break;
@@ -132,6 +178,19 @@ fn then(
     if !wanted.count_only {
         for row in rows {
             let row = row.map_err(|error| status::not_readable(&error))?;
+            let store = context.replica.store();
+            let is_shown = match wanted.shown {
+                Shown::All => true,
+                Shown::WithoutRecords => {
+                    !records::was_left_out(store, state, range, row.key, revision)
+                }
+                Shown::OnlySchemas => {
+                    records::kind_at(store, state, row.key, revision) == Some(Record::Schema)
+                }
+            };
+            if !is_shown {
+                continue;
+            }
             if !page.has_room(wanted.limit) {
                 page.continue_at(row.key);
                 break;
@@ -182,7 +241,18 @@ impl Page {
                 secrets: true,
             };
             let count = context.range_counts.count(state, range, visible);
-            self.answer.count = count.map_err(|error| status::not_readable(&error))?;
+            let count = count.map_err(|error| status::not_readable(&error))?;
+            // Records are counted in the newest state, also for an older revision.
+            self.answer.count = match wanted.shown {
+                Shown::All => count,
+                Shown::WithoutRecords => {
+                    count.saturating_sub(records::count_left_out(state, range))
+                }
+                Shown::OnlySchemas => state
+                    .range(range)
+                    .filter(|(key, _)| records::kind(state, key).is_some())
+                    .count() as u64,
+            };
         }
         Ok(self.answer)
     }

@@ -2,22 +2,24 @@
 //!
 //! The plan is made from a snapshot of the state and proposed as a transaction that fails if the range
 //! has changed since; then it is repeated. Secrets are encrypted again for their new version and never
-//! returned.
+//! returned. Records stay as they are, unless the range names them.
 
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{AtRevision, State, VersionId};
 use holdfast_proto::{
     KeyRange, Revision, Value, limits,
-    log::v1::{command::Body, reply},
+    log::v1::reply,
     v1::{self, operation::Operation as Kind},
 };
 use tonic::Status;
 
 use super::{history, unexpected};
 use crate::{
-    api::{access::Permit, caller::Caller, convert},
-    context::{NodeContext, Proposal, deadline::pause},
+    access::{Caller, Permit},
+    admission::{Actor, Change, Write},
+    api::convert,
+    context::{NodeContext, deadline::pause},
     keyring::envelopes::{self, OPENS_SOON},
     status::{Reason, invalid},
 };
@@ -56,15 +58,6 @@ pub(super) async fn rollback(
             }
             planned => planned?,
         };
-        // A rollback writes restored keys and deletes keys that did not exist.
-        let check = |_: &State, permit: &Permit| {
-            let mut steps = operations.iter().filter_map(|step| step.operation.as_ref());
-            steps.try_for_each(|step| match step {
-                Kind::Delete(delete) => permit.deletion(delete),
-                _ => Ok(()),
-            })
-        };
-        context.permit(caller, deadline, check).await?;
         if operations.is_empty() && id.is_none() {
             return Ok(v1::RollbackResponse {
                 header: context.header_now(),
@@ -72,18 +65,18 @@ pub(super) async fn rollback(
                 changed: 0,
             });
         }
-        let proposal = Proposal {
+        let change = Change::Transact(v1::Transaction {
+            compare: vec![nothing_newer(&range, at)],
+            then: operations,
+            otherwise: Vec::new(),
+        });
+        let write = Write {
             request: id.clone(),
-            author: caller.author().to_string(),
             note: note.clone(),
-            body: Body::Transact(v1::Transaction {
-                compare: vec![nothing_newer(&range, at)],
-                then: operations,
-                otherwise: Vec::new(),
-            }),
+            ignores_schemas: request.ignore_schemas,
+            ..Write::new(Actor::Client(caller.clone()), change)
         };
-        let proposed = context.propose_checked(proposal, request.ignore_schemas, deadline);
-        let reply = match proposed.await {
+        let reply = match context.write(write, deadline).await.map_err(Status::from) {
             // A new epoch started, or a secret was written, after it was encrypted. Nothing remains of
             // such an attempt.
             Err(status) if Reason::Reseal.is_of(&status) => {
@@ -123,7 +116,7 @@ fn plan(
     let Some(now) = Revision::new(state.revision()) else {
         return Ok(Vec::new());
     };
-    let changed = history::changed(state, range, to, now)?;
+    let changed = history::changed(context.replica.store(), state, range, to, now, true)?;
     if changed.len() > limits::TRANSACTION_OPERATIONS {
         return Err(Reason::TooMany.status(format!(
             "{} keys differ from revision {to}, and a rollback changes at most {} at once; \

@@ -8,12 +8,13 @@ use std::{
 use holdfast_core::{State, lock};
 use holdfast_proto::{
     Key, KeyRange, LeaseId,
-    log::v1::{command::Body, reply},
+    log::v1::reply,
     v1::{self, compare, operation::Operation as Kind},
 };
 use tonic::Status;
 
 use crate::{
+    admission::{Actor, Change, Write},
     context::{NodeContext, deadline},
     status::{Reason, invalid},
 };
@@ -161,12 +162,11 @@ impl Contender {
                 .collect(),
             otherwise: Vec::new(),
         };
-        let body = Body::Transact(transaction);
-        let reply = self
-            .context
-            .propose_own(self.author.clone(), String::new(), body, deadline)
-            .await?
-            .into_wire();
+        let write = Write::new(
+            Actor::Contender(self.author.clone()),
+            Change::Transact(transaction),
+        );
+        let reply = self.context.write(write, deadline).await?.into_wire();
         self.place = own_place(&reply).ok_or_else(|| {
             Reason::Internal.status("the store did not return the position of the contender")
         })?;
@@ -193,13 +193,13 @@ impl Drop for Contender {
 
 /// Deletes the contender if this call wrote it last.
 async fn take_away(
-    context: &NodeContext,
+    context: &Arc<NodeContext>,
     key: &Key,
     place: Place,
     author: String,
     deadline: Instant,
 ) -> Result<(), Status> {
-    let body = Body::Transact(v1::Transaction {
+    let change = Change::Transact(v1::Transaction {
         compare: vec![v1::Compare {
             range: Some(KeyRange::single(key).into()),
             relation: compare::Relation::Equal.into(),
@@ -211,7 +211,7 @@ async fn take_away(
         otherwise: Vec::new(),
     });
     context
-        .propose_own(author, String::new(), body, deadline)
+        .write(Write::new(Actor::Contender(author), change), deadline)
         .await?;
     Ok(())
 }

@@ -11,7 +11,8 @@ use holdfast_proto::{KeyRange, Revision, revert::version_digest, v1::WatchSeen};
 use tonic::{Code, Status};
 
 use crate::{
-    api::{caller::Caller, kv},
+    access::Caller,
+    api::kv,
     context::{NodeContext, reverts},
     status::{FOUND, invalid},
 };

@@ -21,7 +21,8 @@ use super::{
     watcher::Watcher,
 };
 use crate::{
-    api::{access::Denied, caller::Caller, kv::on_blocking_thread},
+    access::{Caller, Denied},
+    api::kv::on_blocking_thread,
     context::deadline,
     etcd::{EtcdApi, error},
 };
@@ -151,13 +152,15 @@ impl Watches {
         let store = self.api.context.replica.store();
         let (changes, compacted) = store.read(|state| {
             // A compaction does not affect existing watches whose changes are still in memory.
-            let allowed = settled || from >= state.compacted();
+            let allowed = settled || from >= state.compacted_for_etcd();
             let recent = allowed
                 .then(|| state.recent_changes(from, BATCH_BYTES))
                 .flatten();
-            let changes =
-                recent.map_or_else(|| state.changes_since(from, BATCH_BYTES), Changes::Recent);
-            (changes, state.compacted())
+            let changes = recent.map_or_else(
+                || state.clone().for_etcd().changes_since(from, BATCH_BYTES),
+                Changes::Recent,
+            );
+            (changes, state.compacted_for_etcd())
         });
         watcher.settled = true;
         match changes {
@@ -174,7 +177,7 @@ impl Watches {
             }
             Changes::Older { below } => {
                 let (state, store, selection) =
-                    (store.view(), store.clone(), Selection::of(watcher));
+                    (self.api.view(), store.clone(), Selection::of(watcher));
                 let read = move || older::events(&state, &store, &selection, from..below);
                 match on_blocking_thread(read).await? {
                     Older::Kept(events, next) => {
@@ -208,7 +211,7 @@ impl Watches {
             } else {
                 state.recent_changes(next, BATCH_BYTES)
             };
-            (changes, newest, state.compacted())
+            (changes, newest, state.compacted_for_etcd())
         });
         if newest < next {
             return false;

@@ -4,13 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use holdfast_core::{Authority, Role, State};
 use holdfast_proto::{
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     peer::v1 as peer,
 };
 use rustls_pki_types::CertificateDer;
 
 use super::Rotation;
 use crate::{
+    admission::Body,
     context::{NodeContext, peers::request_within},
     dir::{DirError, NodeDir},
     identity::{CertificateAuthority, NodeKey, tls::NodeTls},

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_core::{Authority, Role};
-use holdfast_proto::log::v1::{self as log, command::Body};
+use holdfast_proto::log::v1::{self as log};
 
 use super::Rotation;
-use crate::identity::CertificateAuthority;
+use crate::{admission::Body, identity::CertificateAuthority};
 
 /// Since when no voter has had the key of a CA that no member has adopted.
 #[derive(Default)]

@@ -4,14 +4,15 @@ use std::time::Instant;
 
 use holdfast_core::State;
 use holdfast_proto::{
-    log::v1::{self as log, command::Body},
+    log::v1::{self as log},
     v1,
 };
 use holdfast_seal::{PublicKey, SetId};
 use tonic::Status;
 
 use crate::{
-    context::{NodeContext, Proposal, deadline::pause},
+    admission::{Body, Proposal},
+    context::{NodeContext, deadline::pause},
     keyring::epochs::new_epoch,
     status::{Reason, invalid},
 };

@@ -132,11 +132,64 @@ impl Rights {
 
     /// Decides and names the deciding rule: the first matching deny, or else the first matching allow. A
     /// reason is required if any matching allow requires one.
+    ///
+    /// Writing `approvals/KEY` is the right to approve changes of the key. A rule with a shorter prefix, such as a blanket
+    /// `write:`, allows it only together with writing the key itself.
     pub fn decide(&self, capability: Capability, target: Target<'_>) -> Decision<'_> {
-        let about = self
-            .rules
-            .iter()
-            .filter(|granted| granted.capabilities.contains(capability));
+        let decision = self.decide_by(b"", capability, target);
+        let (Capability::Write, Target::Key(key)) = (capability, target) else {
+            return decision;
+        };
+        match key.strip_prefix(APPROVALS) {
+            Some(approved) if decision.allowed => {
+                let named = self.decide_by(APPROVALS, capability, target);
+                match named.allowed {
+                    true => named,
+                    false => self.decide(capability, Target::Key(approved)),
+                }
+            }
+            _ => decision,
+        }
+    }
+
+    /// Decides about approving a write or a deletion of a key. A rule below `approvals/` also denies it to those who may
+    /// change the key alone.
+    pub fn decide_approval(&self, capability: Capability, key: &[u8]) -> Decision<'_> {
+        let own = self.decide(capability, Target::Key(key));
+        let approval = [APPROVALS, key].concat();
+        let approval = match self.decide_by(APPROVALS, Capability::Write, Target::Key(&approval)) {
+            Decision { allowed: true, .. } => {
+                self.decide(Capability::Write, Target::Key(&approval))
+            }
+            named => named,
+        };
+        let is_named = approval
+            .by
+            .is_some_and(|by| by.rule.prefix().starts_with(APPROVALS));
+        match is_named && (!own.allowed || !approval.allowed) {
+            true => approval,
+            false => own,
+        }
+    }
+
+    /// Like [`Self::decide_approval`], for a proposal of one's own. A rule that denies writing `emergency/KEY` forbids it.
+    pub fn decide_emergency(&self, capability: Capability, key: &[u8]) -> Decision<'_> {
+        let emergency = [EMERGENCY, key].concat();
+        match self.decide_by(EMERGENCY, Capability::Write, Target::Key(&emergency)) {
+            denied @ Decision {
+                allowed: false,
+                by: Some(_),
+                ..
+            } => denied,
+            _ => self.decide_approval(capability, key),
+        }
+    }
+
+    /// Decides by the rules whose prefix begins with `folder`.
+    fn decide_by(&self, folder: &[u8], capability: Capability, target: Target<'_>) -> Decision<'_> {
+        let about = self.rules.iter().filter(|granted| {
+            granted.capabilities.contains(capability) && granted.rule.prefix().starts_with(folder)
+        });
         let mut allowing = None;
         let mut reason_required = false;
         for granted in about {
@@ -199,3 +252,8 @@ impl GrantedRule {
         }
     }
 }
+
+/// Rules below this prefix grant approvals.
+pub const APPROVALS: &[u8] = b"approvals/";
+/// Rules below this prefix forbid approvals of one's own proposals.
+pub const EMERGENCY: &[u8] = b"emergency/";

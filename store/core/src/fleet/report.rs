@@ -71,6 +71,13 @@ impl TryFrom<v1::FleetReport> for Report {
 }
 
 impl Report {
+    /// What follows the `@` of the keys for its node and its roles.
+    pub fn layers(&self) -> impl Iterator<Item = String> {
+        let node = Some(&self.0.node).filter(|node| !node.is_empty());
+        let roles = self.0.roles.iter().map(|role| format!("role:{role}"));
+        roles.chain(node.map(|node| format!("node:{node}")))
+    }
+
     /// Converts to the wire format.
     pub fn to_wire(&self) -> v1::FleetReport {
         (*self.0).clone()

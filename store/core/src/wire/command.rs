@@ -47,6 +47,7 @@ impl TryFrom<wire::Command> for Command {
             request: wire.request.as_ref().map(RequestId::try_from).transpose()?,
             author: wire.author.into(),
             note: text(wire.note),
+            guard: wire.guard.map(|guard| Box::new(guard.into())),
             body: parse_body(
                 wire.body
                     .ok_or(CommandError::Missing("the command is empty"))?,
@@ -75,6 +76,11 @@ fn parse_body(body: Wire) -> Result<Body, CommandError> {
             expected: put.expected.map(Expected::from_number),
         }),
         Wire::Delete(delete) => Body::Delete(parse_delete(delete)?),
+        Wire::ClusterVersion(raise) => Body::ClusterVersion {
+            version: raise.version,
+            members: raise.members.into_iter().map(NodeId).collect(),
+        },
+        Wire::Compact(compact) if compact.only_for_etcd => Body::CompactForEtcd(compact.revision),
         Wire::Compact(compact) => Body::Compact(compact.revision),
         Wire::SetRetention(set) => {
             check_limit(
@@ -237,6 +243,7 @@ impl From<Command> for wire::Command {
             request: command.request.map(v1::RequestId::from),
             author: command.author.to_string(),
             note: command.note.to_string(),
+            guard: command.guard.map(|guard| (*guard).into()),
             body: Some(body_to_wire(command.body)),
         }
     }
@@ -253,7 +260,18 @@ fn body_to_wire(body: Body) -> Wire {
             delete: Some(delete.delete.into()),
             expected: delete.expected.map(Expected::number),
         }),
-        Body::Compact(revision) => Wire::Compact(wire::Compact { revision }),
+        Body::Compact(revision) => Wire::Compact(wire::Compact {
+            revision,
+            only_for_etcd: false,
+        }),
+        Body::CompactForEtcd(revision) => Wire::Compact(wire::Compact {
+            revision,
+            only_for_etcd: true,
+        }),
+        Body::ClusterVersion { version, members } => Wire::ClusterVersion(wire::ClusterVersion {
+            version,
+            members: members.into_iter().map(|id| id.0).collect(),
+        }),
         Body::SetRetention { prefix, retention } => Wire::SetRetention(wire::SetRetention {
             prefix,
             retention: retention.map(Into::into),

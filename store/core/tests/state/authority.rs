@@ -211,12 +211,12 @@ fn second_rotation_must_name_the_ca_that_it_replaces() {
 #[test]
 fn planned_rotation_needs_no_removed_member() {
     let mut store = store_with_removed_member();
-    assert_eq!(store.state.commands_version(), 0);
+    assert_eq!(store.state.cluster_version(), 0);
     let made = token(&store, 9);
     store.done(made);
     store.done(planned("old", "admin's key"));
     assert_eq!(store.state.tokens().count(), 0);
-    assert_eq!(store.state.commands_version(), 1);
+    assert_eq!(store.state.cluster_version(), 1);
     let next = restored(&store.state).next_authority().cloned().unwrap();
     assert_eq!(next.generation, 2);
     assert_eq!(next.cause.as_ref().unwrap().member, None);

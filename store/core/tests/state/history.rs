@@ -14,11 +14,13 @@ fn history_lists_versions_with_author_note_and_time() {
     let mut store = Store::new();
     store.apply(Command {
         note: "first".into(),
+        guard: None,
         ..Command::internal("client/ann", put("a", "1"))
     });
     store.now += 5;
     store.apply(Command {
         note: "".into(),
+        guard: None,
         ..Command::internal("client/bob", put("a", "2"))
     });
     store.delete("a");

@@ -61,6 +61,7 @@ fn value_size_is_limited() {
 fn note_length_is_limited() {
     let command = Command {
         note: "x".repeat(limits::NOTE_BYTES + 1).into(),
+        guard: None,
         ..Command::internal("node/n1", Body::Tick)
     };
     let error = Command::decode(command.encode()).unwrap_err();

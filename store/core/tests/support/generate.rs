@@ -34,6 +34,7 @@ pub(crate) fn command(random: &mut Random, style: Style, revision: u64, now: u64
         request: (!random.one_in(3)).then(|| request(random)),
         author: (*random.pick(&["client/admin", "client/shop", "node/n1"])).into(),
         note: (*random.pick(&["", "", "because", "moved"])).into(),
+        guard: None,
         body: body(random, style, revision, now),
     }
 }

@@ -58,6 +58,7 @@ fn put(key: &str, value: impl Into<Value>) -> Bytes {
         request: None,
         author,
         note,
+        guard: None,
         body,
     }
     .encode()

@@ -93,6 +93,11 @@ pub(super) const METHODS: &[Method] = &[
         keys(authorize::rollback),
     ),
     row("holdfast.v1.Kv/Approve", Route::Write, APPROVALS),
+    row(
+        "holdfast.v1.Kv/Check",
+        Route::Read,
+        operators("previews of changes"),
+    ),
     row("holdfast.v1.Kv/Compact", Route::Write, RETENTION),
     row("holdfast.v1.Kv/SetRetention", Route::Write, RETENTION),
     row(

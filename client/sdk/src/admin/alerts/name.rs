@@ -16,7 +16,7 @@ impl ReceiverName {
     pub const MAX_SILENCE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
     /// All settings of alerts are keys below this prefix.
-    pub const PREFIX: &str = "holdfast/alerts/";
+    pub const PREFIX: &str = holdfast_model::record::ALERTS;
 
     /// The keys of all receivers.
     #[doc(hidden)]

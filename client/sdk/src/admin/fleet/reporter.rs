@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_proto::{limits, v1};
+use holdfast_proto::{Backoff, limits, v1};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
@@ -23,7 +23,11 @@ use super::{
 use crate::{
     Client, ReadError,
     error::Failure,
-    transport::{call::Call, circuit::jittered, node::Needs, node::Route},
+    transport::{
+        call::Call,
+        circuit::jittered,
+        node::{Needs, Route},
+    },
 };
 
 /// Reports the state of one instance to the cluster. Clones share the connection; reporting ends
@@ -245,7 +249,7 @@ impl Shared {
                 }
             }
             _ => {
-                let pause = jittered(MIN_BACKOFF * 2u32.pow(failures.min(4)), MAX_BACKOFF);
+                let pause = jittered(BACKOFF.pause(failures));
                 self.queue.lock().mark_failed(&batch.versions, now + pause);
             }
         }
@@ -280,5 +284,4 @@ impl Drop for SenderTask {
 const MAX_DELAY: Duration = Duration::from_millis(300);
 /// Limit for one round of attempts.
 const ROUND_TIMEOUT: Duration = Duration::from_secs(5);
-const MIN_BACKOFF: Duration = Duration::from_millis(250);
-const MAX_BACKOFF: Duration = Duration::from_secs(4);
+const BACKOFF: Backoff = Backoff::from_millis(250, 4_000);

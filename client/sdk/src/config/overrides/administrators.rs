@@ -70,7 +70,7 @@ impl Administrators {
                     RETRY_DELAY
                 }
             };
-            tokio::time::sleep(pause / 2 + jittered(pause / 2, pause)).await;
+            tokio::time::sleep(pause / 2 + jittered(pause / 2)).await;
         }
     }
 }

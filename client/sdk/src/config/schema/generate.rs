@@ -1,12 +1,9 @@
 //! Generates schemas from Rust types.
 
-use std::borrow::Cow;
-
-use schemars::{JsonSchema, Schema, SchemaGenerator, generate::SchemaSettings};
-use zeroize::Zeroize;
+use schemars::{JsonSchema, generate::SchemaSettings};
 
 use super::ConfigSchema;
-use crate::{ConfigBuilder, Secret};
+use crate::ConfigBuilder;
 
 impl<T: JsonSchema> ConfigBuilder<T> {
     /// Publishes the schema of this configuration. Servers then refuse a change that the type does not accept, and `kvctl
@@ -38,22 +35,5 @@ impl<T: JsonSchema> ConfigBuilder<T> {
         let settings = SchemaSettings::draft2020_12().for_deserialize();
         let schema = settings.into_generator().into_root_schema_for::<T>();
         self.publishes(|prefix| ConfigSchema::new(prefix, service, version, schema.to_value()))
-    }
-}
-
-/// The schema of the inner type, marked as `writeOnly`.
-impl<T: JsonSchema + Zeroize> JsonSchema for Secret<T> {
-    fn inline_schema() -> bool {
-        true
-    }
-
-    fn schema_name() -> Cow<'static, str> {
-        format!("Secret_{}", T::schema_name()).into()
-    }
-
-    fn json_schema(generator: &mut SchemaGenerator) -> Schema {
-        let mut schema = T::json_schema(generator);
-        schema.insert("writeOnly".to_owned(), true.into());
-        schema
     }
 }

@@ -6,6 +6,7 @@ mod parts;
 use std::{borrow::Cow, fmt, str::FromStr};
 
 use holdfast_proto::{Value, ValueKind};
+use holdfast_seal::SECRET_NEWTYPE;
 use serde::de::{
     self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, Expected, IntoDeserializer,
     Unexpected, VariantAccess, Visitor,
@@ -18,7 +19,7 @@ use super::{
     error::FieldError,
     tree::{Fields, Leaf, Tree},
 };
-use crate::{Entry, kv::secret::SECRET};
+use crate::Entry;
 
 /// Deserializes a complete configuration.
 pub(super) fn read<T: DeserializeOwned>(fields: &Fields<'_>) -> Result<T, FieldError> {
@@ -258,7 +259,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, FieldError> {
-        self.in_secret |= name == SECRET;
+        self.in_secret |= name == SECRET_NEWTYPE;
         let read = visitor.visit_newtype_struct(self);
         read.map_err(|error| match self.in_secret {
             true => error.without_secret(),

@@ -1,9 +1,10 @@
 //! The layers of a configuration key, and the one that applies at a place.
 
+use holdfast_model::rollout;
 use holdfast_proto::{Key, KeyRange, Revision};
 
-use super::layers::{Layer, Place, split};
-use crate::{Client, Entry, RangeOptions, ReadError, ReadOptions};
+use super::layers::{Place, split};
+use crate::{Client, Entry, Layer, RangeOptions, ReadError, ReadOptions};
 
 /// The store's layers of a configuration key. Created by [`Client::config_layers`].
 #[derive(Clone, Debug, PartialEq)]
@@ -48,17 +49,30 @@ impl Client {
             ..ReadOptions::default()
         };
         let own = self.get_with(key.clone(), options).await?;
+        let is_staged = page
+            .entries
+            .iter()
+            .any(|entry| rollout::unstaged(entry.key.as_bytes()).is_some());
+        let is_canary = match &place.instance {
+            Some(instance) if is_staged => self.rollouts().canaries(key).await?.contains(instance),
+            _ => false,
+        };
         let all = own.map(|own| own.entry).into_iter().chain(page.entries);
-        Ok(layers(all, place, page.revision))
+        Ok(layers(all, place, is_canary, page.revision))
     }
 }
 
-fn layers(all: impl Iterator<Item = Entry>, place: &Place, revision: u64) -> ConfigLayers {
+fn layers(
+    all: impl Iterator<Item = Entry>,
+    place: &Place,
+    is_canary: bool,
+    revision: u64,
+) -> ConfigLayers {
     let (mut entries, mut odd) = (Vec::new(), Vec::new());
     for entry in all {
         match split("", &entry).map(|(_, layer)| layer) {
             Ok(layer) => {
-                let rank = place.rank(&layer);
+                let rank = place.selector.rank(&layer, is_canary);
                 let entry = LayerEntry {
                     applies: rank.is_some(),
                     counts: false,
@@ -115,7 +129,7 @@ mod tests {
             (Place::default().node("n2"), "p/a", 1),
         ];
         for (place, counts, applying) in cases {
-            let found = layers(keys.iter().map(|key| entry(key)), &place, 1);
+            let found = layers(keys.iter().map(|key| entry(key)), &place, false, 1);
             let counting = found.entries.iter().filter(|entry| entry.counts);
             let counting: Vec<_> = counting.map(|entry| entry.entry.key.to_string()).collect();
             assert_eq!(counting, [counts], "{place:?}");
@@ -123,7 +137,12 @@ mod tests {
             assert_eq!(applies.count(), applying, "{place:?}");
             assert_eq!(found.odd.len(), 1);
         }
-        let elsewhere = layers(std::iter::once(entry("p/a@node:n1")), &Place::default(), 1);
+        let elsewhere = layers(
+            std::iter::once(entry("p/a@node:n1")),
+            &Place::default(),
+            false,
+            1,
+        );
         assert!(!elsewhere.entries[0].counts);
     }
 }

@@ -10,13 +10,13 @@ use tokio::sync::watch;
 
 use super::{
     ConfigError, Explanation, Loaded, Rejected, Shared, deserialize,
-    layers::{Chosen, Layer, Place},
+    layers::{Chosen, Place},
     open::Validator,
     override_watcher::OverrideWatcher,
     tree,
 };
 use crate::{
-    Mirror, MirrorView, Override,
+    Layer, Mirror, MirrorView, Override,
     config::{
         cache::SaveRequest,
         mirror::{ChangeReceiver, MirrorSnapshot, SecretSnapshot},

@@ -3,30 +3,18 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use super::ConfigError;
-use crate::{Entry, Key, MirrorView, Value, config::rollout};
+use holdfast_model::{
+    layer::{Layer, Selector, split_name},
+    rollout,
+};
 
-/// A layer of a configuration, in increasing priority.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Layer {
-    /// A default in the code.
-    Default,
-    /// Cluster-wide: `billing/timeout`.
-    Cluster,
-    /// For a role: `billing/timeout@role:web`.
-    Role(String),
-    /// For a node: `billing/timeout@node:db7`.
-    Node(String),
-    /// An emergency override in a file on the service's host.
-    Override,
-}
+use super::ConfigError;
+use crate::{Entry, Key, MirrorView, Value};
 
 /// The roles and node of a service, which select the layers that apply.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Place {
-    /// The roles, in increasing priority.
-    pub(super) roles: Vec<String>,
-    pub(super) node: Option<String>,
+    pub(super) selector: Selector,
     /// The name in reports, by which rollouts select instances.
     pub(super) instance: Option<String>,
 }
@@ -44,25 +32,25 @@ impl Place {
     /// Adds a role. A later one has priority over earlier ones.
     #[must_use]
     pub fn role(mut self, name: impl Into<String>) -> Self {
-        self.roles.push(name.into());
+        self.selector.roles.push(name.into());
         self
     }
 
     /// Sets the node, which has priority over all roles.
     #[must_use]
     pub fn node(mut self, name: impl Into<String>) -> Self {
-        self.node = Some(name.into());
+        self.selector.node = Some(name.into());
         self
     }
 
     /// The roles, in increasing priority.
     pub fn roles(&self) -> &[String] {
-        &self.roles
+        &self.selector.roles
     }
 
     /// The node.
     pub fn node_name(&self) -> Option<&str> {
-        self.node.as_deref()
+        self.selector.node.as_deref()
     }
 
     /// Sets the name in reports, by which rollouts select instances.
@@ -70,20 +58,6 @@ impl Place {
     pub fn instance(mut self, name: impl Into<String>) -> Self {
         self.instance = Some(name.into());
         self
-    }
-
-    /// The priority of a layer; `None`: it does not apply here. Without the instances of a rollout, which are in the store.
-    pub(in crate::config) fn rank(&self, layer: &Layer) -> Option<usize> {
-        match layer {
-            Layer::Default => Some(0),
-            Layer::Cluster => Some(1),
-            Layer::Role(name) => {
-                let place = self.roles.iter().position(|role| role == name)?;
-                Some(3 + place)
-            }
-            Layer::Node(name) => (self.node.as_ref() == Some(name)).then_some(usize::MAX - 1),
-            Layer::Override => Some(usize::MAX),
-        }
     }
 
     /// Returns the entry that applies to each field under a prefix. Field names have their parts
@@ -109,10 +83,7 @@ impl Place {
         let mut chosen = BTreeMap::<String, Chosen>::new();
         let mut invalid = Vec::new();
         let in_rollout = self.is_in_rollout(prefix, view);
-        let rank = |layer: &Layer| match layer {
-            Layer::Role(name) if in_rollout && name == rollout::ROLE => Some(2),
-            layer => self.rank(layer),
-        };
+        let rank = |layer: &Layer| self.selector.rank(layer, in_rollout);
         for entry in view.iter() {
             let (field, layer) = match split(prefix, entry) {
                 Ok(split) => split,
@@ -147,6 +118,12 @@ impl Place {
     }
 }
 
+impl AsRef<Selector> for Place {
+    fn as_ref(&self) -> &Selector {
+        &self.selector
+    }
+}
+
 /// A key that no configuration can contain.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{key}: {why}")]
@@ -161,30 +138,6 @@ pub struct InvalidKey {
 pub(super) fn split<'a>(prefix: &str, entry: &'a Entry) -> Result<(&'a str, Layer), &'static str> {
     let text = std::str::from_utf8(entry.key.as_bytes()).map_err(|_| "it is not valid UTF-8")?;
     split_name(text.strip_prefix(prefix).unwrap_or(text))
-}
-
-/// Splits the text of a key into field and layer, or returns the reason why it is invalid, and what to write instead.
-pub(crate) fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
-    let (field, layer) = match name.split_once('@') {
-        None => (name, Layer::Cluster),
-        Some((field, whose)) => match whose.split_once(':') {
-            Some(("role", name)) if is_name(name) => (field, Layer::Role(name.to_owned())),
-            Some(("node", name)) if is_name(name) => (field, Layer::Node(name.to_owned())),
-            _ => {
-                return Err(
-                    "`@` must be followed by `role:NAME` or `node:NAME`; write %40 for a plain @",
-                );
-            }
-        },
-    };
-    match field.split('/').any(str::is_empty) {
-        true => Err("a part of its name is empty; remove the / at its end, or the doubled one"),
-        false => Ok((field, layer)),
-    }
-}
-
-fn is_name(text: &str) -> bool {
-    !text.is_empty() && !text.contains(['@', '/', ':'])
 }
 
 #[cfg(test)]
@@ -210,8 +163,10 @@ mod tests {
 
     fn place(roles: &[&str], node: Option<&str>) -> Place {
         Place {
-            roles: roles.iter().map(|role| (*role).to_owned()).collect(),
-            node: node.map(str::to_owned),
+            selector: Selector {
+                roles: roles.iter().map(|role| (*role).to_owned()).collect(),
+                node: node.map(str::to_owned),
+            },
             instance: None,
         }
     }

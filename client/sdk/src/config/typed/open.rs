@@ -82,14 +82,14 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Adds a role of this service or node: keys with `@role:NAME` apply to it. A later role has
     /// priority over earlier ones.
     pub fn role(mut self, name: impl Into<String>) -> Self {
-        self.place.roles.push(name.into());
+        self.place.selector.roles.push(name.into());
         self
     }
 
     /// Sets the name of this node: keys with `@node:NAME` apply to it, with priority over those of
     /// roles.
     pub fn node(mut self, name: impl Into<String>) -> Self {
-        self.place.node = Some(name.into());
+        self.place.selector.node = Some(name.into());
         self
     }
 
@@ -207,8 +207,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             schema,
             ..
         } = self;
-        let instance =
-            reports.then(|| instance.unwrap_or_else(|| default_instance(place.node.as_deref())));
+        let instance = reports
+            .then(|| instance.unwrap_or_else(|| default_instance(place.selector.node.as_deref())));
         let loader = ConfigLoader {
             prefix,
             place: Place {
@@ -265,10 +265,10 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         } = started?;
         let revision = first.revision;
         let shared = Arc::new(Shared::new(first));
-        let schema = schema.map(|schema| ConfigSchema {
-            defaults: loader.defaults.clone().unwrap_or_default(),
-            reported: reporter.is_some(),
-            ..schema
+        let schema = schema.map(|mut schema| {
+            schema.defaults = loader.defaults.clone().unwrap_or_default();
+            schema.reported = reporter.is_some();
+            schema
         });
         let schema_key = schema.as_ref().and_then(|schema| schema.key().ok());
         if let Some(schema) = schema {

@@ -107,16 +107,7 @@ impl<T> StatusReporter<T> {
             name: key.clone(),
             ..ReportItem::default()
         });
-        let health = self.shared.health.borrow();
-        let health = health.as_ref().map(|health| ReportItem {
-            name: HEALTH_ITEM.to_owned(),
-            result: match health {
-                Ok(()) => "healthy".to_owned(),
-                Err(why) => format!("unhealthy: {why}"),
-            },
-            failed: health.is_err(),
-            ..ReportItem::default()
-        });
+        let health = self.shared.health.borrow().item();
         let rollouts = ReportItem {
             name: Rollout::ITEM.to_owned(),
             ..ReportItem::default()
@@ -145,8 +136,8 @@ pub(super) async fn report_rejected<T>(
 
 fn with_place(report: Report, place: &Place) -> Report {
     Report {
-        node: place.node.clone(),
-        roles: place.roles.clone(),
+        node: place.selector.node.clone(),
+        roles: place.selector.roles.clone(),
         ..report
     }
 }
@@ -159,8 +150,6 @@ async fn sleep_until(at: Option<Instant>) {
     }
 }
 
-/// The name of the item with a service's own health.
-const HEALTH_ITEM: &str = "health";
 const PENDING_DELAY: Duration = Duration::from_secs(1);
 const AGE_INTERVAL: Duration = Duration::from_secs(10);
 const FINAL_REPORT_TIMEOUT: Duration = Duration::from_secs(3);

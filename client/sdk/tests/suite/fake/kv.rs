@@ -160,6 +160,13 @@ impl v1::kv_server::Kv for Context {
         not_simulated()
     }
 
+    async fn check(
+        &self,
+        _: Request<v1::CheckRequest>,
+    ) -> Result<Response<v1::CheckResponse>, Status> {
+        not_simulated()
+    }
+
     async fn compact(
         &self,
         _: Request<v1::CompactRequest>,

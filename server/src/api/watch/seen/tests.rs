@@ -30,6 +30,7 @@ fn after(state: &State, at_ms: u64, steps: &str) -> State {
             }),
             "c" => Body::Compact(log::Compact {
                 revision: state.revision(),
+                only_for_etcd: false,
             }),
             _ => Body::SetRetention(log::SetRetention {
                 prefix: key,

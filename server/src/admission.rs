@@ -1,0 +1,291 @@
+//! The one way from a request to the log.
+//!
+//! [`NodeContext::write`] is the only function that proposes a [`Change`] of keys: the [`Body`] of the other proposals
+//! cannot express one. It checks, in this order:
+//!
+//! 1. the rights of the [`Actor`];
+//! 2. the values: JSON is valid, and no plaintext replaces a secret;
+//! 3. if the change may touch a record or a configuration with a schema, its result: it is applied to a copy of the state,
+//!    and each feature [reviews](review) what has changed.
+//!
+//! Invariants:
+//!
+//! * **What a review relied on is compared again when the command is applied**, by a [guard](holdfast_core::Guard). If it
+//!   has changed, the review is repeated. Concurrent requests therefore cannot break a rule together.
+//! * **A lagging node never refuses on its own.** It repeats a failed check after a barrier.
+//! * **Bulk commands leave out the [records] that their range does not name.**
+//! * **Other writes cost no copy of the state and carry no guard.** Like a revoked right, the first schema of a prefix
+//!   takes effect at a node when that node applies it.
+//!
+//! The end of a lease deletes keys without a review, so no record may have a lease.
+
+mod change;
+mod proposal;
+pub(crate) mod records;
+pub(crate) mod review;
+mod values;
+
+use std::{sync::Arc, time::Instant};
+
+use holdfast_core::{Reply, State, access::Capability};
+use holdfast_model::{certificate::CertificateName, record::Record, rollout};
+use holdfast_proto::{Backoff, Key, KeyRange, log, v1};
+use tonic::Status;
+
+pub(crate) use self::{
+    change::Change,
+    proposal::{Body, Failure, Proposal},
+};
+use self::{change::Step, review::Verdict};
+use crate::{
+    access::{Caller, Denied},
+    cluster_version,
+    context::NodeContext,
+    status::{self, Reason},
+};
+
+/// A change of keys, and who asks for it.
+#[derive(Clone)]
+pub(crate) struct Write {
+    pub(crate) actor: Actor,
+    pub(crate) change: Change,
+    /// Without one, the node's own actors use its session.
+    pub(crate) request: Option<v1::RequestId>,
+    pub(crate) note: String,
+    /// Write what a service does not accept. The note then says so.
+    pub(crate) ignores_schemas: bool,
+}
+
+/// Whose rights a write needs.
+#[derive(Clone)]
+pub(crate) enum Actor {
+    /// A client, which needs the right for each operation.
+    Client(Caller),
+    /// A client for which the node changes this certificate. It needs the right to write all its keys.
+    CertificateOwner(Caller, CertificateName),
+    /// A client that applies a proposal. It needs the right to approve each key; the proposer is the author.
+    Approver {
+        caller: Caller,
+        proposal: Key,
+        proposer: Arc<str>,
+    },
+    /// This identity's place in a lock queue, whose service has checked the right to contend.
+    Contender(String),
+    /// A task of the node, in the name of this author.
+    Node(String),
+}
+
+impl Write {
+    pub(crate) fn new(actor: Actor, change: impl Into<Change>) -> Self {
+        Self {
+            actor,
+            change: change.into(),
+            request: None,
+            note: String::new(),
+            ignores_schemas: false,
+        }
+    }
+
+    fn check_access(&self, state: &State) -> Result<(), Denied> {
+        match (&self.actor, &self.change) {
+            (Actor::Client(caller), Change::Put(put)) => put
+                .put
+                .iter()
+                .try_for_each(|put| caller.permit(state).put(state, put)),
+            (Actor::Client(caller), Change::Delete(delete)) => delete
+                .delete
+                .iter()
+                .try_for_each(|delete| caller.permit(state).deletion(delete)),
+            (Actor::Client(caller), Change::Transact(transaction)) => {
+                caller.permit(state).transaction(state, transaction)
+            }
+            (Actor::Client(caller), Change::Destroy(key, _)) => {
+                caller.permit(state).delete(&KeyRange::single(key))
+            }
+            (Actor::CertificateOwner(caller, name), _) => {
+                caller.permit(state).write_all(&name.range())
+            }
+            (
+                Actor::Approver {
+                    caller,
+                    proposal,
+                    proposer,
+                },
+                change,
+            ) => {
+                let (permit, is_own) = (caller.permit(state), caller.author() == proposer);
+                change.steps().into_iter().try_for_each(|step| match step {
+                    Step::Put(put) if put.key == proposal.as_bytes() => Ok(()),
+                    Step::Put(put) => permit.approve(
+                        Capability::Write,
+                        rollout::unstaged(&put.key).unwrap_or(&put.key),
+                        is_own,
+                    ),
+                    Step::Delete(range) => match range.as_single() {
+                        Some(key) => permit.approve(Capability::Delete, key, is_own),
+                        None => permit.delete(&range),
+                    },
+                    Step::Compare(_) => Ok(()),
+                })
+            }
+            (Actor::Contender(_) | Actor::Node(_), _) => Ok(()),
+        }
+    }
+
+    /// Whether a rule may depend on the result of this write.
+    fn needs_review(&self, context: &NodeContext) -> bool {
+        let schemas = context.schemas.current(context.replica.store()).1;
+        let mut steps = self.change.steps().into_iter();
+        steps.any(|step| match step {
+            Step::Put(put) => {
+                Record::possible_at(&put.key).is_some() || schemas.cover_key(&put.key)
+            }
+            Step::Delete(range) => match range.as_single() {
+                Some(key) => Record::possible_at(key).is_some() || schemas.cover_key(key),
+                None => {
+                    schemas.cover(&range) || context.read(|state| records::may_be_in(state, &range))
+                }
+            },
+            Step::Compare(_) => false,
+        })
+    }
+
+    fn into_command(self) -> log::v1::Command {
+        log::v1::Command {
+            request: self.request,
+            author: self.actor.author().to_owned(),
+            note: self.note,
+            guard: None,
+            body: Some(self.change.into_wire()),
+        }
+    }
+}
+
+impl Actor {
+    fn author(&self) -> &str {
+        match self {
+            Self::Client(caller) | Self::CertificateOwner(caller, _) => caller.author(),
+            Self::Approver { proposer, .. } => proposer,
+            Self::Contender(author) | Self::Node(author) => author,
+        }
+    }
+}
+
+impl NodeContext {
+    /// Checks a change of keys, proposes it and returns its result.
+    pub(crate) async fn write(
+        self: &Arc<Self>,
+        mut write: Write,
+        deadline: Instant,
+    ) -> Result<Reply, Failure> {
+        let is_own =
+            write.request.is_none() && matches!(write.actor, Actor::Contender(_) | Actor::Node(_));
+        let own = is_own.then(|| self.session.request());
+        write.request = write.request.or(own.as_ref().map(|own| own.id().into()));
+        values::check_json(&write.change)?;
+        self.admit(&write, deadline).await?;
+        match write.needs_review(self) {
+            true => Box::pin(self.write_reviewed(write, deadline)).await,
+            false => self.submit_command(write.into_command(), deadline).await,
+        }
+    }
+
+    /// Checks what does not depend on the result of a write.
+    pub(crate) async fn admit(&self, write: &Write, deadline: Instant) -> Result<(), Failure> {
+        let check = |state: &State| -> Result<(), Failure> {
+            write.check_access(state)?;
+            Ok(values::check_secrets(state, &write.change)?)
+        };
+        if self.read(check).is_ok() {
+            return Ok(());
+        }
+        self.barrier(deadline).await?;
+        self.read(check)
+    }
+
+    /// Returns the rules and schemas that a write would break, without proposing it. A client needs only the right to read its
+    /// keys, so that it can preview what it proposes.
+    pub(crate) async fn preview(
+        self: &Arc<Self>,
+        write: Write,
+        deadline: Instant,
+    ) -> Result<Vec<String>, Failure> {
+        self.barrier(deadline).await?;
+        if let Actor::Client(caller) = &write.actor {
+            let permit = caller.permit_now(self);
+            for step in write.change.steps() {
+                match step {
+                    Step::Put(put) => permit.read(&KeyRange::single(
+                        &Key::new(put.key.clone()).map_err(status::invalid)?,
+                    ))?,
+                    Step::Delete(range) | Step::Compare(range) => permit.read(&range)?,
+                }
+            }
+        }
+        let context = Arc::clone(self);
+        let problems = tokio::task::spawn_blocking(move || review::objections(&context, &write));
+        problems.await.map_err(|_| status::closing())?
+    }
+
+    async fn write_reviewed(
+        self: &Arc<Self>,
+        write: Write,
+        deadline: Instant,
+    ) -> Result<Reply, Failure> {
+        let write = Arc::new(write);
+        let mut pause = BACKOFF.pauses();
+        let mut is_fresh = false;
+        loop {
+            let has_guards = self.read(State::cluster_version) >= cluster_version::GUARDS;
+            if !has_guards && !is_fresh {
+                self.barrier(deadline).await?;
+                is_fresh = true;
+            }
+            let (context, reviewed) = (Arc::clone(self), Arc::clone(&write));
+            let verdict = tokio::task::spawn_blocking(move || review::review(&context, &reviewed));
+            let Verdict {
+                guard,
+                spares,
+                note,
+            } = match verdict.await.map_err(|_| status::closing())? {
+                Ok(verdict) => verdict,
+                Err(failure) if is_fresh => return Err(failure),
+                Err(_) => {
+                    self.barrier(deadline).await?;
+                    is_fresh = true;
+                    continue;
+                }
+            };
+            if spares && !has_guards {
+                let what = "a deletion that leaves out the records of Holdfast in its range";
+                cluster_version::require(self, cluster_version::GUARDS, what, deadline).await?;
+            }
+            let command = log::v1::Command {
+                guard: (has_guards || spares).then(|| guard.into()),
+                note,
+                ..Write::clone(&write).into_command()
+            };
+            match self.submit_command(command, deadline).await {
+                Err(Failure::Refused(refusal))
+                    if refusal.reason == holdfast_core::Reason::Outdated => {}
+                result => return result,
+            }
+            let pause = pause().mul_f64(rand::random());
+            if Instant::now() + pause >= deadline {
+                return Err(kept_changing().into());
+            }
+            tokio::time::sleep(pause).await;
+            self.barrier(deadline).await?;
+            is_fresh = true;
+        }
+    }
+}
+
+fn kept_changing() -> Status {
+    Reason::NotPossible.status(
+        "related keys kept changing while the request was checked; nothing was changed, retry it",
+    )
+}
+
+/// Spreads the requests that conflict.
+const BACKOFF: Backoff = Backoff::from_millis(2, 200);

@@ -1,0 +1,239 @@
+//! Rollouts: which writes may change their records and staged values, and when one must not continue.
+
+mod decision;
+pub(crate) mod task;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use holdfast_core::{
+    Entry, State,
+    access::{Capability, Target},
+};
+use holdfast_model::{
+    finding::Severity,
+    record::{Record, Violation, require},
+    rollout::{Rollout, RolloutState, Transition},
+};
+use holdfast_proto::{Key, KeyRange, Timestamp, ValueKind};
+
+use super::{invalid_record, is_recent, proposals, quoted, text};
+use crate::{
+    admission::{
+        Actor, Failure, records,
+        review::{Review, broken},
+    },
+    context::findings::{Finding, Visibility},
+};
+
+/// The running and paused rollouts, without invalid ones.
+fn active(state: &State) -> impl Iterator<Item = (Rollout, &Arc<Entry>)> {
+    let records = state.range(&KeyRange::prefix(Rollout::PREFIX));
+    records.filter_map(|(key, entry)| Some((active_at(state, key)?, entry)))
+}
+
+fn active_at(state: &State, key: &Key) -> Option<Rollout> {
+    let rollout = Rollout::stored_at(key, text(state.get(key.as_bytes())?));
+    rollout.ok().filter(|rollout| rollout.state.is_active())
+}
+
+/// The stored keys that belong to active rollouts, besides their records.
+pub(crate) fn staged_keys(state: &State) -> impl Iterator<Item = String> {
+    let all = active(state).flat_map(|(rollout, _)| keys_of(&rollout));
+    all.filter(|key| state.get(key.as_bytes()).is_some())
+}
+
+fn keys_of(rollout: &Rollout) -> Vec<String> {
+    rollout
+        .staged_keys()
+        .chain([rollout.instances_key()])
+        .collect()
+}
+
+/// The staged values under a prefix that belong to no active rollout. Earlier releases restored them in rollbacks.
+fn leftovers(state: &State, prefix: &str) -> Vec<Key> {
+    let owned: BTreeSet<String> = staged_keys(state).collect();
+    let keys = state
+        .range(&KeyRange::prefix(prefix.to_owned()))
+        .map(|(key, _)| key);
+    let staged = keys.filter(|key| Record::possible_at(key.as_bytes()) == Some(Record::Staged));
+    staged
+        .filter(|key| !owned.contains(&key.to_string()))
+        .cloned()
+        .collect()
+}
+
+/// Allows only legal transitions of records, and changes of staged values only together with them.
+pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
+    let mut explained = BTreeSet::new();
+    for key in review.records(Record::Rollout) {
+        explained.extend(check_transition(review, key).map_err(broken(key))?);
+    }
+    for key in review.records(Record::Staged) {
+        if !explained.contains(&key.to_string()) {
+            check_leftover(review, key).map_err(broken(key))?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns the staged values that the transition may change.
+fn check_transition(review: &mut Review<'_>, key: &Key) -> Result<Vec<String>, Violation> {
+    let (state, before) = (review.after, active_at(review.before, key));
+    let Some(entry) = state
+        .get(key.as_bytes())
+        .filter(|_| records::kind(state, key).is_some())
+    else {
+        require(before.is_none(), || {
+            "this rollout is active; revert it first".to_owned()
+        })?;
+        return Ok(Vec::new());
+    };
+    let rollout = Rollout::stored_at(key, text(entry))?;
+    match rollout.transition(before.as_ref())? {
+        Transition::Start => check_start(review, &rollout, entry).map(|()| rollout.staged_keys().collect()),
+        Transition::Pause => Ok(Vec::new()),
+        Transition::Step | Transition::Finish if !matches!(review.actor, Actor::Node(_)) => {
+            Err(Violation("only the leader advances a rollout; use `kvctl rollout pause`, `resume` or `revert`".to_owned()))
+        }
+        Transition::Step => Ok(vec![rollout.instances_key()]),
+        Transition::Finish | Transition::Revert => {
+            let keys = keys_of(&rollout);
+            require(keys.iter().all(|key| state.get(key.as_bytes()).is_none()), || {
+                "the new values of a rollout end together with it; use `kvctl rollout revert`".to_owned()
+            })?;
+            Ok(keys)
+        }
+    }
+}
+
+fn check_start(
+    review: &mut Review<'_>,
+    rollout: &Rollout,
+    record: &Entry,
+) -> Result<(), Violation> {
+    let state = review.after;
+    // Every record whose prefix can overlap this one.
+    let folder = format!(
+        "{}{}",
+        Rollout::PREFIX,
+        rollout.prefix.trim_end_matches('/')
+    );
+    let shorter = (Rollout::PREFIX.len()..folder.len())
+        .flat_map(|end| Key::copied(&folder.as_bytes()[..end]));
+    for key in shorter.chain(holdfast_model::rollout::record_key("")) {
+        review.rely_on(KeyRange::single(&key));
+    }
+    review.rely_on(KeyRange::prefix(folder));
+    if let Some((other, _)) =
+        active(state).find(|(other, _)| other != rollout && other.overlaps(rollout))
+    {
+        let why = format!(
+            "a rollout for {} is {}; wait for it or revert it first",
+            other.prefix,
+            other.state.as_str()
+        );
+        return Err(Violation(why));
+    }
+    let is_sealed = |entry: &Arc<Entry>| entry.value.kind() == ValueKind::Sealed;
+    for (key, staged) in rollout.keys.keys().zip(rollout.staged_keys()) {
+        let is_new =
+            |entry: &Arc<Entry>| entry.meta.revision == record.meta.revision && !is_sealed(entry);
+        require(state.get(staged.as_bytes()).is_some_and(is_new), || {
+            format!("the new value of {key} is missing")
+        })?;
+        require(!state.get(key.as_bytes()).is_some_and(is_sealed), || {
+            format!("{key} is a secret")
+        })?;
+        require(
+            Record::possible_at(key.as_bytes()).is_none()
+                || records::kind(state, &Key::new(key.clone())?).is_none(),
+            || format!("{key} is a record of Holdfast"),
+        )?;
+    }
+    let instances = Key::new(rollout.instances_key())?;
+    let stale = state.get(instances.as_bytes()).map(|_| instances);
+    if let Some(key) = stale.or(leftovers(state, &rollout.prefix).pop()) {
+        return Err(Violation(format!(
+            "{key} is left from an earlier rollout; delete it first"
+        )));
+    }
+    obstacle(state, rollout).map_or(Ok(()), |why| Err(Violation(why)))
+}
+
+/// A staged value changes without its rollout only if it belongs to none, and is deleted.
+fn check_leftover(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
+    require(review.after.get(key.as_bytes()).is_none(), || {
+        "the role `rollout` is reserved for rollouts; use `kvctl rollout start`, or another role"
+            .to_owned()
+    })?;
+    require(
+        staged_keys(review.before).all(|staged| staged.as_bytes() != key.as_bytes()),
+        || "it belongs to an active rollout; use `kvctl rollout revert`".to_owned(),
+    )?;
+    let may_delete = match review.actor {
+        Actor::Client(caller) => caller.permit(review.before).delete(&KeyRange::single(key)),
+        _ => Ok(()),
+    };
+    may_delete.map_err(|denied| Violation(denied.message().to_owned()))
+}
+
+/// Why the new values must not be used any longer: a key has changed, or their author may not change it.
+fn obstacle(state: &State, rollout: &Rollout) -> Option<String> {
+    let mut proposal = None;
+    let mut keys = rollout.keys.iter().zip(rollout.staged_keys());
+    keys.find_map(|((key, before), staged)| {
+        let present = state.get(key.as_bytes());
+        if present.map_or(0, |entry| entry.meta.revision.get()) != *before {
+            return Some(format!("{key} was changed by someone else meanwhile"));
+        }
+        let Some(staged) = state.get(staged.as_bytes()) else {
+            return Some(format!("the new value of {key} was deleted"));
+        };
+        let author = &staged.meta.author;
+        let rights = state.access().rights(author);
+        if rights.allow(Capability::Write, Target::Key(key.as_bytes())) {
+            return None;
+        }
+        match proposal.get_or_insert_with(|| proposals::applied_at(state, staged.meta.revision)) {
+            Some(change) if proposals::is_still_allowed(state, change, author, key) => None,
+            Some(_) => Some(format!(
+                "the proposer or the approver of {key} has lost the right to it"
+            )),
+            None => Some(format!("{author} may not write {key}")),
+        }
+    })
+}
+
+pub(super) fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Finding> {
+    let all = state.range(&KeyRange::prefix(Rollout::PREFIX));
+    let records = all.filter(|(key, _)| records::kind(state, key) == Some(Record::Rollout));
+    records.filter_map(move |(key, entry)| {
+        let rollout = match Rollout::stored_at(key, text(entry)) {
+            Ok(rollout) if rollout.state == RolloutState::Reverted && is_recent(entry, now) => {
+                rollout
+            }
+            Ok(_) => return None,
+            Err(why) => return Some(invalid_record(key, &why)),
+        };
+        let severity = match entry.meta.author.starts_with("node/") {
+            true => Severity::Warning,
+            false => Severity::Notice,
+        };
+        let description = format!(
+            "the rollout for {} was reverted: {}",
+            rollout.prefix, rollout.reason
+        );
+        let solution = format!(
+            "kvctl rollout status {} # then start a corrected one",
+            quoted(&rollout.prefix)
+        );
+        let finding = Finding::new(
+            "rollout-reverted",
+            severity,
+            &rollout.prefix,
+            description,
+            solution,
+        );
+        Some(finding.visible_to(Visibility::Prefix(rollout.prefix.into())))
+    })
+}

@@ -1,0 +1,319 @@
+//! What happens next in a rollout. A pure function of the reports of the services.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::{Report, State};
+use holdfast_model::rollout::{HEALTH_ITEM, Rollout, RolloutState, UNCHECKED};
+use holdfast_proto::{KeyRange, limits, v1::FleetState};
+
+/// The next step of the leader.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    Wait,
+    /// These instances use the new values from now on, which is the step of this number.
+    Begin(usize, Vec<String>),
+    /// Those of the present step work with them, so its waiting time begins.
+    Working,
+    /// All instances use them.
+    Finish,
+    /// None uses them, for this reason.
+    Revert(String),
+}
+
+/// The service instances under the prefix of a rollout, by name.
+#[derive(Debug, Default)]
+pub(super) struct Instances {
+    all: BTreeMap<String, Instance>,
+    /// The number of new values that the keys of an instance's node or roles override.
+    overridden: BTreeMap<String, usize>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Instance {
+    /// It uses the latest values.
+    Works,
+    /// It does not use the latest values yet, for this reason if it says so.
+    Pending(String),
+    /// It uses them, but no health check that began after that has ended.
+    Unchecked,
+    /// It has a problem with them.
+    Fails(String),
+    /// It has not reported for some time.
+    Silent,
+}
+
+impl Instances {
+    pub(super) fn of(state: &State, rollout: &Rollout, now_ms: u64) -> Self {
+        let selected = KeyRange::prefix(rollout.instances_key());
+        let selected_at = state.last_change(&selected);
+        let (mut instances, mut overridden) = (BTreeMap::new(), BTreeMap::new());
+        for (key, stored) in state.fleet().reports(rollout.prefix.as_bytes()) {
+            let mut items = stored.report.items().iter();
+            let takes_part = items.any(|item| item.name == Rollout::ITEM);
+            if key.prefix[..] != *rollout.prefix.as_bytes() || !takes_part {
+                continue;
+            }
+            let silent_ms = now_ms.saturating_sub(stored.received_at.as_millis());
+            let instance = match silent_ms > SILENT_MS {
+                true => Instance::Silent,
+                false => Instance::of(&stored.report, selected_at),
+            };
+            let layers: Vec<String> = stored.report.layers().collect();
+            let is_overridden = |key: &&String| {
+                layers
+                    .iter()
+                    .any(|layer| state.get(format!("{key}@{layer}").as_bytes()).is_some())
+            };
+            overridden.insert(
+                key.instance.to_string(),
+                rollout.keys.keys().filter(is_overridden).count(),
+            );
+            let known = instances.entry(key.instance.to_string());
+            let known = known.or_insert(Instance::Works);
+            // An agent reports each of its sets of files.
+            if *known == Instance::Works || matches!(instance, Instance::Fails(_)) {
+                *known = instance;
+            }
+        }
+        Self {
+            all: instances,
+            overridden,
+        }
+    }
+
+    fn running(&self) -> impl Iterator<Item = &String> {
+        let running = self.all.iter().filter(|(_, one)| **one != Instance::Silent);
+        running.map(|(name, _)| name)
+    }
+}
+
+impl Instance {
+    fn of(report: &Report, selected_at: u64) -> Self {
+        if report.state() == FleetState::Rejected && report.offered() >= selected_at {
+            return Self::Fails(format!("rejected the new values: {}", report.detail()));
+        }
+        if report.revision() < selected_at {
+            return Self::Pending(report.detail().to_owned());
+        }
+        let mut items = report.items().iter();
+        match items.clone().find(|item| item.failed) {
+            Some(item) => Self::Fails(format!("{}: {}", item.name, item.result)),
+            None if items.any(|item| item.name == HEALTH_ITEM && item.result == UNCHECKED) => {
+                Self::Unchecked
+            }
+            None => Self::Works,
+        }
+    }
+}
+
+pub(super) fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Decision {
+    let waited_ms = now_ms.saturating_sub(rollout.step_began_ms);
+    let mut is_pending = false;
+    for name in &rollout.instances {
+        match instances.all.get(name) {
+            Some(Instance::Works) => {}
+            Some(Instance::Fails(why)) => return Decision::Revert(format!("{name} {why}")),
+            Some(Instance::Pending(_)) if waited_ms <= rollout.wait_ms.max(MIN_PATIENCE_MS) => {
+                is_pending = true;
+            }
+            Some(Instance::Pending(why)) => {
+                let separator = if why.is_empty() { "" } else { ": " };
+                return Decision::Revert(format!(
+                    "{name} does not use the new values{separator}{why}"
+                ));
+            }
+            Some(Instance::Unchecked)
+                if waited_ms <= rollout.wait_ms.saturating_add(HEALTH_TIMEOUT_MS) =>
+            {
+                is_pending = true
+            }
+            Some(Instance::Unchecked) => {
+                return Decision::Revert(format!(
+                    "{name} has not checked its health with the new values"
+                ));
+            }
+            Some(Instance::Silent) | None => {
+                return Decision::Revert(format!("{name} no longer reports"));
+            }
+        }
+    }
+    let is_first = rollout.step == 0;
+    if rollout.state != RolloutState::Running || is_pending {
+        return Decision::Wait;
+    }
+    match rollout.working_since_ms {
+        _ if is_first => {}
+        0 => return Decision::Working,
+        since_ms if now_ms.saturating_sub(since_ms) < rollout.wait_ms => return Decision::Wait,
+        _ => {}
+    }
+    let running = instances.running().count();
+    if running == 0 {
+        return Decision::Revert(format!(
+            "no running service reports on {}, or none supports rollouts",
+            rollout.prefix
+        ));
+    }
+    // Steps that would add no instance are left out.
+    let mut steps = rollout.steps.iter().enumerate().skip(rollout.step);
+    let next_step = steps.find(|(_, step)| step.count(running) > rollout.instances.len());
+    let Some((index, step)) = next_step else {
+        return Decision::Finish;
+    };
+    let mut next = rollout.instances.clone();
+    let mut others: Vec<_> = instances
+        .running()
+        .filter(|name| !next.contains(name))
+        .collect();
+    // Those with another problem, or with values of their own, tell less about the new values, so they come last.
+    others.sort_by_key(|name| {
+        (
+            matches!(instances.all.get(*name), Some(Instance::Fails(_))),
+            instances.overridden.get(*name),
+        )
+    });
+    let missing = step.count(running).saturating_sub(next.len());
+    let added: Vec<String> = others.into_iter().take(missing).cloned().collect();
+    next.extend(added);
+    Decision::Begin(index + 1, next)
+}
+
+/// Reports are repeated every minute.
+const SILENT_MS: u64 = limits::FLEET_REPEAT_MS * 3 / 2;
+/// For services that reveal secrets or run hooks before they report.
+const MIN_PATIENCE_MS: u64 = 60_000;
+/// Services choose the interval of their checks.
+const HEALTH_TIMEOUT_MS: u64 = 15 * 60_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn rollout(step: usize, instances: &[&str]) -> Rollout {
+        let record = serde_json::json!({
+            "prefix": "shop/",
+            "steps": ["1", "50%", "100%"],
+            "wait_ms": 1000,
+            "state": "running",
+            "step": step,
+            "instances": instances,
+            "step_began_ms": 10_000,
+            "working_since_ms": 10_000,
+            "keys": { "shop/a": 3 },
+        });
+        Rollout::from_json(&record.to_string()).unwrap()
+    }
+
+    fn instances(all: &[(&str, Instance)]) -> Instances {
+        let all = all
+            .iter()
+            .map(|(name, one)| ((*name).to_owned(), one.clone()));
+        Instances {
+            all: all.collect(),
+            ..Instances::default()
+        }
+    }
+
+    fn begin(step: usize, names: &[&str]) -> Decision {
+        Decision::Begin(step, names.iter().map(|name| (*name).to_owned()).collect())
+    }
+
+    #[test]
+    fn steps_include_more_instances_until_all_have_worked_for_long_enough() {
+        let all = ["a", "b", "c", "d"].map(|name| (name, Instance::Works));
+        let all = instances(&all);
+        assert_eq!(next(&rollout(0, &[]), &all, 10_000), begin(1, &["a"]));
+        assert_eq!(next(&rollout(1, &["a"]), &all, 10_999), Decision::Wait);
+        assert_eq!(
+            next(&rollout(1, &["a"]), &all, 11_000),
+            begin(2, &["a", "b"])
+        );
+        assert_eq!(
+            next(&rollout(2, &["a", "b"]), &all, 11_000),
+            begin(3, &["a", "b", "c", "d"])
+        );
+        assert_eq!(
+            next(&rollout(3, &["a", "b", "c", "d"]), &all, 11_000),
+            Decision::Finish
+        );
+    }
+
+    #[test]
+    fn steps_that_add_no_instance_are_left_out() {
+        let two = instances(&[("a", Instance::Works), ("b", Instance::Works)]);
+        assert_eq!(
+            next(&rollout(1, &["a"]), &two, 11_000),
+            begin(3, &["a", "b"])
+        );
+        let one = instances(&[("a", Instance::Works)]);
+        assert_eq!(next(&rollout(1, &["a"]), &one, 11_000), Decision::Finish);
+    }
+
+    #[test]
+    fn a_problem_of_a_selected_instance_reverts_also_while_paused() {
+        let problems = [
+            Instance::Fails("rejected the new values: port: expected u16".to_owned()),
+            Instance::Silent,
+        ];
+        for problem in problems {
+            let all = instances(&[("a", problem.clone()), ("b", Instance::Works)]);
+            let mut affected = rollout(1, &["a"]);
+            affected.state = RolloutState::Paused;
+            let decision = next(&affected, &all, 10_001);
+            assert!(
+                matches!(&decision, Decision::Revert(why) if why.starts_with("a ")),
+                "{decision:?}"
+            );
+            // Others have the previous values, so their problems have other causes.
+            assert_eq!(next(&rollout(1, &["b"]), &all, 10_001), Decision::Wait);
+        }
+        let gone = instances(&[("b", Instance::Works)]);
+        assert!(matches!(
+            next(&rollout(1, &["a"]), &gone, 10_001),
+            Decision::Revert(_)
+        ));
+    }
+
+    #[test]
+    fn an_instance_has_a_minute_to_use_the_new_values() {
+        let all = instances(&[
+            ("a", Instance::Pending(String::new())),
+            ("b", Instance::Works),
+        ]);
+        let waiting = rollout(1, &["a"]);
+        assert_eq!(
+            next(&waiting, &all, 10_000 + MIN_PATIENCE_MS),
+            Decision::Wait
+        );
+        let late = next(&waiting, &all, 10_001 + MIN_PATIENCE_MS);
+        assert!(matches!(late, Decision::Revert(_)));
+    }
+
+    #[test]
+    fn the_waiting_time_begins_when_the_instances_have_checked_their_health() {
+        let mut begun = rollout(1, &["a"]);
+        begun.working_since_ms = 0;
+        let unchecked = instances(&[("a", Instance::Unchecked)]);
+        assert_eq!(next(&begun, &unchecked, 100_000), Decision::Wait);
+        assert!(matches!(
+            next(&begun, &unchecked, 20_000 + HEALTH_TIMEOUT_MS),
+            Decision::Revert(_)
+        ));
+        let works = instances(&[("a", Instance::Works)]);
+        assert_eq!(next(&begun, &works, 100_000), Decision::Working);
+        begun.working_since_ms = 100_000;
+        assert_eq!(next(&begun, &works, 100_999), Decision::Wait);
+        assert_eq!(next(&begun, &works, 101_000), Decision::Finish);
+    }
+
+    #[test]
+    fn a_rollout_without_services_ends_at_once() {
+        let silent = instances(&[("a", Instance::Silent)]);
+        for none in [instances(&[]), silent] {
+            assert!(matches!(
+                next(&rollout(0, &[]), &none, 10_000),
+                Decision::Revert(_)
+            ));
+        }
+    }
+}

@@ -1,0 +1,194 @@
+//! Schemas: who may publish and read them, and what follows if a write violates one.
+
+mod index;
+mod problems;
+
+use holdfast_core::{
+    State,
+    access::{Capability, Rights, Target},
+};
+use holdfast_model::{
+    record::{Record, Violation, require},
+    schema::ConfigSchema,
+};
+use holdfast_proto::{Key, KeyRange, limits};
+use tonic::Status;
+
+use self::problems::Problem;
+use super::{invalid_record, proposals, text};
+use crate::{
+    admission::{
+        Failure, Write, records,
+        review::{Review, broken},
+    },
+    context::{NodeContext, findings::Finding},
+    status::Reason,
+};
+
+pub(crate) use self::index::{Published, Schemas};
+
+/// Checks the schemas that a write stores.
+pub(crate) fn review_records(review: &Review<'_>) -> Result<(), Failure> {
+    for key in review.records(Record::Schema) {
+        let stored = review.after.get(key.as_bytes());
+        if let Some(entry) = stored.filter(|_| records::kind(review.after, key).is_some()) {
+            let checker = index::prepare(key, text(entry)).map_err(broken(key))?;
+            check_publisher(review.after, &entry.meta.author, key, checker.schema())
+                .map_err(broken(key))?;
+        }
+    }
+    Ok(())
+}
+
+/// A schema has an effect while its author may publish it, or a service that reports it may.
+fn check_author(state: &State, key: &Key, schema: &ConfigSchema) -> Result<(), Violation> {
+    let Some(entry) = state.get(key.as_bytes()) else {
+        return Ok(());
+    };
+    check_publisher(state, &entry.meta.author, key, schema).or_else(|why| {
+        let mut users = users(state, key, schema);
+        users
+            .any(|identity| check_publisher(state, identity, key, schema).is_ok())
+            .then_some(())
+            .ok_or(why)
+    })
+}
+
+/// The identities of the instances that report a schema.
+fn users<'a>(
+    state: &'a State,
+    key: &'a Key,
+    schema: &'a ConfigSchema,
+) -> impl Iterator<Item = &'a str> {
+    let reports = state.fleet().reports(schema.prefix.as_bytes());
+    let using = reports.filter(|(_, stored)| {
+        stored
+            .report
+            .items()
+            .iter()
+            .any(|item| item.name.as_bytes() == key.as_bytes())
+    });
+    using.map(|(reporter, _)| &*reporter.identity)
+}
+
+/// A key names a prefix only if that is a folder. `schemas/shop/1` is also the key of a service `shop` for the whole
+/// store, and `schemas/shop/web/1` that of the prefix `shop`, which includes `shopping/`. These need more than the right to
+/// write the key.
+fn check_publisher(
+    state: &State,
+    identity: &str,
+    key: &Key,
+    schema: &ConfigSchema,
+) -> Result<(), Violation> {
+    let rights = state.access().rights(identity);
+    let is_approved = || {
+        let change = state
+            .get(key.as_bytes())
+            .and_then(|entry| proposals::applied_at(state, entry.meta.revision));
+        change.is_some_and(|change| {
+            proposals::is_still_allowed(state, &change, identity, &key.to_string())
+        })
+    };
+    require(
+        rights.allow(Capability::Write, Target::Key(key.as_bytes())) || is_approved(),
+        || format!("{identity} may not write {key}"),
+    )?;
+    let (prefix, folder) = (
+        &schema.prefix,
+        format!("{}{}", ConfigSchema::PREFIX, schema.prefix),
+    );
+    let may = |capability, prefix: &str| {
+        rights.allow(
+            capability,
+            Target::Range(&KeyRange::prefix(prefix.to_owned())),
+        )
+    };
+    let is_named = prefix.ends_with('/')
+        || may(Capability::Write, &folder)
+        || (!prefix.is_empty() && may(Capability::List, prefix));
+    require(is_named, || {
+        format!(
+            "a schema for the prefix {prefix:?} needs the right write:{folder}, which {identity} does not have"
+        )
+    })
+}
+
+/// Whether the schemas in a range may be read because of the right to read their configuration, and no rule denies it.
+/// This does not extend to other keys in the range.
+pub(crate) fn may_read(
+    state: &State,
+    rights: &Rights,
+    capability: Capability,
+    range: &KeyRange,
+) -> bool {
+    let start = range.start();
+    if !start.starts_with(ConfigSchema::PREFIX.as_bytes())
+        || !matches!(capability, Capability::List | Capability::Read)
+    {
+        return false;
+    }
+    // A later page begins within its folder.
+    let mut folders = (ConfigSchema::PREFIX.len()..=start.len())
+        .rev()
+        .map(|end| start.slice(..end));
+    let Some(folder) = folders.find(|folder| range.is_within(&KeyRange::prefix(folder.clone())))
+    else {
+        return false;
+    };
+    let keys = KeyRange::prefix(folder.slice(ConfigSchema::PREFIX.len()..));
+    let is_denied = [capability, Capability::List]
+        .into_iter()
+        .any(|capability| {
+            let decision = rights.decide(capability, Target::Range(range));
+            !decision.allowed && decision.by.is_some()
+        });
+    let is_own_key = range.as_single().is_some()
+        && state
+            .range(range)
+            .any(|(key, _)| records::kind(state, key).is_none());
+    !is_denied && !is_own_key && rights.allow(capability, Target::Range(&keys))
+}
+
+/// Refuses a write with problems, unless it ignores schemas. Returns its note, which then says so.
+pub(crate) fn judge(problems: &[Problem], write: &Write) -> Result<String, Status> {
+    let Some(first) = problems.first() else {
+        return Ok(write.note.clone());
+    };
+    if write.ignores_schemas {
+        let separator = if write.note.is_empty() { "" } else { "; " };
+        let addition = format!("{separator}{FORCED} {}", first.service);
+        let end = write
+            .note
+            .floor_char_boundary(limits::NOTE_BYTES.saturating_sub(addition.len()));
+        return Ok(format!("{}{addition}", &write.note[..end]));
+    }
+    let shown: Vec<String> = problems
+        .iter()
+        .take(MAX_SHOWN)
+        .map(ToString::to_string)
+        .collect();
+    let more = match problems.len() - shown.len() {
+        0 => String::new(),
+        more => format!("; and {more} more"),
+    };
+    Err(Reason::Schema.status(format!(
+        "{}{more}; correct the values, or use `kvctl` with --force to write them anyway",
+        shown.join("; ")
+    )))
+}
+
+pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
+    let (state, published) = context.schemas.current(context.replica.store());
+    let invalid = published.all().filter_map(|(key, prepared)| {
+        let checked = prepared
+            .clone()
+            .and_then(|checker| check_author(&state, key, checker.schema()));
+        Some(invalid_record(key, &checked.err()?))
+    });
+    invalid.collect()
+}
+
+/// Begins the note of a write that ignored a schema.
+pub(super) const FORCED: &str = "forced, against the schema of";
+/// More problems are only counted.
+const MAX_SHOWN: usize = 5;

@@ -1,0 +1,193 @@
+//! Finds what services would refuse after a write and accept before it. A write that repairs one of two problems is
+//! therefore possible.
+
+use std::{collections::BTreeSet, fmt};
+
+use holdfast_core::State;
+use holdfast_model::{
+    layer::Selector,
+    record::Record,
+    rollout,
+    schema::{ConfigSchema, SchemaChecker, SchemaProblem},
+};
+use holdfast_proto::{Key, KeyRange, Timestamp, limits};
+
+use super::{Published, check_author, users};
+use crate::admission::{Actor, records, review::Review};
+
+/// A value that a service does not accept.
+pub(crate) struct Problem {
+    /// Its name and version.
+    pub(super) service: String,
+    prefix: String,
+    problem: SchemaProblem,
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let separator = if self.problem.field.is_empty() && !self.prefix.is_empty() {
+            ": "
+        } else {
+            ""
+        };
+        write!(
+            f,
+            "{}{separator}{} ({})",
+            self.prefix, self.problem, self.service
+        )
+    }
+}
+
+impl Published {
+    /// The problems that a write causes for the services in use.
+    pub(crate) fn problems(&self, review: &mut Review<'_>) -> Vec<Problem> {
+        let changed: Vec<&str> = review
+            .changed
+            .iter()
+            .filter(|key| is_checked(review, key))
+            .filter_map(Key::as_str)
+            .collect();
+        let mut found = Vec::new();
+        for (key, checker) in self.valid() {
+            let schema = checker.schema();
+            let names: Vec<&str> = changed
+                .iter()
+                .filter_map(|key| key.strip_prefix(&schema.prefix))
+                .collect();
+            if names.is_empty() {
+                continue;
+            }
+            review.rely_on(KeyRange::prefix(format!(
+                "{}{}",
+                ConfigSchema::PREFIX,
+                schema.prefix
+            )));
+            if check_author(review.before, key, schema).is_err()
+                || !self.is_in_use(review.before, key, schema, review.now)
+            {
+                continue;
+            }
+            let key_bytes: usize = names
+                .iter()
+                .map(|name| schema.prefix.len() + name.len())
+                .sum();
+            match key_bytes > MAX_GUARDED_KEY_BYTES {
+                true => review.rely_on(KeyRange::prefix(schema.prefix.clone())),
+                false => names
+                    .iter()
+                    .for_each(|name| rely_on_group(review, checker, name)),
+            }
+            found.extend(
+                caused(review, checker, &names)
+                    .into_iter()
+                    .map(|problem| Problem {
+                        service: format!("{} {}", schema.service, schema.version),
+                        prefix: schema.prefix.clone(),
+                        problem,
+                    }),
+            );
+        }
+        found
+    }
+
+    /// Whether a service with this schema may still run: an instance has reported it, or it is the newest one of its
+    /// service.
+    fn is_in_use(&self, state: &State, key: &Key, schema: &ConfigSchema, now: Timestamp) -> bool {
+        if users(state, key, schema).next().is_some() {
+            return true;
+        }
+        let written = |key: &Key| {
+            state
+                .get(key.as_bytes())
+                .map(|entry| (entry.meta.revision, entry.meta.at))
+        };
+        let is_old =
+            written(key).is_none_or(|(_, at)| now.millis_since(at) > limits::FLEET_KEPT_MS);
+        let is_replaced = self.valid().any(|(other_key, other)| {
+            let other = other.schema();
+            (&other.prefix, &other.service) == (&schema.prefix, &schema.service)
+                && written(other_key) > written(key)
+        });
+        !(is_replaced || (schema.reported && is_old))
+    }
+}
+
+/// Whether the change of a key is one of a configuration. A revert and the release of a lock must always be possible.
+fn is_checked(review: &Review<'_>, key: &Key) -> bool {
+    let is_put = review.after.get(key.as_bytes()).is_some();
+    let was_leased = review
+        .before
+        .get(key.as_bytes())
+        .is_some_and(|entry| entry.meta.lease.is_some());
+    match (rollout::unstaged(key.as_bytes()), review.actor) {
+        (Some(_), actor) => is_put && !matches!(actor, Actor::Node(_)),
+        (None, Actor::Contender(_)) if was_leased && !is_put => false,
+        (None, _) => !is_record(review.before, key) && !is_record(review.after, key),
+    }
+}
+
+/// A schema for the whole store does not describe the records in it.
+fn is_record(state: &State, key: &Key) -> bool {
+    records::kind(state, key).is_some_and(|kind| kind != Record::Staged)
+}
+
+/// Relies on the keys that a rule can relate to this one, so that writes of unrelated fields do not conflict.
+fn rely_on_group(review: &mut Review<'_>, checker: &SchemaChecker, name: &str) {
+    let prefix = &checker.schema().prefix;
+    let group = checker.group(name.split('@').next().unwrap_or(name));
+    if group.is_empty() {
+        return review.rely_on(KeyRange::prefix(prefix.clone()));
+    }
+    review.rely_on(KeyRange::prefix(format!("{prefix}{group}/")));
+    // A value of a group, in any layer, clashes with the keys below it.
+    for group in group
+        .match_indices('/')
+        .map(|(end, _)| &group[..end])
+        .chain([group])
+    {
+        review.rely_on(KeyRange::prefix(format!("{prefix}{group}@")));
+        if let Ok(key) = Key::new(format!("{prefix}{group}"))
+            && group != name
+        {
+            review.rely_on(KeyRange::single(&key));
+        }
+    }
+}
+
+fn caused(review: &Review<'_>, checker: &SchemaChecker, names: &[&str]) -> BTreeSet<SchemaProblem> {
+    let range = KeyRange::prefix(checker.schema().prefix.clone());
+    let mut caused = BTreeSet::new();
+    for place in Selector::named_by(names.iter().copied()) {
+        let check = |state: &State| {
+            checker.check(
+                &place,
+                state
+                    .range(&range)
+                    .filter(|(key, _)| !is_record(state, key))
+                    .map(|(key, entry)| (key, &entry.value)),
+            )
+        };
+        let problems = check(review.after);
+        let before = match problems.is_empty() {
+            true => continue,
+            false => check(review.before),
+        };
+        for mut problem in problems
+            .into_iter()
+            .filter(|problem| !before.contains(problem))
+        {
+            // The caller may not be allowed to read the other values.
+            if !names
+                .iter()
+                .any(|name| name.split('@').next() == Some(&problem.field))
+            {
+                problem.found = None;
+            }
+            caused.insert(problem);
+        }
+    }
+    caused
+}
+
+/// A larger write relies on its whole configuration, which keeps its guard small.
+const MAX_GUARDED_KEY_BYTES: usize = 32 * 1024;

@@ -1,0 +1,46 @@
+//! The cluster version: the newest commands that every member can apply. It never decreases.
+
+use holdfast_proto::NodeId;
+
+use crate::{
+    State,
+    reply::{Reason, Refusal},
+};
+
+/// Increases with each command, record or limit that older programs cannot handle. It may be used only from that
+/// [cluster version](State::cluster_version) on.
+///
+/// | version | adds |
+/// |---|---|
+/// | 1 | [`Body::AuthorityWanted`](crate::Body::AuthorityWanted) without a member |
+/// | 2 | the stored version, [guards](crate::Guard), compaction only for etcd clients, rollouts of proposals |
+pub const COMMANDS_VERSION: u32 = 2;
+
+impl State {
+    /// The [`COMMANDS_VERSION`] that every member has, and that a node needs to join.
+    pub fn cluster_version(&self) -> u32 {
+        // Version 1 is not stored, and shows only in what it has added.
+        let mut causes = self.authorities().filter_map(|one| one.cause.as_ref());
+        match self.version {
+            0 => u32::from(causes.any(|cause| cause.member.is_none())),
+            stored => stored,
+        }
+    }
+
+    /// Raises the version, unless a member has joined that nobody has asked.
+    pub(crate) fn raise_version(&mut self, version: u32, asked: &[NodeId]) -> Result<(), Refusal> {
+        if let Some(other) = self
+            .members
+            .present()
+            .find(|member| !asked.contains(&member.id))
+        {
+            let message = format!(
+                "{} has just joined, and its version is unknown; repeat the request",
+                other.name
+            );
+            return Err(Refusal::new(Reason::Invalid, message));
+        }
+        self.version = self.version.max(version);
+        Ok(())
+    }
+}

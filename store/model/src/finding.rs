@@ -1,0 +1,87 @@
+//! The kinds of findings, and how urgent they are.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// How urgent a finding is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    /// Worth knowing.
+    Notice,
+    /// Act soon.
+    Warning,
+    /// Act now: something does not work.
+    Critical,
+}
+
+impl Severity {
+    /// Most severe first.
+    pub const ALL: [Self; 3] = [Self::Critical, Self::Warning, Self::Notice];
+
+    /// Its name in lower case.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Notice => "notice",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+impl fmt::Display for Severity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+/// The kinds of findings of this version.
+pub const IDS: &[&str] = &[
+    "no-quorum",
+    "no-leader",
+    "not-committing",
+    "node-not-serving",
+    "node-reverted",
+    "history-forked",
+    "membership-changing",
+    "disk-stalled",
+    "link-slow",
+    "elections-frequent",
+    "quorum-at-risk",
+    "two-voters",
+    "node-down",
+    "node-failed",
+    "node-flapping",
+    "node-cloned",
+    "node-lagging",
+    "clock-wrong",
+    "keyring-closed",
+    "audit-failed",
+    "history-unavailable",
+    "disk-full",
+    "disk-nearly-full",
+    "disk-slow",
+    "mixed-versions",
+    "store-nearly-full",
+    "backup-failed",
+    "backup-missing",
+    "backup-old",
+    "backup-untested",
+    "recovery-unverified",
+    "ca-rotation",
+    "certificate-expiring",
+    "certificate-not-renewed",
+    "certificate-not-served",
+    "cluster-reverted",
+    "client-silent",
+    "client-stale",
+    "client-rejected",
+    "client-unhealthy",
+    "hook-failed",
+    "override-active",
+    "alert-failed",
+    "record-invalid",
+    "rollout-reverted",
+    "emergency-change",
+];

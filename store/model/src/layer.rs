@@ -1,0 +1,91 @@
+//! Which of several keys applies to a field: the node's own key, then those of its roles, then that of a rollout, then
+//! the cluster-wide one.
+
+use std::collections::BTreeSet;
+
+use crate::rollout;
+
+/// A layer of a configuration, in increasing priority.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Layer {
+    /// A default in the code.
+    Default,
+    /// Cluster-wide: `billing/timeout`.
+    Cluster,
+    /// For a role: `billing/timeout@role:web`.
+    Role(String),
+    /// For a node: `billing/timeout@node:db7`.
+    Node(String),
+    /// An emergency override in a file on the service's host.
+    Override,
+}
+
+/// The roles and the node of a service, which select its layers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Selector {
+    /// The roles, in increasing priority.
+    pub roles: Vec<String>,
+    /// The node.
+    pub node: Option<String>,
+}
+
+impl Selector {
+    /// Where these keys apply: everywhere, and for each role and node that they name.
+    pub fn named_by<'a>(keys: impl Iterator<Item = &'a str>) -> impl Iterator<Item = Self> {
+        let layers = keys.filter_map(|key| Some(split_name(key).ok()?.1));
+        let layers: BTreeSet<Layer> = layers.chain([Layer::Cluster]).collect();
+        layers.into_iter().map(|layer| match layer {
+            Layer::Role(role) => Self {
+                roles: vec![role],
+                node: None,
+            },
+            Layer::Node(node) => Self {
+                roles: Vec::new(),
+                node: Some(node),
+            },
+            _ => Self::default(),
+        })
+    }
+
+    /// The priority of a layer; `None`: it does not apply here. `is_canary`: a rollout has selected this instance.
+    pub fn rank(&self, layer: &Layer, is_canary: bool) -> Option<usize> {
+        match layer {
+            Layer::Default => Some(0),
+            Layer::Cluster => Some(1),
+            Layer::Role(name) if is_canary && name == rollout::ROLE => Some(2),
+            Layer::Role(name) => Some(3 + self.roles.iter().position(|role| role == name)?),
+            Layer::Node(name) => (self.node.as_ref() == Some(name)).then_some(usize::MAX - 1),
+            Layer::Override => Some(usize::MAX),
+        }
+    }
+}
+
+impl AsRef<Self> for Selector {
+    fn as_ref(&self) -> &Self {
+        self
+    }
+}
+
+/// Splits the text of a key into field and layer, or returns the reason why it is invalid, and what to write instead.
+pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
+    let (field, layer) = match name.split_once('@') {
+        None => (name, Layer::Cluster),
+        Some((field, whose)) => match whose.split_once(':') {
+            Some(("role", name)) if is_name(name) => (field, Layer::Role(name.to_owned())),
+            Some(("node", name)) if is_name(name) => (field, Layer::Node(name.to_owned())),
+            _ => {
+                return Err(
+                    "`@` must be followed by `role:NAME` or `node:NAME`; write %40 for a plain @",
+                );
+            }
+        },
+    };
+    match field.split('/').any(str::is_empty) {
+        true => Err("a part of its name is empty; remove the / at its end, or the doubled one"),
+        false => Ok((field, layer)),
+    }
+}
+
+fn is_name(text: &str) -> bool {
+    !text.is_empty() && !text.contains(['@', '/', ':'])
+}

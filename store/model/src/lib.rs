@@ -1,0 +1,33 @@
+//! The records that Holdfast keeps in its own store: their keys, their formats and their rules.
+//!
+//! The server enforces these rules for every write. The SDK uses the same functions to write records, and exports their
+//! types.
+//!
+//! | module | keys |
+//! |---|---|
+//! | [`schema`] | `schemas/PREFIX/SERVICE/VERSION` |
+//! | [`rollout`] | `rollouts/PREFIX`, and the staged values `KEY@role:rollout` |
+//! | [`proposal`] | `changes/PREFIX/ID` |
+//! | [`certificate`] | `certificates/NAME/PART` |
+//! | [`record`] | tells records from a user's own keys. Alerts and all later kinds are below `holdfast/` |
+//!
+//! Invariants:
+//!
+//! * **A record acts only within the prefix that its key names.**
+//! * **A key is a record only if its value is one.** Other keys in the same folders belong to users.
+//! * **A record of a newer format is refused by name**, never read in part.
+//! * **Released clients write records with plain puts**, and drop fields that they do not know. A rule must accept that.
+//!
+//! Not here: a client, a node, the clock, and the rights of an author, which the server's `admission` checks.
+
+pub mod certificate;
+pub mod duration;
+pub mod finding;
+pub mod layer;
+pub mod proposal;
+pub mod record;
+pub mod rollout;
+pub mod schema;
+pub mod transaction;
+
+mod format;

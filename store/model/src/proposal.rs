@@ -1,0 +1,244 @@
+//! Changes that need the approval of a second person.
+//!
+//! A proposal is a key such as `changes/billing/3f9a1c2b`. A server applies it when another identity, which may write the
+//! keys or `approvals/` followed by them, approves exactly the revision that it has seen. Together with a role that denies
+//! direct writes, this is the rule that no one changes a prefix alone.
+
+use std::fmt;
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use holdfast_proto::{Key, KeyError, Revision, Value};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    format,
+    record::{Violation, require},
+    transaction::{Condition, Operation, Transaction},
+};
+
+/// A proposal as it is stored.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ProposedChange {
+    /// What it changes.
+    pub keys: Vec<ProposedKey>,
+    /// The comment for the history.
+    pub note: String,
+    /// Whether it was decided.
+    pub state: ChangeState,
+    /// Why it was rejected, or applied without approval; empty: neither.
+    #[serde(default)]
+    pub reason: String,
+    /// Who proposed it, once it is decided. Empty if an earlier release decided it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub proposer: String,
+    /// Who approved it. Empty if nobody did, or an earlier release applied it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub approver: String,
+}
+
+/// A key that a proposal changes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ProposedKey {
+    /// The key.
+    pub key: String,
+    /// The revision of the version that it replaces; 0: the key did not exist.
+    pub replaces: u64,
+    /// The new value; `None`: the key is deleted.
+    #[serde(with = "stored_value")]
+    pub value: Option<Value>,
+}
+
+/// The state of a proposal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ChangeState {
+    /// Nobody has decided yet.
+    Proposed,
+    /// It was applied.
+    Approved,
+    /// It was applied by its author alone, in an emergency.
+    Emergency,
+    /// It was not applied.
+    Rejected,
+}
+
+impl ChangeState {
+    /// The state as a word.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Proposed => "proposed",
+            Self::Approved => "approved",
+            Self::Emergency => "emergency",
+            Self::Rejected => "rejected",
+        }
+    }
+}
+
+impl ProposedChange {
+    /// The prefix of all proposals.
+    pub const PREFIX: &'static str = "changes/";
+
+    /// Parses a stored proposal.
+    pub fn from_json(json: &str) -> Result<Self, serde_json::Error> {
+        format::read(json)
+    }
+
+    /// The value to store.
+    pub fn to_json(&self) -> String {
+        format::write(self)
+    }
+}
+
+#[doc(hidden)]
+impl ProposedChange {
+    /// An open proposal. Each key has the revision that it replaces, and its new value.
+    pub fn new(keys: Vec<(Key, u64, Option<Value>)>, note: String) -> Self {
+        let keys = keys.into_iter().map(|(key, replaces, value)| ProposedKey {
+            key: key.to_string(),
+            replaces,
+            value,
+        });
+        Self {
+            keys: keys.collect(),
+            note,
+            state: ChangeState::Proposed,
+            reason: String::new(),
+            proposer: String::new(),
+            approver: String::new(),
+        }
+    }
+
+    /// The key of a proposal for a prefix.
+    pub fn key(prefix: &str, id: u32) -> Result<Key, KeyError> {
+        let folder = prefix.trim_end_matches('/');
+        let separator = if folder.is_empty() { "" } else { "/" };
+        Key::new(format!("{}{folder}{separator}{id:08x}", Self::PREFIX))
+    }
+
+    /// Parses the proposal at this key. Fails if it reaches beyond the prefix that the key names.
+    pub fn stored_at(key: &Key, json: &str) -> Result<Self, Violation> {
+        let change = Self::from_json(json)?;
+        let name = key.as_str().and_then(|key| key.strip_prefix(Self::PREFIX));
+        let name = name.ok_or_else(|| Violation("its name is not text".to_owned()))?;
+        let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
+        require(!change.keys.is_empty(), || "it changes no key".to_owned())?;
+        for ProposedKey { key, .. } in &change.keys {
+            require(key.starts_with(folder), || {
+                format!("{key} is not under {folder}")
+            })?;
+            Key::new(key.clone())?;
+        }
+        Ok(change)
+    }
+
+    /// This proposal of `proposer` after a decision.
+    pub fn decided(&self, proposer: &str, state: ChangeState, reason: String) -> Self {
+        Self {
+            state,
+            reason,
+            proposer: proposer.to_owned(),
+            ..self.clone()
+        }
+    }
+
+    /// Checks that this is `open`, the proposal of `proposer`, with nothing changed but its decision.
+    pub fn check_decision(&self, open: &Self, proposer: &str) -> Result<(), Violation> {
+        let is_decision = self.state != ChangeState::Proposed
+            && (&self.keys, &self.note) == (&open.keys, &open.note)
+            && (self.approver.is_empty() || self.state == ChangeState::Approved)
+            && ["", proposer].contains(&self.proposer.as_str());
+        require(is_decision, || {
+            "a proposal cannot be edited; reject it and make a new one".to_owned()
+        })
+    }
+
+    /// Stores this proposal, if its key was last written at `read_at`.
+    pub fn change(&self, key: &Key, read_at: Revision) -> Transaction {
+        Transaction::new()
+            .when(Condition::modified_at(key, read_at))
+            .then(Operation::put(key, Value::Json(self.to_json())))
+    }
+
+    /// Adds the proposed values to a transaction, which then fails if one of their keys has changed.
+    pub fn apply(&self, mut change: Transaction) -> Result<Transaction, KeyError> {
+        for proposed in &self.keys {
+            let key = Key::new(proposed.key.clone())?;
+            change = change
+                .when(Condition::unchanged(&key, proposed.replaces))
+                .then(match &proposed.value {
+                    Some(value) => Operation::put(&key, value.clone()),
+                    None => Operation::delete(&key),
+                });
+        }
+        Ok(change)
+    }
+}
+
+impl fmt::Display for ChangeState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
+
+/// A value with its type as JSON: `{"type": "integer", "value": 30}`.
+mod stored_value {
+    use serde::{Deserializer, Serializer, de::Error as _, ser::Error as _};
+
+    use super::*;
+
+    #[derive(Serialize, Deserialize)]
+    #[serde(tag = "type", content = "value", rename_all = "snake_case")]
+    enum Stored {
+        Text(String),
+        Integer(i64),
+        Float(f64),
+        Boolean(bool),
+        Json(String),
+        List(Vec<String>),
+        /// Base64.
+        Bytes(String),
+    }
+
+    pub(super) fn serialize<S: Serializer>(
+        value: &Option<Value>,
+        to: S,
+    ) -> Result<S::Ok, S::Error> {
+        let stored = value.as_ref().map(|value| {
+            Ok(match value {
+                Value::Text(text) => Stored::Text(text.clone()),
+                Value::Integer(number) => Stored::Integer(*number),
+                Value::Float(number) => Stored::Float(*number),
+                Value::Boolean(flag) => Stored::Boolean(*flag),
+                Value::Json(text) => Stored::Json(text.clone()),
+                Value::List(items) => Stored::List(items.clone()),
+                Value::Bytes(bytes) => Stored::Bytes(BASE64_STANDARD.encode(bytes)),
+                Value::Sealed(_) => return Err(S::Error::custom("a secret cannot be proposed")),
+            })
+        });
+        stored.transpose()?.serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Value>, D::Error> {
+        let stored = Option::<Stored>::deserialize(from)?;
+        let value = stored.map(|stored| {
+            Ok(match stored {
+                Stored::Text(text) => Value::Text(text),
+                Stored::Integer(number) => Value::Integer(number),
+                Stored::Float(number) => Value::Float(number),
+                Stored::Boolean(flag) => Value::Boolean(flag),
+                Stored::Json(text) => Value::Json(text),
+                Stored::List(items) => Value::List(items),
+                Stored::Bytes(text) => {
+                    let bytes = BASE64_STANDARD.decode(text);
+                    Value::Bytes(bytes.map_err(D::Error::custom)?.into())
+                }
+            })
+        });
+        value.transpose()
+    }
+}

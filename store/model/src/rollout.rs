@@ -1,0 +1,138 @@
+//! Rollouts: new values reach a few instances of a service first, and are reverted if these do not work with them.
+//!
+//! While `billing/timeout` is rolled out, its new value is in `billing/timeout@role:rollout`, and
+//! `billing/_rollout@role:rollout` lists the instances that use it. Clients without this feature know no role of that name
+//! and keep the present value until the rollout ends. The progress is in `rollouts/billing`; the leader advances it.
+
+mod plan;
+mod rules;
+mod step;
+
+use std::collections::BTreeMap;
+
+use holdfast_proto::{Key, KeyError};
+use serde::{Deserialize, Serialize};
+
+use crate::format;
+
+pub use self::{
+    plan::NewValue,
+    rules::Transition,
+    step::{RolloutStep, RolloutStepError},
+};
+
+/// The progress of a rollout. There is one for each prefix; a new one replaces the record of the previous one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Rollout {
+    /// The prefix of the configuration, as the services name it.
+    pub prefix: String,
+    /// How many instances use the new values, step by step.
+    pub steps: Vec<RolloutStep>,
+    /// How long the instances of a step must work with the new values before the next one begins, in ms.
+    pub wait_ms: u64,
+    /// The state.
+    pub state: RolloutState,
+    /// The number of steps that have begun.
+    pub step: usize,
+    /// The instances with the new values, by their names in the fleet.
+    #[serde(default)]
+    pub instances: Vec<String>,
+    /// Why it was reverted; empty: it was not.
+    #[serde(default)]
+    pub reason: String,
+    /// When the latest step began, in cluster time (ms).
+    #[serde(default)]
+    pub step_began_ms: u64,
+    /// Since when all instances of the latest step work with the new values, in cluster time (ms); 0: not yet.
+    #[serde(default)]
+    pub working_since_ms: u64,
+    /// The keys, with their revisions before the rollout; 0: the key did not exist.
+    pub keys: BTreeMap<String, u64>,
+    /// The comment for the history.
+    #[serde(default)]
+    pub note: String,
+}
+
+/// The state of a rollout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum RolloutState {
+    /// The next step begins as soon as the present one has worked for long enough.
+    Running,
+    /// No further step begins. Problems still revert it.
+    Paused,
+    /// All instances use the new values, which replaced the previous ones.
+    Finished,
+    /// All instances use the previous values again.
+    Reverted,
+}
+
+impl RolloutState {
+    /// The state as a word.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Paused => "paused",
+            Self::Finished => "finished",
+            Self::Reverted => "reverted",
+        }
+    }
+
+    /// Whether some instances may use the new values.
+    pub fn is_active(self) -> bool {
+        matches!(self, Self::Running | Self::Paused)
+    }
+}
+
+impl Rollout {
+    /// The prefix of the records.
+    pub const PREFIX: &'static str = "rollouts/";
+    /// The name of the item in reports with which a client says that it supports rollouts.
+    #[doc(hidden)]
+    pub const ITEM: &'static str = "rollouts";
+
+    /// Parses a record.
+    pub fn from_json(json: &str) -> Result<Self, serde_json::Error> {
+        format::read(json)
+    }
+
+    pub(crate) fn to_json(&self) -> String {
+        format::write(self)
+    }
+}
+
+/// The key of the record for a prefix.
+pub fn record_key(prefix: &str) -> Result<Key, KeyError> {
+    let name = match prefix.trim_end_matches('/') {
+        "" => "all",
+        name => name,
+    };
+    Key::new(format!("{}{name}", Rollout::PREFIX))
+}
+
+/// The key with the names of the selected instances.
+pub fn instances_key(prefix: &str) -> String {
+    staged_key(&format!("{prefix}{INSTANCES_FIELD}"))
+}
+
+/// The key with the new value of a key.
+pub fn staged_key(key: &str) -> String {
+    format!("{key}{STAGED}")
+}
+
+/// The inverse of [`staged_key`]. `None`: this is no staged value.
+pub fn unstaged(key: &[u8]) -> Option<&[u8]> {
+    key.strip_suffix(STAGED.as_bytes())
+}
+
+/// The role whose values the selected instances use.
+pub const ROLE: &str = "rollout";
+/// The field with the names of the selected instances.
+pub const INSTANCES_FIELD: &str = "_rollout";
+/// The name of the item in reports with the health of a service.
+pub const HEALTH_ITEM: &str = "health";
+/// The result of that item until a check has ended that began with the present values.
+pub const UNCHECKED: &str = "not checked yet";
+const STAGED: &str = "@role:rollout";

@@ -1,0 +1,247 @@
+//! Transactions: conditions with operations for both outcomes, applied in one revision.
+//!
+//! The limit is [`holdfast_proto::limits::TRANSACTION_OPERATIONS`] operations, including nested
+//! ones.
+
+use holdfast_proto::{Key, KeyRange, LeaseId, Revision, Value, v1};
+
+/// Operations that depend on conditions.
+///
+/// ```
+/// use holdfast_client::{Condition, Key, Operation, Transaction};
+/// # fn main() -> Result<(), holdfast_client::KeyError> {
+/// let key = Key::try_from("jobs/7/owner")?;
+/// let claim = Transaction::new()
+///     .when(Condition::absent(&key))
+///     .then(Operation::put(&key, "worker-3"))
+///     .otherwise(Operation::get(&key));
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug, Default)]
+pub struct Transaction(v1::Transaction);
+
+/// A condition on one key or range.
+#[derive(Clone, Debug)]
+pub struct Condition(v1::Compare);
+
+/// A read, put, delete or nested transaction.
+#[derive(Clone, Debug)]
+pub struct Operation(v1::Operation);
+
+/// How a key's current state must relate to the target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Relation {
+    /// Equal to the target.
+    Equal,
+    /// Not equal.
+    NotEqual,
+    /// Greater.
+    Greater,
+    /// Less.
+    Less,
+}
+
+/// The property of a key to compare, and its target.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Target {
+    /// The version; 0: the key does not exist.
+    Version(u64),
+    /// The revision that created the key; 0: the key does not exist.
+    Created(u64),
+    /// The revision of the current version; 0: the key does not exist.
+    Modified(u64),
+    /// The lease id; 0: none.
+    Lease(u64),
+    /// The value. Never matches a missing key.
+    Value(Value),
+}
+
+impl Transaction {
+    /// Creates an empty transaction.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Adds a condition. All conditions must hold.
+    #[must_use]
+    pub fn when(mut self, condition: Condition) -> Self {
+        self.0.compare.push(condition.0);
+        self
+    }
+
+    /// Adds an operation that runs if all conditions hold.
+    #[must_use]
+    pub fn then(mut self, operation: Operation) -> Self {
+        self.0.then.push(operation.0);
+        self
+    }
+
+    /// Adds an operation that runs if a condition does not hold.
+    #[must_use]
+    pub fn otherwise(mut self, operation: Operation) -> Self {
+        self.0.otherwise.push(operation.0);
+        self
+    }
+
+    /// The number of operations in both branches, including nested ones.
+    pub fn operations(&self) -> usize {
+        operations(&self.0)
+    }
+
+    /// For the servers, which propose some transactions themselves.
+    #[doc(hidden)]
+    pub fn into_wire(self) -> v1::Transaction {
+        self.0
+    }
+}
+
+impl Condition {
+    /// Requires `relation` to `target` for every key in `range`. Holds for an empty range.
+    pub fn new(range: KeyRange, relation: Relation, target: Target) -> Self {
+        use v1::compare::{Relation as Wire, Target as WireTarget};
+        let relation = match relation {
+            Relation::Equal => Wire::Equal,
+            Relation::NotEqual => Wire::NotEqual,
+            Relation::Greater => Wire::Greater,
+            Relation::Less => Wire::Less,
+        };
+        Self(v1::Compare {
+            range: Some(range.into()),
+            relation: relation.into(),
+            target: Some(match target {
+                Target::Version(version) => WireTarget::Version(version),
+                Target::Created(revision) => WireTarget::Created(revision),
+                Target::Modified(revision) => WireTarget::Modified(revision),
+                Target::Lease(lease) => WireTarget::Lease(lease),
+                Target::Value(value) => WireTarget::Value(value.into()),
+            }),
+        })
+    }
+
+    /// Requires that the key does not exist.
+    pub fn absent(key: &Key) -> Self {
+        Self::new(KeyRange::single(key), Relation::Equal, Target::Version(0))
+    }
+
+    /// Requires that the key exists.
+    pub fn exists(key: &Key) -> Self {
+        Self::new(KeyRange::single(key), Relation::Greater, Target::Version(0))
+    }
+
+    /// Requires that the current version was written at this revision.
+    pub fn modified_at(key: &Key, revision: Revision) -> Self {
+        let target = Target::Modified(revision.get());
+        Self::new(KeyRange::single(key), Relation::Equal, target)
+    }
+
+    /// Requires that the key has not changed since `revision`; 0: that it still does not exist.
+    pub(crate) fn unchanged(key: &Key, revision: u64) -> Self {
+        Self::new(
+            KeyRange::single(key),
+            Relation::Equal,
+            Target::Modified(revision),
+        )
+    }
+
+    /// Requires this value.
+    pub fn value_is(key: &Key, value: impl Into<Value>) -> Self {
+        let target = Target::Value(value.into());
+        Self::new(KeyRange::single(key), Relation::Equal, target)
+    }
+}
+
+impl Operation {
+    /// Writes a value.
+    pub fn put(key: &Key, value: impl Into<Value>) -> Self {
+        Self::put_under(key, value, None)
+    }
+
+    /// Writes a value and attaches the key to a lease.
+    pub fn put_under(key: &Key, value: impl Into<Value>, lease: Option<LeaseId>) -> Self {
+        Self::wrap(v1::operation::Operation::Put(v1::PutOperation {
+            key: key.to_bytes(),
+            value: Some(value.into().into()),
+            lease: lease.map_or(0, LeaseId::get),
+            ..Default::default()
+        }))
+    }
+
+    /// Deletes a key.
+    pub fn delete(key: &Key) -> Self {
+        Self::delete_range(KeyRange::single(key))
+    }
+
+    /// Deletes all keys of a range.
+    pub fn delete_range(range: KeyRange) -> Self {
+        Self::wrap(v1::operation::Operation::Delete(v1::DeleteOperation {
+            range: Some(range.into()),
+            previous: false,
+        }))
+    }
+
+    /// Reads a key.
+    pub fn get(key: &Key) -> Self {
+        Self::range(KeyRange::single(key), 0)
+    }
+
+    /// Reads a range; limit 0: no limit.
+    pub fn range(range: KeyRange, limit: u64) -> Self {
+        Self::wrap(v1::operation::Operation::Range(v1::RangeOperation {
+            range: Some(range.into()),
+            limit,
+            ..v1::RangeOperation::default()
+        }))
+    }
+
+    /// Runs a nested transaction. The maximum depth is
+    /// [`holdfast_proto::limits::TRANSACTION_DEPTH`].
+    pub fn transaction(transaction: Transaction) -> Self {
+        Self::wrap(v1::operation::Operation::Transaction(transaction.0))
+    }
+
+    /// Makes a put or delete return the previous entries. No effect on other operations.
+    #[must_use]
+    pub fn with_previous(mut self) -> Self {
+        match &mut self.0.operation {
+            Some(v1::operation::Operation::Put(put)) => put.previous = true,
+            Some(v1::operation::Operation::Delete(delete)) => delete.previous = true,
+            _ => {}
+        }
+        self
+    }
+
+    fn wrap(operation: v1::operation::Operation) -> Self {
+        Self(v1::Operation {
+            operation: Some(operation),
+        })
+    }
+}
+
+fn operations(transaction: &v1::Transaction) -> usize {
+    transaction
+        .then
+        .iter()
+        .chain(&transaction.otherwise)
+        .map(|operation| match &operation.operation {
+            Some(v1::operation::Operation::Transaction(nested)) => 1 + operations(nested),
+            _ => 1,
+        })
+        .sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nested_operations_are_counted_with_their_transaction() {
+        let key = Key::try_from("k").unwrap();
+        let inner = Transaction::new()
+            .then(Operation::put(&key, "a"))
+            .otherwise(Operation::delete(&key));
+        let outer = Transaction::new()
+            .then(Operation::transaction(inner))
+            .then(Operation::get(&key));
+        assert_eq!(outer.operations(), 4);
+    }
+}

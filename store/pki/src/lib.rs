@@ -1,0 +1,29 @@
+//! Certificates, private keys and the files that contain them: PEM, DER and PKCS#12.
+//!
+//! The server and the SDK read them with the same code, so a file that one accepts works for the other. Services use
+//! these types as `holdfast_client::certificates`.
+//!
+//! Invariants:
+//!
+//! * A [`CertificateChain`] is in order, the leaf first, and each certificate is signed by the next.
+//! * The key of a [`KeyedCertificate`] belongs to its leaf.
+//! * No error and no `Debug` output contains a private key.
+//!
+//! Not here: the keys of the store that hold a certificate (`holdfast-model`), signing (`holdfast-server`), files on
+//! disk and the network.
+
+mod chain;
+mod error;
+mod file;
+mod key;
+mod key_uri;
+#[cfg(feature = "keystore")]
+pub mod keystore;
+mod pair;
+
+pub use chain::{CertificateChain, CertificateInfo, pem};
+pub use error::CertificateError;
+pub use file::CertificateFile;
+pub use key::PrivateKey;
+pub use key_uri::KeyUri;
+pub use pair::KeyedCertificate;

@@ -1,0 +1,237 @@
+//! The plaintext of a secret, wiped from memory when dropped.
+
+use std::{fmt, marker::PhantomData, str::FromStr};
+
+use bytes::Bytes;
+use serde::de::{Deserialize, DeserializeOwned, Deserializer, Visitor};
+use zeroize::{Zeroize, Zeroizing};
+
+/// The plaintext of a secret, or a value parsed from one. Wiped when dropped. Cannot be printed,
+/// cloned or serialized by accident: only [`Secret::expose`] gives access.
+///
+/// ```
+/// # use holdfast_seal::Secret;
+/// let password = Secret::from("hunter2".to_owned().into_bytes());
+/// assert_eq!(format!("{password:?}"), "Secret(..)");
+/// assert_eq!(password.text().unwrap(), "hunter2");
+/// ```
+pub struct Secret<T: Zeroize = Vec<u8>>(Box<T>);
+
+/// Why a secret could not be converted. Never contains any of its content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum SecretError {
+    /// It is not valid UTF-8.
+    #[error("the secret is not UTF-8 text; read it as bytes, or write it again as text")]
+    NotText,
+    /// It is not valid JSON, or has another structure.
+    #[error(
+        "the secret is not JSON of the expected structure (line {line}, column {column}); write it \
+             again in that structure"
+    )]
+    NotJson {
+        /// Starting with 1.
+        line: usize,
+        /// Starting with 1.
+        column: usize,
+    },
+    /// Its text does not parse as the requested type.
+    #[error(
+        "the secret's text does not parse as the expected type; write it again with a valid value"
+    )]
+    NotParsed,
+}
+
+impl<T: Zeroize> Secret<T> {
+    /// Wraps a value, which is then wiped when dropped.
+    pub fn new(value: T) -> Self {
+        Self(Box::new(value))
+    }
+
+    /// The value. Do not copy it: copies are not wiped.
+    pub fn expose(&self) -> &T {
+        &self.0
+    }
+}
+
+impl Secret {
+    /// The bytes as text.
+    pub fn text(&self) -> Result<&str, SecretError> {
+        std::str::from_utf8(&self.0).map_err(|_| SecretError::NotText)
+    }
+
+    /// Parses the text, without surrounding whitespace, into a type such as a number.
+    pub fn parse<T: FromStr + Zeroize>(&self) -> Result<Secret<T>, SecretError> {
+        // The parser's error may quote its input.
+        let parsed = self.text()?.trim().parse();
+        parsed.map(Secret::new).map_err(|_| SecretError::NotParsed)
+    }
+
+    /// Parses JSON. Strings with escapes pass through a buffer of the parser that is not wiped.
+    pub fn json<T: DeserializeOwned + Zeroize>(&self) -> Result<Secret<T>, SecretError> {
+        serde_json::from_slice(&self.0)
+            .map(Secret::new)
+            // The parser's error may quote its input.
+            .map_err(|error| SecretError::NotJson {
+                line: error.line(),
+                column: error.column(),
+            })
+    }
+
+    /// Converts to bytes for a message, without a copy. They are wiped with the last reference.
+    #[doc(hidden)]
+    pub fn into_bytes(self) -> Bytes {
+        Bytes::from_owner(Owner(self))
+    }
+}
+
+struct Owner(Secret);
+
+impl AsRef<[u8]> for Owner {
+    fn as_ref(&self) -> &[u8] {
+        self.0.expose()
+    }
+}
+
+impl From<Vec<u8>> for Secret {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self::new(bytes)
+    }
+}
+
+impl From<String> for Secret {
+    fn from(text: String) -> Self {
+        Self::new(text.into_bytes())
+    }
+}
+
+/// Copies the text, which is not wiped where it comes from.
+impl From<&str> for Secret {
+    fn from(text: &str) -> Self {
+        Self::new(text.as_bytes().to_vec())
+    }
+}
+
+impl From<Zeroizing<Vec<u8>>> for Secret {
+    fn from(mut bytes: Zeroizing<Vec<u8>>) -> Self {
+        Self::new(std::mem::take(&mut *bytes))
+    }
+}
+
+impl<T: Zeroize> Drop for Secret<T> {
+    fn drop(&mut self) {
+        self.0.zeroize();
+    }
+}
+
+impl<T: Zeroize> fmt::Debug for Secret<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret(..)")
+    }
+}
+
+/// Reads the inner type from any format, and accepts secrets in a configuration.
+impl<'de, T> Deserialize<'de> for Secret<T>
+where
+    T: Deserialize<'de> + Zeroize,
+{
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        struct SecretVisitor<T>(PhantomData<T>);
+
+        impl<'de, T: Deserialize<'de> + Zeroize> Visitor<'de> for SecretVisitor<T> {
+            type Value = Secret<T>;
+
+            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                f.write_str("a secret")
+            }
+
+            fn visit_newtype_struct<D: Deserializer<'de>>(
+                self,
+                deserializer: D,
+            ) -> Result<Secret<T>, D::Error> {
+                T::deserialize(deserializer).map(Secret::new)
+            }
+        }
+
+        deserializer.deserialize_newtype_struct(SECRET_NEWTYPE, SecretVisitor(PhantomData))
+    }
+}
+
+/// The schema of the inner type, marked as `writeOnly`.
+#[cfg(feature = "schemas")]
+impl<T: schemars::JsonSchema + Zeroize> schemars::JsonSchema for Secret<T> {
+    fn inline_schema() -> bool {
+        true
+    }
+
+    fn schema_name() -> std::borrow::Cow<'static, str> {
+        format!("Secret_{}", T::schema_name()).into()
+    }
+
+    fn json_schema(generator: &mut schemars::SchemaGenerator) -> schemars::Schema {
+        let mut schema = T::json_schema(generator);
+        schema.insert("writeOnly".to_owned(), true.into());
+        schema
+    }
+}
+
+/// The newtype name by which a deserializer recognises a field for a secret.
+pub const SECRET_NEWTYPE: &str = "$holdfast::Secret";
+
+#[cfg(test)]
+mod tests {
+    use std::sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    };
+
+    use super::*;
+
+    fn secret(text: &str) -> Secret {
+        Secret::from(text.to_owned())
+    }
+
+    #[test]
+    fn a_secret_converts_to_bytes_text_number_and_json() {
+        assert_eq!(secret("ab").expose(), b"ab");
+        assert_eq!(secret("ab").text(), Ok("ab"));
+        assert_eq!(*secret(" 4711\n").parse::<u64>().unwrap().expose(), 4711);
+        let list = secret(r#"["a","b"]"#).json::<Vec<String>>().unwrap();
+        assert_eq!(list.expose(), &["a", "b"]);
+    }
+
+    #[test]
+    fn debug_output_and_errors_never_contain_the_secret() {
+        let secret = secret(r#"{"hunter2": "hunter2"}"#);
+        let printed = [
+            format!("{secret:?}"),
+            format!("{:?}", secret.parse::<u64>().unwrap_err()),
+            format!("{}", secret.json::<Vec<u64>>().unwrap_err()),
+            format!("{}", secret.json::<u64>().unwrap_err()),
+            format!("{:?}", Secret::from(vec![0xff]).text().unwrap_err()),
+        ];
+        for printed in printed {
+            assert!(!printed.contains("hunter2"), "{printed}");
+        }
+    }
+
+    #[test]
+    fn a_secret_is_wiped_when_dropped_and_never_copied() {
+        struct Recording(Arc<AtomicBool>);
+        impl Zeroize for Recording {
+            fn zeroize(&mut self) {
+                self.0.store(true, Ordering::Relaxed);
+            }
+        }
+        let wiped = Arc::new(AtomicBool::new(false));
+        let secret = Secret::new(Recording(Arc::clone(&wiped)));
+        assert!(!wiped.load(Ordering::Relaxed));
+        drop(secret);
+        assert!(wiped.load(Ordering::Relaxed));
+        // The message must use the same allocation, since a copy would not be wiped.
+        let bytes = Secret::from(b"hunter2".to_vec());
+        let address = bytes.expose().as_ptr();
+        let wire = bytes.into_bytes();
+        assert_eq!(wire.clone().as_ptr(), address);
+    }
+}
