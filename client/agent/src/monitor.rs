@@ -13,6 +13,6 @@ pub(crate) use self::{
     fleet::{report_to_fleet, rollout_item},
     health::Health,
     http::HttpServer,
-    status::{CertificateStatus, FileStatus, HookStatus, SetStatus, Statuses},
+    status::{CertificateStatus, FileStatus, HookStatus, ServiceHealth, SetStatus, Sets, Statuses},
     systemd::Notifier,
 };

@@ -3,9 +3,10 @@
 use std::time::SystemTime;
 
 use holdfast_client::{Client, Place, Report, ReportItem, Rollout, Subject, default_instance};
+use holdfast_model::rollout::{HEALTH_ITEM, UNCHECKED};
 use tokio::{sync::watch, task::JoinHandle};
 
-use super::status::{HookStatus, SetStatus, Sets};
+use super::status::{HookStatus, ServiceHealth, SetStatus, Sets};
 use crate::certificate::CertificateSummary;
 
 /// Reports every change of a status, until the task is aborted.
@@ -104,14 +105,15 @@ pub(crate) fn rollout_item() -> ReportItem {
     }
 }
 
-fn health_item(health: &Result<(), String>) -> ReportItem {
+fn health_item(health: &ServiceHealth) -> ReportItem {
     ReportItem {
-        name: "health".to_owned(),
+        name: HEALTH_ITEM.to_owned(),
         result: match health {
-            Ok(()) => "healthy".to_owned(),
-            Err(why) => format!("unhealthy: {why}"),
+            ServiceHealth::Unchecked => UNCHECKED.to_owned(),
+            ServiceHealth::Healthy => "healthy".to_owned(),
+            ServiceHealth::Unhealthy(why) => format!("unhealthy: {why}"),
         },
-        failed: health.is_err(),
+        failed: matches!(health, ServiceHealth::Unhealthy(_)),
         ..ReportItem::default()
     }
 }

@@ -43,8 +43,24 @@ pub(crate) struct SetStatus {
     pub(crate) drifts: u64,
     /// The last change that was found.
     pub(crate) last_drift: Option<String>,
-    /// Whether the service works, and why not. `None`: the set has no check, or it has not ended yet.
-    pub(crate) health: Option<Result<(), String>>,
+    /// `None`: the set has no check.
+    pub(crate) health: Option<ServiceHealth>,
+}
+
+/// Whether the service of a set works.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ServiceHealth {
+    /// No check has ended that began with the installed files, after their hook.
+    Unchecked,
+    Healthy,
+    Unhealthy(String),
+}
+
+impl SetStatus {
+    /// What the service runs with. A check counts only if this is the same at its start and its end.
+    pub(crate) fn generation(&self) -> (String, bool) {
+        (self.digest.clone(), self.hook == HookStatus::Pending)
+    }
 }
 
 /// An installed file.
@@ -95,11 +111,21 @@ impl Statuses {
     }
 
     /// Updates the health of a set's service, and notifies subscribers if it has changed.
-    pub(crate) fn publish_health(&self, set: &str, health: Result<(), String>) {
+    pub(crate) fn publish_health(
+        &self,
+        set: &str,
+        health: ServiceHealth,
+        checked: &(String, bool),
+    ) {
         self.0.send_if_modified(|sets| {
             // Without a status there is nothing to report yet.
             let Some(status) = sets.get_mut(set) else {
                 return false;
+            };
+            let is_current = status.generation() == *checked && status.hook != HookStatus::Pending;
+            let health = match health {
+                ServiceHealth::Healthy if !is_current => ServiceHealth::Unchecked,
+                health => health,
             };
             let has_changed = status.health.as_ref() != Some(&health);
             status.health = Some(health);
@@ -110,7 +136,12 @@ impl Statuses {
     /// Updates the status of a set except for its health, and notifies subscribers if it has changed.
     pub(crate) fn publish(&self, set: &str, mut status: SetStatus) {
         self.0.send_if_modified(|sets| {
-            status.health = sets.get(set).and_then(|known| known.health.clone());
+            status.health = sets.get(set).and_then(|known| match &known.health {
+                Some(ServiceHealth::Healthy) if known.generation() != status.generation() => {
+                    Some(ServiceHealth::Unchecked)
+                }
+                health => health.clone(),
+            });
             let has_changed = sets.get(set) != Some(&status);
             if has_changed {
                 sets.insert(set.to_owned(), status);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use holdfast_proto::Backoff;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{install::Record, settings::SetSettings};
@@ -109,8 +110,7 @@ impl RejectedSet {
 
 /// Doubles the delay with each attempt.
 fn backoff(attempts: u32, first: Duration, max_delay: Duration) -> Duration {
-    let doubled = 1_u32 << attempts.saturating_sub(1).min(20);
-    first.saturating_mul(doubled).min(max_delay)
+    Backoff::new(first, max_delay).pause(attempts.saturating_sub(1))
 }
 
 /// Returns at the given time, or never if there is none.

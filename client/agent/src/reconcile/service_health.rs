@@ -6,12 +6,12 @@ use bytes::Bytes;
 use http::{Request, Uri, header::HOST};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
+use tokio::{net::TcpStream, time::Instant};
 
 use super::hook::{self, HookContext};
 use crate::{
     error::chain,
-    monitor::Statuses,
+    monitor::{ServiceHealth, Sets, Statuses},
     settings::{HealthCheck, SetSettings},
 };
 
@@ -23,12 +23,33 @@ pub(super) async fn watch(set: &SetSettings, statuses: &Statuses) {
     let Some((settings, check)) = configured else {
         return std::future::pending().await;
     };
-    let mut ticks = tokio::time::interval(settings.interval.get());
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (name, interval) = (set.name.as_str(), settings.interval.get());
+    let mut sets = statuses.subscribe();
+    let generation = |sets: &Sets| Some(sets.get(name)?.generation());
+    let Ok(Some(first)) = sets
+        .wait_for(|sets| generation(sets).is_some())
+        .await
+        .map(|sets| generation(&sets))
+    else {
+        return std::future::pending().await;
+    };
+    statuses.publish_health(name, ServiceHealth::Unchecked, &first);
     loop {
-        ticks.tick().await;
-        let health = run(&check, set, settings.timeout.get()).await;
-        statuses.publish_health(set.name.as_str(), health);
+        let (began, checked) = (
+            Instant::now(),
+            generation(&sets.borrow()).unwrap_or_default(),
+        );
+        let result = run(&check, set, settings.timeout.get()).await;
+        let health = result.map_or_else(ServiceHealth::Unhealthy, |()| ServiceHealth::Healthy);
+        statuses.publish_health(name, health, &checked);
+        let after_change = async {
+            drop(
+                sets.wait_for(|sets| generation(sets).as_ref() != Some(&checked))
+                    .await,
+            );
+            tokio::time::sleep(START_TIME).await;
+        };
+        drop(tokio::time::timeout_at(began + interval, after_change).await);
     }
 }
 
@@ -78,6 +99,9 @@ async fn ask(url: &Uri) -> Result<(), String> {
         false => Err(format!("{url} answered with {}", answer.status())),
     }
 }
+
+/// A rollout need not wait for a long interval. A service that has just been restarted would fail an immediate check.
+const START_TIME: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
