@@ -6,18 +6,16 @@
 //! * `config`: layered configuration, its schemas, emergency overrides, rollouts, and which services use which revision.
 //! * `access`: identities, roles and grants.
 //! * `cluster`: members, CA, keyring, backups, audit log, status and alerts.
-//! * `console`: the same subjects in a browser.
 
-mod access;
-mod certificate;
-mod cluster;
+pub(crate) mod access;
+pub(crate) mod certificate;
+pub(crate) mod cluster;
 pub(crate) mod completion;
-mod config;
-mod console;
+pub(crate) mod config;
 mod context;
-mod kv;
+pub(crate) mod kv;
 mod lock;
-mod secret;
+pub(crate) mod secret;
 
 use std::process::ExitCode;
 
@@ -31,7 +29,7 @@ use self::{
         change, delete, diff, edit, export, get, history, import, list, put, rollback, txn, watch,
     },
 };
-use crate::{arguments::Arguments, error::CommandError, session::Session};
+use crate::{arguments::Arguments, console, error::CommandError, session::Session};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {

@@ -3,6 +3,8 @@
 //! * `arguments`: global options and the list of commands.
 //! * `command`: the commands, grouped by subject. Each parses its arguments, calls the SDK and prints the
 //!   response; anything that the SDK can do belongs there.
+//! * `console`: the same subjects in a browser.
+//! * `etcd`: copies the keys of a running etcd.
 //! * `session`: from a context file to a connected client.
 //! * `selection`: the keys that a prefix selects.
 //! * `output`: results on standard output, messages on standard error.
@@ -22,9 +24,11 @@
 mod arguments;
 mod child_process;
 mod command;
+mod console;
 mod convert;
 mod default_context;
 mod error;
+mod etcd;
 mod output;
 mod plaintext;
 mod progress;

@@ -1,7 +1,8 @@
 //! What services expect of a key, from the schemas that they published.
 
 use holdfast_client::{
-    Client, ConfigSchema, Entry, FieldDescription, Key, KeyRange, RangeOptions, SchemaChecker,
+    Client, ConfigSchema, Entry, FieldDescription, Key, KeyRange, Operation, ProposedChange,
+    RangeOptions, SchemaChecker, Transaction, Value, ValueKind, limits,
 };
 use serde_json::{Value as Json, json};
 
@@ -47,6 +48,17 @@ impl Schemas {
         all.collect()
     }
 
+    /// The type that all services with this field expect.
+    pub(crate) fn kind(&self, key: &Key) -> Option<ValueKind> {
+        let mut kinds = self
+            .0
+            .iter()
+            .filter_map(|checker| checker.kind(field(checker, key)?));
+        kinds
+            .next()
+            .filter(|first| kinds.all(|kind| kind == *first))
+    }
+
     /// Warns about keys that no service under the same prefix knows.
     pub(crate) fn warn_about_unknown<'a>(
         &self,
@@ -78,6 +90,66 @@ impl Schemas {
             ));
         }
     }
+}
+
+/// Warns about the schemas and the rules of records that a write would break. `None` deletes a key. Finds
+/// none if the caller may not read the keys, or the node is too old.
+pub(crate) async fn warn_about_refused<'a>(
+    output: &Output,
+    client: &Client,
+    changes: impl IntoIterator<Item = (&'a Key, Option<&'a Value>)>,
+) {
+    let mut batches = vec![(Transaction::new(), 0)];
+    for (key, value) in changes {
+        let (batch, bytes) = batches.pop().unwrap_or_default();
+        let size = key.as_bytes().len() + value.map_or(0, Value::size);
+        let (batch, bytes) = match batch.operations() == limits::TRANSACTION_OPERATIONS
+            || bytes + size > limits::VALUE_BYTES
+        {
+            true => {
+                batches.push((batch, bytes));
+                (Transaction::new(), 0)
+            }
+            false => (batch, bytes),
+        };
+        let operation = value.map_or_else(
+            || Operation::delete(key),
+            |value| Operation::put(key, value.clone()),
+        );
+        batches.push((batch.then(operation), bytes + size));
+    }
+    for (batch, _) in batches
+        .into_iter()
+        .filter(|(batch, _)| batch.operations() > 0)
+    {
+        for problem in client.preview(batch).await.unwrap_or_default() {
+            output.warn(format_args!("this would be refused: {problem}"));
+        }
+    }
+}
+
+/// Like [`warn_about_refused`], for the keys of a proposal. Also names those that have changed since.
+pub(crate) async fn warn_about_proposal(output: &Output, client: &Client, change: &ProposedChange) {
+    for proposed in &change.keys {
+        if let Ok(present) = client.get(proposed.key.as_str()).await
+            && present.map_or(0, |found| found.entry.modified.get()) != proposed.replaces
+        {
+            output.warn(format_args!(
+                "{} has changed since it was proposed, so the proposal cannot be approved",
+                proposed.key
+            ));
+        }
+    }
+    let keys = change.keys.iter();
+    let keys: Vec<_> = keys
+        .filter_map(|proposed| Some((Key::new(proposed.key.clone()).ok()?, &proposed.value)))
+        .collect();
+    warn_about_refused(
+        output,
+        client,
+        keys.iter().map(|(key, value)| (key, value.as_ref())),
+    )
+    .await;
 }
 
 impl Expectation<'_> {
@@ -117,7 +189,7 @@ impl Expectation<'_> {
 }
 
 fn prepare(entry: &Entry) -> Option<SchemaChecker> {
-    let schema = ConfigSchema::from_json(entry.value.as_ref()?.as_str()?).ok()?;
+    let schema = ConfigSchema::stored_at(&entry.key, entry.value.as_ref()?.as_str()?).ok()?;
     SchemaChecker::new(schema).ok()
 }
 

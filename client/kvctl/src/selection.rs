@@ -201,6 +201,14 @@ impl<'a> Selection<'a> {
     }
 }
 
+/// A client that shows what a bulk command would change. While older nodes are members, that may include records.
+pub(crate) async fn for_dry_run(client: &Client) -> Client {
+    match client.cluster().info().await {
+        Ok(info) if info.version < 2 => client.clone(),
+        _ => client.without_records(),
+    }
+}
+
 fn counting() -> RangeOptions {
     RangeOptions {
         count_only: true,

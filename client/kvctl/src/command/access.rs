@@ -1,6 +1,6 @@
 //! Who may do what: identities, roles and grants.
 
-pub(super) mod can;
-pub(super) mod grant;
-pub(super) mod identity;
-pub(super) mod role;
+pub(crate) mod can;
+pub(crate) mod grant;
+pub(crate) mod identity;
+pub(crate) mod role;

@@ -3,10 +3,10 @@
 mod export;
 mod import;
 mod issue;
-pub(in crate::command) mod list;
+pub(crate) mod list;
 mod remove;
 mod show;
-pub(in crate::command) mod status;
+pub(crate) mod status;
 
 use clap::Subcommand;
 use holdfast_client::certificates::{CertificateChain, CertificateName, CertificateWritten};
@@ -57,7 +57,7 @@ impl Certificate {
     }
 }
 
-pub(in crate::command) fn parse_name(name: &str) -> Result<CertificateName, String> {
+pub(crate) fn parse_name(name: &str) -> Result<CertificateName, String> {
     name.parse()
         .map_err(|error: holdfast_client::certificates::CertificateError| error.to_string())
 }
@@ -108,7 +108,7 @@ fn failed(error: holdfast_client::certificates::CertificateError) -> CommandErro
     CommandError::failed(error.to_string())
 }
 
-pub(in crate::command) fn missing(name: &CertificateName) -> CommandError {
+pub(crate) fn missing(name: &CertificateName) -> CommandError {
     CommandError::failed(format!(
         "there is no certificate {name}; `kvctl certificate list` shows the existing ones"
     ))

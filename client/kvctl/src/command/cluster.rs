@@ -1,12 +1,12 @@
 //! Operation of the cluster: members, CA, keyring, backups, audit log and status.
 
-pub(super) mod alert;
-pub(super) mod audit;
-pub(super) mod backup;
-pub(super) mod ca;
-pub(super) mod check;
+pub(crate) mod alert;
+pub(crate) mod audit;
+pub(crate) mod backup;
+pub(crate) mod ca;
+pub(crate) mod check;
 mod find_member;
 mod findings;
-pub(super) mod keyring;
-pub(super) mod member;
-pub(super) mod status;
+pub(crate) mod keyring;
+pub(crate) mod member;
+pub(crate) mod status;

@@ -1,7 +1,7 @@
 //! Configuration of services: its layers and schemas, emergency overrides, rollouts, and the revisions in use.
 
-pub(super) mod explain;
-pub(super) mod fleet;
-pub(super) mod overrides;
-pub(super) mod rollout;
-pub(super) mod schema;
+pub(crate) mod explain;
+pub(crate) mod fleet;
+pub(crate) mod overrides;
+pub(crate) mod rollout;
+pub(crate) mod schema;

@@ -1,15 +1,15 @@
 //! Keys and values: reading, writing, history, import and export.
 
-pub(super) mod change;
-pub(super) mod delete;
-pub(super) mod diff;
-pub(super) mod edit;
-pub(super) mod export;
-pub(super) mod get;
-pub(in crate::command) mod history;
-pub(super) mod import;
-pub(super) mod list;
-pub(super) mod put;
-pub(super) mod rollback;
-pub(super) mod txn;
-pub(super) mod watch;
+pub(crate) mod change;
+pub(crate) mod delete;
+pub(crate) mod diff;
+pub(crate) mod edit;
+pub(crate) mod export;
+pub(crate) mod get;
+pub(crate) mod history;
+pub(crate) mod import;
+pub(crate) mod list;
+pub(crate) mod put;
+pub(crate) mod rollback;
+pub(crate) mod txn;
+pub(crate) mod watch;

@@ -3,8 +3,8 @@
 mod destroy;
 mod generate;
 mod get;
-pub(in crate::command) mod history;
-pub(in crate::command) mod list;
+pub(crate) mod history;
+pub(crate) mod list;
 pub(crate) mod plain_versions;
 mod put;
 

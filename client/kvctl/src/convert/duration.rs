@@ -2,25 +2,17 @@
 
 use std::time::Duration;
 
-/// Parses `500ms`, `10s`, `5m`, `2h` or `7d`.
+use holdfast_model::duration;
+
+/// Parses a duration of at most a year.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     parse_up_to(text, 365)
 }
 
 /// Like [`parse`], with another limit than a year.
 pub(crate) fn parse_up_to(text: &str, days: u64) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|character: char| character.is_ascii_alphabetic());
-    let unit_ms = match &text[digits.len()..] {
-        "ms" => 1,
-        "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err(FORM.to_owned()),
-    };
-    let number: u64 = digits.parse().map_err(|_| FORM)?;
-    match number.checked_mul(unit_ms) {
-        Some(millis) if millis <= days * 86_400_000 => Ok(Duration::from_millis(millis)),
+    match duration::parse(text).ok_or(duration::ADVICE)? {
+        parsed if parsed <= Duration::from_secs(days * 86_400) => Ok(parsed),
         _ => Err(format!("use at most {days}d")),
     }
 }
@@ -32,7 +24,9 @@ pub(crate) fn parse_nonzero(text: &str) -> Result<Duration, String> {
 
 pub(crate) fn nonzero(duration: Duration) -> Result<Duration, String> {
     match duration {
-        Duration::ZERO => Err("the duration must be longer than zero".to_owned()),
+        duration if duration.as_millis() == 0 => {
+            Err("the duration must be longer than zero; use at least 1ms".to_owned())
+        }
         duration => Ok(duration),
     }
 }
@@ -49,30 +43,14 @@ pub(crate) fn show(duration: Duration) -> String {
     }
 }
 
-const FORM: &str = "use a whole number with one unit: 500ms, 10s, 90m, 2h or 7d";
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn durations_require_a_unit() {
-        assert_eq!(parse("500ms"), Ok(Duration::from_millis(500)));
-        assert_eq!(parse("2h"), Ok(Duration::from_secs(7_200)));
-        assert_eq!(parse("0s"), Ok(Duration::ZERO));
-        for wrong in [
-            "",
-            "5",
-            "s",
-            "5 s",
-            "-1s",
-            "1.5s",
-            "5w",
-            "9999999999d",
-            "5é",
-        ] {
-            assert!(parse(wrong).is_err(), "{wrong:?} was accepted");
-        }
+    fn durations_have_a_limit() {
+        assert_eq!(parse("365d"), Ok(Duration::from_secs(365 * 86_400)));
+        assert_eq!(parse("366d").unwrap_err(), "use at most 365d");
     }
 
     #[test]

@@ -2,7 +2,9 @@
 
 use std::fmt;
 
-use holdfast_client::{Key, KeyRange, formats::import_prefix};
+use holdfast_client::{Key, KeyRange, ReadError, formats::import_prefix};
+
+use crate::error::CommandError;
 
 /// `app/` selects the keys below `app/`, `app*` all keys that begin with `app`, and the empty prefix every key.
 /// `app` is `app/`, and for reads also the key `app`.
@@ -108,6 +110,16 @@ pub(crate) fn optional(help: &'static str) -> impl FnOnce(clap::Arg) -> clap::Ar
 /// The conflict with `--prefix` lifts the requirement.
 pub(crate) fn required(help: &'static str) -> impl FnOnce(clap::Arg) -> clap::Arg {
     move |argument| argument.help(help).required(true)
+}
+
+/// Tells a caller who may not list everything to give a prefix.
+pub(crate) fn advise(error: ReadError, prefix: &str) -> CommandError {
+    match error {
+        ReadError::Denied { .. } if prefix.is_empty() => {
+            CommandError::from(error).context("add the prefix that your role covers")
+        }
+        error => error.into(),
+    }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ use super::text::escape;
 use crate::error::CommandError;
 
 /// A value before its type is known.
+#[derive(Clone)]
 pub(crate) enum RawValue {
     /// From the command line.
     Argument(String),

@@ -87,7 +87,7 @@ impl Can {
 }
 
 /// The keys that a question is about: a key, a prefix that ends with `/`, or all of them.
-pub(in crate::command) fn range(
+pub(crate) fn range(
     capability: Capability,
     what: Option<&str>,
 ) -> Result<Option<KeyRange>, CommandError> {

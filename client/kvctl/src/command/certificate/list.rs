@@ -48,7 +48,7 @@ impl List {
     }
 }
 
-pub(in crate::command) fn names(one: &StoredCertificate) -> String {
+pub(crate) fn names(one: &StoredCertificate) -> String {
     match &one.chain {
         Some(Ok(chain)) if chain.info().names.is_empty() => chain.info().subject.clone(),
         Some(Ok(chain)) => chain.info().names.join(", "),
@@ -73,4 +73,4 @@ fn expiry(output: &Output, one: &StoredCertificate, now: SystemTime) -> String {
 }
 
 /// From then on, `kvctl status` names a certificate.
-pub(in crate::command) const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+pub(crate) const SOON: Duration = Duration::from_secs(30 * 24 * 60 * 60);

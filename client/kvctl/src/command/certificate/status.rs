@@ -69,21 +69,21 @@ impl Status {
 }
 
 /// What an agent reports about the certificate.
-pub(in crate::command) struct Installed {
-    pub(in crate::command) node: String,
+pub(crate) struct Installed {
+    pub(crate) node: String,
     /// `newest`, `older` or `none`.
-    pub(in crate::command) state: &'static str,
+    pub(crate) state: &'static str,
     sha256: Option<String>,
-    pub(in crate::command) certificate: String,
-    pub(in crate::command) hook: String,
+    pub(crate) certificate: String,
+    pub(crate) hook: String,
     /// What the last TLS probe found.
-    pub(in crate::command) served: String,
-    pub(in crate::command) heard: String,
-    pub(in crate::command) problem: String,
+    pub(crate) served: String,
+    pub(crate) heard: String,
+    pub(crate) problem: String,
 }
 
 impl Installed {
-    pub(in crate::command) fn of(entry: &FleetEntry, newest: Option<&str>) -> Self {
+    pub(crate) fn of(entry: &FleetEntry, newest: Option<&str>) -> Self {
         let item = |name| entry.report.items.iter().find(|item| item.name == name);
         let result = |name| item(name).map_or_else(String::new, |item| item.result.clone());
         let sha256 = item("certificate").map(|item| hex(&item.digest));

@@ -1,7 +1,7 @@
 //! `audit`: shows and verifies the audit log.
 
-pub(in crate::command) mod tail;
-pub(in crate::command) mod verify;
+pub(crate) mod tail;
+pub(crate) mod verify;
 
 use std::process::ExitCode;
 

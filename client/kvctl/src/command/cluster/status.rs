@@ -54,6 +54,7 @@ struct Observed {
     is_healthy: bool,
     problems: Vec<String>,
     notices: Vec<String>,
+    version: u32,
     findings: Vec<Finding>,
 }
 
@@ -158,6 +159,7 @@ impl Observed {
             is_healthy,
             problems,
             notices: info.notices,
+            version: info.version,
             findings,
         })
     }
@@ -165,11 +167,12 @@ impl Observed {
     fn print(&self, session: &Session, client: &Client) -> Result<(), CommandError> {
         let (status, problems) = (&self.status, &self.problems);
         if !session.is_json() {
-            show(&session.output, &self.name, status)?;
+            show(&session.output, &self.name, self.version, status)?;
             return findings::show(&session.output, problems, &self.findings);
         }
         let mut json = status_json(client.cluster_name(), status, problems);
         json["name"] = json!(self.name);
+        json["cluster_version"] = json!(self.version);
         json["notices"] = json!(self.notices);
         json["findings"] = self.findings.iter().map(findings::json).collect();
         session.output.json(&json)
@@ -256,7 +259,12 @@ fn outdated_endpoints(status: &sdk::Status, failed: &[(String, ReadError)]) -> V
 }
 
 /// Fits into 80 columns, unless names or addresses are long.
-fn show(output: &Output, name: &str, status: &sdk::Status) -> Result<(), CommandError> {
+fn show(
+    output: &Output,
+    name: &str,
+    version: u32,
+    status: &sdk::Status,
+) -> Result<(), CommandError> {
     let leader = status
         .members
         .iter()
@@ -270,7 +278,7 @@ fn show(output: &Output, name: &str, status: &sdk::Status) -> Result<(), Command
         time::short(status.cluster_time),
     ))?;
     output.line(format_args!(
-        "term {} · revision {} · {}",
+        "term {} · revision {} · {} · cluster version {version}",
         status.term,
         status.revision,
         count(status.keys, "key"),
@@ -312,7 +320,7 @@ fn show(output: &Output, name: &str, status: &sdk::Status) -> Result<(), Command
     ))
 }
 
-pub(in crate::command) fn newest_backup(status: &sdk::Status) -> String {
+pub(crate) fn newest_backup(status: &sdk::Status) -> String {
     let backups = status
         .members
         .iter()
@@ -323,7 +331,7 @@ pub(in crate::command) fn newest_backup(status: &sdk::Status) -> String {
     }
 }
 
-pub(in crate::command) fn member_row(status: &MemberStatus) -> [String; 8] {
+pub(crate) fn member_row(status: &MemberStatus) -> [String; 8] {
     let known = |number: u64| match status.reachable {
         true => number.to_string(),
         false => "-".to_owned(),

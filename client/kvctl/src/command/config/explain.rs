@@ -1,6 +1,6 @@
 //! `explain`: the layers of a configuration field and the one in effect.
 
-use holdfast_client::{Client, ConfigLayers, Key, Layer, LayerEntry, Place};
+use holdfast_client::{Client, ConfigLayers, FleetEntry, Key, Layer, LayerEntry, Place};
 use serde_json::{Map, Value as Json, json};
 
 use crate::{
@@ -32,6 +32,10 @@ pub(crate) struct Explain {
     /// Role of the service; repeat the option for several, in order of increasing precedence
     #[arg(long, value_name = "NAME")]
     role: Vec<String>,
+
+    /// Instance of the service, as `kvctl fleet` names it, for rollouts [default: any on the node]
+    #[arg(long, value_name = "NAME")]
+    instance: Option<String>,
 }
 
 impl Explain {
@@ -44,7 +48,20 @@ impl Explain {
         if let Some(node) = &self.node {
             place = place.node(node);
         }
-        let layers = client.config_layers(&self.key, &place).await?;
+        let mut layers = client.config_layers(&self.key, &place).await?;
+        let mut canaries = Vec::new();
+        if layers
+            .entries
+            .iter()
+            .any(|entry| layer(&entry.layer) == "rollout")
+        {
+            canaries = client.rollouts().canaries(&self.key).await?;
+        }
+        if let Some(instance) = self.canary(&client, &canaries).await {
+            layers = client
+                .config_layers(&self.key, &place.instance(instance))
+                .await?;
+        }
         let overridden = overridden(&client, &self.key, self.node.as_deref()).await;
         let schemas = Schemas::read_if_allowed(&client, &self.key.to_string()).await;
         let expectations = schemas.expectations(&self.key);
@@ -52,12 +69,34 @@ impl Explain {
             let mut json = layers_json(&self.key, &layers, &overridden);
             let expected = expectations.iter().map(Expectation::to_json);
             json["expected"] = expected.collect::<Vec<_>>().into();
+            json["canaries"] = json!(canaries);
             return session.output.json(&json);
         }
         for expectation in &expectations {
             session.output.info(expectation.describe());
         }
+        if !canaries.is_empty() {
+            session.output.info(format_args!(
+                "a rollout gives its value to {}",
+                canaries.join(", ")
+            ));
+        }
         self.show(session, &layers, &overridden)
+    }
+
+    /// The instance that the options select among those of a rollout.
+    async fn canary<'a>(&self, client: &Client, canaries: &'a [String]) -> Option<&'a String> {
+        if let Some(instance) = &self.instance {
+            return canaries.iter().find(|canary| *canary == instance);
+        }
+        let node = self.node.as_ref().filter(|_| !canaries.is_empty())?;
+        let reports = reports(client, &self.key).await;
+        canaries.iter().find(|canary| {
+            match reports.iter().find(|entry| entry.instance == **canary) {
+                Some(entry) => entry.report.node.as_ref() == Some(node),
+                None => canary.starts_with(&format!("{node}/")),
+            }
+        })
     }
 
     fn show(
@@ -126,7 +165,7 @@ fn row(entry: &LayerEntry) -> [String; 8] {
     ]
 }
 
-pub(in crate::command) fn layer(layer: &Layer) -> String {
+pub(crate) fn layer(layer: &Layer) -> String {
     match layer {
         Layer::Default => "default".to_owned(),
         Layer::Cluster => "cluster".to_owned(),
@@ -139,24 +178,28 @@ pub(in crate::command) fn layer(layer: &Layer) -> String {
 
 /// Instances with an active emergency override for a prefix of the key, only those on `node` if given.
 /// Empty if the caller may not list the fleet.
-pub(in crate::command) async fn overridden(
-    client: &Client,
-    key: &Key,
-    node: Option<&str>,
-) -> Vec<String> {
-    // The shortest prefix under which a service can have this key.
-    let first = key.as_str().and_then(|key| key.split_once('/'));
-    let prefix = first.map_or_else(String::new, |(first, _)| format!("{first}/"));
-    let Ok(fleet) = client.fleet().list(prefix).await else {
-        return Vec::new();
-    };
-    let affected = fleet.entries.iter().filter(|entry| {
+pub(crate) async fn overridden(client: &Client, key: &Key, node: Option<&str>) -> Vec<String> {
+    let reports = reports(client, key).await;
+    let affected = reports.iter().filter(|entry| {
         let report = &entry.report;
         report.override_in_use.is_some()
             && key.as_bytes().starts_with(report.subject.prefix())
             && (node.is_none() || report.node.as_deref() == node)
     });
     affected.map(|entry| entry.instance.clone()).collect()
+}
+
+/// The reports of services that may read a key. Empty if the caller may not list them.
+async fn reports(client: &Client, key: &Key) -> Vec<FleetEntry> {
+    // The shortest prefix under which a service can have this key.
+    let first = key.as_str().and_then(|key| key.split_once('/'));
+    let prefix = first.map_or_else(String::new, |(first, _)| format!("{first}/"));
+    client
+        .fleet()
+        .list(prefix)
+        .await
+        .map(|fleet| fleet.entries)
+        .unwrap_or_default()
 }
 
 fn layers_json(key: &Key, layers: &ConfigLayers, overridden: &[String]) -> Json {

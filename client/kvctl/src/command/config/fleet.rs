@@ -1,7 +1,7 @@
 //! `fleet`: which services and agents use which revision, and why some do not use the newest.
 
 mod forget;
-pub(in crate::command) mod show;
+pub(crate) mod show;
 
 use std::process::ExitCode;
 

@@ -1,7 +1,8 @@
 //! `rollout`: gives new values to a few instances of a service first.
 
-mod start;
-mod status;
+pub(crate) mod pace;
+pub(crate) mod start;
+pub(crate) mod status;
 
 use clap::Subcommand;
 use holdfast_client::RolloutError;

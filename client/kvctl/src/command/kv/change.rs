@@ -1,13 +1,22 @@
 //! `change`: changes that need the approval of a second person.
 
 mod propose;
-mod show;
+pub(crate) mod show;
 
 use clap::Subcommand;
-use holdfast_client::{ChangeError, Client, Key, ProposedChange, Revision, StoredChange};
+use holdfast_client::{
+    ChangeError, Client, Key, ProposedChange, Revision, StoredChange, formats::import_prefix,
+};
 use serde_json::json;
 
-use crate::{error::CommandError, session::Session};
+use crate::{
+    command::config::rollout::{
+        pace::{self, Pace},
+        start,
+    },
+    error::CommandError,
+    session::Session,
+};
 
 /// Propose a change, and approve or reject those of others
 ///
@@ -39,6 +48,7 @@ struct Named {
 ///
 /// Nothing is written if one of its keys has changed since it was proposed.
 #[derive(Debug, clap::Args)]
+#[command(mut_group("Pace", |group| group.requires("rollout")))]
 struct Approve {
     /// Name of the proposal, as `kvctl change list` shows it
     name: String,
@@ -46,6 +56,13 @@ struct Approve {
     /// Apply your own proposal without a second person, for this reason. The history and the audit log show it
     #[arg(long, value_name = "REASON")]
     emergency: Option<String>,
+
+    /// Start a rollout of the values for the services that read this prefix, instead of writing them for all at once
+    #[arg(long, value_name = "PREFIX", conflicts_with = "emergency")]
+    rollout: Option<String>,
+
+    #[command(flatten)]
+    pace: Pace,
 
     /// Write also what a running service does not accept. The history says so
     #[arg(long)]
@@ -82,6 +99,19 @@ impl Change {
                 let client = session.connect_to_write(approve.force).await?;
                 let found = find(&client, &approve.name).await?;
                 let changes = client.changes();
+                if let Some(prefix) = approve.rollout.as_deref().map(import_prefix) {
+                    let Pace {
+                        steps,
+                        wait,
+                        follow,
+                    } = approve.pace;
+                    start::instances(&client, &prefix).await?;
+                    let revision = changes.roll_out(&found, &prefix, &steps, wait).await?;
+                    return match follow {
+                        true => pace::follow(session, &client, &prefix).await,
+                        false => done(session, &approve.name, "approved for a rollout", revision),
+                    };
+                }
                 let revision = match approve.emergency {
                     Some(reason) => changes.apply_in_emergency(&found, reason).await?,
                     None => changes.approve(&found).await?,
@@ -111,7 +141,7 @@ fn done(session: &Session, name: &str, what: &str, revision: Revision) -> Result
 }
 
 /// The name without the prefix that all proposals have.
-fn name(key: &Key) -> String {
+pub(crate) fn name(key: &Key) -> String {
     let text = key.to_string();
     match text.strip_prefix(ProposedChange::PREFIX) {
         Some(name) => name.to_owned(),

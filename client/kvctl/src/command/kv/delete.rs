@@ -11,7 +11,8 @@ use crate::{
         text::count,
     },
     error::CommandError,
-    selection::Selection,
+    schemas,
+    selection::{Selection, for_dry_run},
     session::Session,
 };
 
@@ -70,7 +71,7 @@ impl Delete {
             selection.warn_if_left_out("leave out --prefix").await;
         }
         if self.dry_run {
-            return show_keys(session, &client, range).await;
+            return show_keys(session, &for_dry_run(&client).await, range).await;
         }
         let deleted = client.delete_range(range, options).await?;
         if session.is_json() {
@@ -104,6 +105,7 @@ async fn show_keys(
     };
     let page = client.range_all(range, options).await?;
     let keys = || page.entries.iter().map(|entry| &entry.key);
+    schemas::warn_about_refused(&session.output, client, keys().map(|key| (key, None))).await;
     if session.is_json() {
         return session.output.json(&json!({
             "dry_run": true,

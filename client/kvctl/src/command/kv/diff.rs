@@ -41,7 +41,7 @@ pub(crate) struct Diff {
 
 impl Diff {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        let client = session.connect().await?;
+        let client = session.connect().await?.without_records();
         let (from, to) = match (self.from, self.to) {
             (Some(from), to) => (from, to),
             (None, _) => (self.version_before(&client).await?, None),
@@ -112,7 +112,7 @@ fn difference_json(difference: &Difference) -> Json {
 }
 
 /// Prints the change of one key: text line by line, other types as a whole.
-pub(in crate::command) fn show(
+pub(crate) fn show(
     output: &Output,
     key: &Key,
     before: Option<&Value>,

@@ -48,7 +48,7 @@ pub(crate) struct Export {
 impl Export {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let prefix = import_prefix(self.prefix.as_str());
-        let client = session.connect().await?;
+        let client = session.connect().await?.without_records();
         Selection::new(&client, &session.output, &self.prefix.keys())
             .warn_if_left_out("use `kvctl get`")
             .await;

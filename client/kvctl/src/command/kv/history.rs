@@ -59,7 +59,7 @@ impl History {
 }
 
 /// Reads the stored versions, page by page if no limit is given. Fails if there are none.
-pub(in crate::command) async fn read_all(
+pub(crate) async fn read_all(
     client: &Client,
     key: &Key,
     limit: Option<u64>,

@@ -1,9 +1,8 @@
 //! `import`: writes the parameters of a file under a prefix, or copies the keys of etcd.
 
-mod etcd;
-pub(in crate::command) mod report;
-pub(in crate::command) mod secrets;
-pub(in crate::command) mod source;
+pub(crate) mod report;
+pub(crate) mod secrets;
+pub(crate) mod source;
 
 use std::path::PathBuf;
 
@@ -17,7 +16,12 @@ use holdfast_client::{
 
 use self::{report::Report, secrets::Secrets};
 use crate::{
-    convert::text::count, error::CommandError, output::Output, progress, prompt, schemas::Schemas,
+    convert::text::count,
+    error::CommandError,
+    etcd,
+    output::Output,
+    progress, prompt,
+    schemas::{self, Schemas},
     session::Session,
 };
 
@@ -39,7 +43,7 @@ pub(crate) struct Import {
         default_value = "",
         hide_default_value = true
     )]
-    prefix: String,
+    pub(crate) prefix: String,
 
     /// File format: json, yaml, toml, env, properties, ini, reg, consul (`consul kv export`) or etcd (`etcdctl get -w
     /// json`) [default: by the file's name and beginning]
@@ -66,7 +70,7 @@ pub(crate) struct Import {
 
     /// Do not ask before --sync or --from-etcd deletes keys
     #[arg(long)]
-    yes: bool,
+    pub(crate) yes: bool,
 
     /// What to do with null in JSON and YAML, which no parameter can be: skip, empty (import it as empty text) or refuse
     #[arg(long, value_name = "ACTION", default_value = "skip")]
@@ -74,18 +78,18 @@ pub(crate) struct Import {
 
     /// Show the changes without writing them
     #[arg(long)]
-    dry_run: bool,
+    pub(crate) dry_run: bool,
 
     /// Note that is stored in the history of each key [default: the file's name]
     #[arg(long, value_name = "TEXT")]
-    note: Option<String>,
+    pub(crate) note: Option<String>,
 
     /// Write also what a running service does not accept. The history says so
     #[arg(long)]
-    force: bool,
+    pub(crate) force: bool,
 
     #[command(flatten)]
-    etcd: etcd::EtcdArguments,
+    pub(crate) etcd: etcd::EtcdArguments,
 }
 
 /// What happens to null.
@@ -137,6 +141,8 @@ impl Import {
                 revision: imported.revision.or(secrets_at),
                 ..imported
             });
+        } else {
+            warn_about_refused(&session.output, &client, &plan).await;
         }
         let report = Report {
             prefix: &import_prefix(&self.prefix),
@@ -226,7 +232,7 @@ impl Import {
 }
 
 /// Warns about everything in an import that is probably a mistake.
-pub(in crate::command) async fn warn(
+pub(crate) async fn warn(
     output: &Output,
     client: &Client,
     prefix: &str,
@@ -242,6 +248,15 @@ pub(in crate::command) async fn warn(
         .iter()
         .filter(|change| change.after.is_some());
     schemas.warn_about_unknown(output, written.map(|change| &change.key));
+}
+
+/// Warns about what services would not accept of a dry run.
+pub(crate) async fn warn_about_refused(output: &Output, client: &Client, plan: &ImportPlan) {
+    let changes = plan
+        .changes()
+        .iter()
+        .map(|change| (&change.key, change.after.as_ref()));
+    schemas::warn_about_refused(output, client, changes.collect::<Vec<_>>()).await;
 }
 
 /// Names what other programs would read differently.

@@ -32,6 +32,10 @@ pub(crate) struct List {
     #[arg(long)]
     keys: bool,
 
+    /// Also list the records of Holdfast, such as schemas and certificates
+    #[arg(long)]
+    records: bool,
+
     /// List at most this many keys [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
@@ -48,6 +52,11 @@ pub(crate) struct List {
 impl List {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
+        let client = if self.records {
+            client
+        } else {
+            client.without_records()
+        };
         let prefix = self.prefix.keys();
         let options = RangeOptions {
             limit: self.limit.unwrap_or(0),

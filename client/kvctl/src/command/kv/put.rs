@@ -39,7 +39,7 @@ pub(crate) struct Put {
     file: Option<PathBuf>,
 
     /// Type of the value: text, integer, float, boolean, json, bytes or list [default: that of the
-    /// present value, or text for a new key]
+    /// present value; for a new key that of its schema, or text]
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<ValueKind>,
 
@@ -119,14 +119,17 @@ impl Put {
             Err(ReadError::Denied { .. }) => None,
             Err(error) => return Err(error.into()),
         };
-        let kind = existing
-            .map(|found| found.value().kind())
-            .filter(|kind| *kind != ValueKind::Sealed);
         // Only `--type bytes` announces base64. Keys written through etcd have bytes, too.
         let raw = match raw {
             RawValue::Argument(text) => RawValue::Bytes(text.into_bytes()),
             bytes @ RawValue::Bytes(_) => bytes,
         };
+        if existing.is_none() {
+            return parse_as_expected(raw, &self.key, client).await;
+        }
+        let kind = existing
+            .map(|found| found.value().kind())
+            .filter(|kind| *kind != ValueKind::Sealed);
         value::parse(raw, kind).map_err(|error| match kind {
             Some(kind) if kind != ValueKind::Text => error.context(format_args!(
                 "{} has the type {kind}, which --type changes; nothing was written",
@@ -168,4 +171,16 @@ impl Put {
             (None, text) => Ok(RawValue::Argument(text.clone().unwrap_or_default())),
         }
     }
+}
+
+/// Parses the value of a new key as the type of its schema. Otherwise it is text, and the server says what is expected.
+pub(super) async fn parse_as_expected(
+    raw: RawValue,
+    key: &Key,
+    client: &Client,
+) -> Result<Value, CommandError> {
+    let kind = Schemas::read_if_allowed(client, &key.to_string())
+        .await
+        .kind(key);
+    value::parse(raw.clone(), kind).or_else(|_| value::parse(raw, None))
 }

@@ -1,6 +1,7 @@
 //! `rollback`: restores keys to an earlier revision.
 
 use holdfast_client::{Client, Entry, HistoryOptions, Key, KeyRange, Revision};
+use holdfast_model::record::Record;
 use serde_json::json;
 
 use super::diff;
@@ -12,7 +13,8 @@ use crate::{
         text::count,
     },
     error::CommandError,
-    selection::Selection,
+    schemas,
+    selection::{Selection, for_dry_run},
     session::Session,
 };
 
@@ -62,7 +64,7 @@ impl Rollback {
             selection.warn_if_left_out("leave out --prefix").await;
         }
         if self.dry_run {
-            return show_changes(session, &client, range, to).await;
+            return show_changes(session, &for_dry_run(&client).await, range, to).await;
         }
         let done = client.rollback(range, to, note).await?;
         if done.revision.is_none() && !self.prefix {
@@ -110,6 +112,19 @@ async fn show_changes(
 ) -> Result<(), CommandError> {
     let diff = client.diff(range, to, None).await?;
     let differences = diff.differences;
+    let plain = differences
+        .iter()
+        .filter(|one| !one.before.iter().chain(&one.after).any(Entry::is_secret));
+    // A preview cannot contain secrets, and a certificate is not whole without its key.
+    let is_whole = plain.clone().count() == differences.len();
+    let plain = plain.filter(|one| is_whole || Record::possible_at(one.key.as_bytes()).is_none());
+    let restored = plain.map(|one| {
+        (
+            &one.key,
+            one.before.as_ref().and_then(|entry| entry.value.as_ref()),
+        )
+    });
+    schemas::warn_about_refused(&session.output, client, restored).await;
     if session.is_json() {
         let keys = differences.iter().map(|one| entry::key_fields(&one.key));
         return session.output.json(&json!({

@@ -47,6 +47,10 @@ pub(crate) struct Generate {
         hide_default_value = true
     )]
     note: String,
+
+    /// Write also a key that a running service does not accept. The history says so
+    #[arg(long)]
+    force: bool,
 }
 
 impl Generate {
@@ -74,7 +78,7 @@ impl Generate {
             note: self.note.clone(),
             ..SecretPutOptions::default()
         };
-        let client = session.connect().await?;
+        let client = session.connect_to_write(self.force).await?;
         let secrets = client.secrets();
         let generated = secrets.generate(self.key.clone(), &recipe, options);
         let (secret, written) = generated.await.map_err(|error| self.failure(error))?;

@@ -60,7 +60,7 @@ impl History {
 }
 
 /// Whether a version is a secret, a plaintext value or a deletion.
-pub(in crate::command) fn kind(version: &Version) -> &'static str {
+pub(crate) fn kind(version: &Version) -> &'static str {
     match version.deleted {
         true => "deleted",
         false if version.entry.is_secret() => "secret",

@@ -82,7 +82,7 @@ fn entry_json(secret: &Entry) -> Json {
 }
 
 /// Time since the version was written, by this machine's clock.
-pub(in crate::command) fn age(at: Timestamp) -> String {
+pub(crate) fn age(at: Timestamp) -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let at = Duration::from_millis(at.as_millis());
     duration::show(now.unwrap_or_default().saturating_sub(at))

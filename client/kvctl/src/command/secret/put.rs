@@ -54,6 +54,10 @@ pub(crate) struct Put {
         hide_default_value = true
     )]
     note: String,
+
+    /// Write also a key that a running service does not accept. The history says so
+    #[arg(long)]
+    force: bool,
 }
 
 impl Put {
@@ -69,7 +73,7 @@ impl Put {
             note: self.note.clone(),
             ..SecretPutOptions::default()
         };
-        let client = session.connect().await?;
+        let client = session.connect_to_write(self.force).await?;
         let secrets = client.secrets();
         let copy = Secret::from(secret.expose().clone());
         let written = secrets.put_with(self.key.clone(), secret, options).await?;

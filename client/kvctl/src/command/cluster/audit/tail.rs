@@ -122,10 +122,7 @@ impl View<'_> {
 }
 
 /// A record as text, in the order of `HEADINGS`.
-pub(in crate::command) fn columns(
-    names: &BTreeMap<NodeId, String>,
-    record: &AuditRecord,
-) -> [String; 8] {
+pub(crate) fn columns(names: &BTreeMap<NodeId, String>, record: &AuditRecord) -> [String; 8] {
     let name = names.get(&record.member);
     let action = record.act.strip_prefix(API_PREFIX).unwrap_or(&record.act);
     let mut target = String::from_utf8_lossy(&record.target).into_owned();

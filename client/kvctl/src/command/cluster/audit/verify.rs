@@ -52,7 +52,7 @@ impl Verify {
     }
 }
 
-pub(in crate::command) fn lines(report: &AuditReport) -> Vec<String> {
+pub(crate) fn lines(report: &AuditReport) -> Vec<String> {
     let name = format!("{STRONG}{}{STRONG:#}", report.name);
     if !report.unchecked.is_empty() {
         let why = &report.unchecked;

@@ -16,11 +16,7 @@ use crate::{
     session::Session,
 };
 
-pub(in crate::command) fn show(
-    session: &Session,
-    prefix: &str,
-    fleet: &Fleet,
-) -> Result<(), CommandError> {
+pub(crate) fn show(session: &Session, prefix: &str, fleet: &Fleet) -> Result<(), CommandError> {
     let output = &session.output;
     if session.is_json() {
         return output.json(&fleet_json(fleet));
@@ -61,7 +57,7 @@ pub(in crate::command) fn show(
 }
 
 /// The instance, with the node whose overrides apply unless the name contains it.
-pub(in crate::command) fn instance(entry: &FleetEntry) -> String {
+pub(crate) fn instance(entry: &FleetEntry) -> String {
     match &entry.report.node {
         Some(node) if !entry.instance.contains(node.as_str()) => {
             format!("{} (node {node})", entry.instance)
@@ -71,7 +67,7 @@ pub(in crate::command) fn instance(entry: &FleetEntry) -> String {
 }
 
 /// The revision in use, and the one that should be.
-pub(in crate::command) fn revision(entry: &FleetEntry) -> String {
+pub(crate) fn revision(entry: &FleetEntry) -> String {
     let report = &entry.report;
     let used = match report.revision {
         0 => "none".to_owned(),
@@ -85,7 +81,7 @@ pub(in crate::command) fn revision(entry: &FleetEntry) -> String {
 }
 
 /// Descriptions of everything that needs attention.
-pub(in crate::command) fn problems(entry: &FleetEntry) -> Vec<String> {
+pub(crate) fn problems(entry: &FleetEntry) -> Vec<String> {
     let report = &entry.report;
     let offered = match report.offered {
         0 => "the new values".to_owned(),
@@ -133,7 +129,7 @@ pub(in crate::command) fn problems(entry: &FleetEntry) -> Vec<String> {
     problems
 }
 
-pub(in crate::command) fn summary(fleet: &Fleet) -> String {
+pub(crate) fn summary(fleet: &Fleet) -> String {
     let entries = &fleet.entries;
     let mut parts: Vec<String> = Vec::new();
     // Entries are sorted by state.

@@ -1,16 +1,16 @@
 //! `rollout start`.
 
-use std::{path::PathBuf, time::Duration};
+use std::path::PathBuf;
 
 use holdfast_client::{
-    Client, Key, NewRollout, Rollout, RolloutStep, Standing,
+    Client, Key, NewRollout, Rollout, Standing,
     formats::{FileFormat, ReadOptions, import_prefix},
 };
 
+use super::pace::{self, Pace};
 use crate::{
     command::kv::import::source,
     convert::{
-        duration,
         prefix::{self, PrefixArgument},
         text::count,
     },
@@ -37,13 +37,8 @@ pub(super) struct Start {
     #[arg(long)]
     format: Option<FileFormat>,
 
-    /// How many instances use the new values: numbers and shares, separated by commas
-    #[arg(long, value_delimiter = ',', default_value = "1,25%,100%")]
-    steps: Vec<RolloutStep>,
-
-    /// How long the instances of a step must work before the next one begins
-    #[arg(long, value_name = "DURATION", value_parser = duration::parse_nonzero, default_value = "5m")]
-    wait: Duration,
+    #[command(flatten)]
+    pace: Pace,
 
     /// Note that is stored in the history of each key [default: the file's name]
     #[arg(long, value_name = "TEXT")]
@@ -75,12 +70,12 @@ impl Start {
         let rollout = NewRollout {
             prefix: prefix.clone(),
             values,
-            steps: self.steps,
-            wait: self.wait,
+            steps: self.pace.steps,
+            wait: self.pace.wait,
             note: self.note.unwrap_or_else(|| format!("rollout of {name}")),
         };
         let started = client.rollouts().start(rollout).await?;
-        if session.is_json() {
+        if session.is_json() && !self.pace.follow {
             return session.output.json(&super::status::to_json(&started));
         }
         let reached = instances.map(|all| format!(" to {}", count(all as u64, "instance")));
@@ -89,12 +84,18 @@ impl Start {
             count(started.keys.len() as u64, "key"),
             reached.unwrap_or_default()
         ));
-        Ok(())
+        match self.pace.follow {
+            true => pace::follow(session, &client, &prefix).await,
+            false => Ok(()),
+        }
     }
 }
 
 /// The number of running instances that take part. `None`: the caller may not list them.
-async fn instances(client: &Client, prefix: &str) -> Result<Option<usize>, CommandError> {
+pub(crate) async fn instances(
+    client: &Client,
+    prefix: &str,
+) -> Result<Option<usize>, CommandError> {
     let Ok(fleet) = client.fleet().list(prefix.to_owned()).await else {
         return Ok(None);
     };

@@ -31,7 +31,11 @@ impl Status {
             return show_one(session, client, prefix).await;
         }
         let prefix = import_prefix(self.prefix.as_str());
-        let rollouts = client.rollouts().list(&prefix).await?;
+        let rollouts = client
+            .rollouts()
+            .list(&prefix)
+            .await
+            .map_err(|error| prefix::advise(error, &prefix))?;
         if session.is_json() {
             let all = rollouts.iter().map(to_json);
             return session.output.json(&Json::Array(all.collect()));
@@ -41,21 +45,24 @@ impl Status {
             return Ok(());
         }
         let rows = rollouts.iter().map(|rollout| {
-            let all = rollout.steps.len();
-            let step = match rollout.steps.get(rollout.step.wrapping_sub(1)) {
-                Some(step) => format!("{step} ({} of {all})", rollout.step),
-                None => "starts".to_owned(),
-            };
             [
                 rollout.prefix.clone(),
                 rollout.state.as_str().to_owned(),
-                step,
+                step(rollout),
                 count(rollout.instances.len() as u64, "instance"),
                 rollout.reason.clone(),
             ]
         });
         let headings = ["PREFIX", "STATE", "STEP", "NEW VALUES", "REASON"];
         session.output.rows(headings, rows.collect())
+    }
+}
+
+/// The present step: `25% (2 of 3)`.
+pub(crate) fn step(rollout: &Rollout) -> String {
+    match rollout.steps.get(rollout.step.wrapping_sub(1)) {
+        Some(step) => format!("{step} ({} of {})", rollout.step, rollout.steps.len()),
+        None => "starts".to_owned(),
     }
 }
 

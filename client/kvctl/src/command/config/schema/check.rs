@@ -15,7 +15,8 @@ use crate::{
 
 /// Check whether services would accept the parameters in a file. Writes nothing
 ///
-/// The file is checked together with the present values of the other keys. Exits with 1 if there is a problem.
+/// The file is checked together with the present values of the other keys. Exits with 1 if there is a problem,
+/// or if no schema applies.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Check {
     /// File with parameters, as for `kvctl import`
@@ -62,6 +63,11 @@ impl Check {
                 let service = format!("{} {}", schema.service, schema.version);
                 problems.push((format!("{}{problem}", schema.prefix), service));
             }
+        }
+        if services == 0 {
+            return Err(CommandError::failed(format!(
+                "no schema applies to {prefix}, so nothing was checked; `kvctl schema list` shows the prefixes that have one"
+            )));
         }
         if session.is_json() {
             let all = problems

@@ -1,8 +1,12 @@
 //! `schema publish`: for services that do not do it themselves.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
-use holdfast_client::{ConfigSchema, SchemaChecker, Value, formats::import_prefix, guarded_fs};
+use holdfast_client::{
+    Client, ConfigSchema, KeyRange, RangeOptions, SchemaChecker, Value, formats::import_prefix,
+    guarded_fs,
+};
+use holdfast_model::layer::Selector;
 use serde_json::json;
 
 use crate::{error::CommandError, session::Session};
@@ -51,10 +55,17 @@ impl Publish {
         let written = client
             .put(key.clone(), Value::Json(schema.to_json()))
             .await?;
+        let problems = violations(&client, &checker).await;
+        for problem in &problems {
+            session
+                .output
+                .warn(format_args!("the present values violate it: {problem}"));
+        }
         if session.is_json() {
             return session.output.json(&json!({
                 "key": key.to_string(),
                 "revision": written.revision.get(),
+                "problems": problems,
             }));
         }
         session.output.info(format_args!(
@@ -63,4 +74,24 @@ impl Publish {
         ));
         Ok(())
     }
+}
+
+/// What the stored values violate, for each role and node that they name. Empty if the caller may not read them.
+async fn violations(client: &Client, checker: &SchemaChecker) -> BTreeSet<String> {
+    let prefix = &checker.schema().prefix;
+    let own = client.without_records();
+    let page = own
+        .range_all(KeyRange::prefix(prefix.clone()), RangeOptions::default())
+        .await;
+    let entries = page.map(|page| page.entries).unwrap_or_default();
+    let values = || {
+        entries
+            .iter()
+            .filter_map(|entry| Some((&entry.key, entry.value.as_ref()?)))
+    };
+    let places = Selector::named_by(entries.iter().filter_map(|entry| entry.key.as_str()));
+    let problems = places.flat_map(|place| checker.check(&place, values()));
+    problems
+        .map(|problem| format!("{prefix}{problem}"))
+        .collect()
 }

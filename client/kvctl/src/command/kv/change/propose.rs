@@ -10,12 +10,13 @@ use serde_json::json;
 
 use super::name;
 use crate::{
-    command::kv::import::source,
+    command::kv::{import::source, put},
     convert::{
         arguments::parse_key,
         value::{self, RawValue},
     },
     error::CommandError,
+    schemas,
     session::Session,
 };
 
@@ -30,7 +31,7 @@ pub(super) struct Propose {
     #[arg(allow_hyphen_values = true, conflicts_with = "delete")]
     value: Option<String>,
 
-    /// Type of the value [default: that of the present value, or text]
+    /// Type of the value [default: that of the present value or of its schema, or text]
     #[arg(long = "type", value_name = "TYPE")]
     kind: Option<ValueKind>,
 
@@ -71,7 +72,10 @@ impl Propose {
                         let present = client.get(key.clone()).await?;
                         let present = present.map(|found| found.value().kind());
                         let raw = RawValue::Argument(text.clone());
-                        Some(value::parse(raw, self.kind.or(present))?)
+                        Some(match self.kind.or(present) {
+                            None => put::parse_as_expected(raw, key, &client).await?,
+                            kind => value::parse(raw, kind)?,
+                        })
                     }
                     (None, true) => None,
                     (None, false) => {
@@ -94,6 +98,8 @@ impl Propose {
             }
             (None, None) => return Err(CommandError::usage("give a key, or a file with --file")),
         };
+        let changes = values.iter().map(|(key, value)| (key, value.as_ref()));
+        schemas::warn_about_refused(&session.output, &client, changes).await;
         let proposed = client.changes().propose(prefix, values, self.note).await?;
         let name = name(&proposed);
         if session.is_json() {

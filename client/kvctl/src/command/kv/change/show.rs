@@ -1,7 +1,8 @@
 //! `change list` and `change show`.
 
 use holdfast_client::{
-    ChangeState, Client, HistoryOptions, Key, ProposedKey, Revision, StoredChange, Value,
+    ChangeState, Client, HistoryOptions, Key, ProposedChange, ProposedKey, ReadError, Revision,
+    StoredChange, Value,
 };
 use serde_json::{Value as Json, json};
 
@@ -14,6 +15,7 @@ use crate::{
         time, value,
     },
     error::CommandError,
+    schemas,
     session::Session,
 };
 
@@ -35,7 +37,15 @@ pub(super) struct List {
 impl List {
     pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let mut found = client.changes().list(self.prefix.beginning()).await?;
+        let (changes, prefix) = (client.changes(), self.prefix.beginning());
+        let found = match changes.list(prefix).await {
+            // Roles usually name a folder.
+            Err(ReadError::Denied { .. }) if !prefix.is_empty() && !prefix.ends_with('/') => {
+                changes.list(&format!("{prefix}/")).await
+            }
+            found => found,
+        };
+        let mut found = found.map_err(|error| prefix::advise(error, prefix))?;
         found.retain(|one| self.all || one.change.state == ChangeState::Proposed);
         if session.is_json() {
             let all = found.iter().map(to_json);
@@ -46,17 +56,13 @@ impl List {
             return Ok(());
         }
         let rows = found.iter().map(|one| {
-            let note = match one.change.reason.as_str() {
-                "" => one.change.note.clone(),
-                reason => format!("{} ({reason})", one.change.note),
-            };
             [
                 name(&one.key),
                 one.change.state.to_string(),
                 count(one.change.keys.len() as u64, "key"),
                 time::short(one.at),
-                one.author.clone(),
-                note,
+                authors(one),
+                note(&one.change),
             ]
         });
         let headings = ["NAME", "STATE", "CHANGES", "WHEN (UTC)", "BY", "NOTE"];
@@ -70,6 +76,9 @@ pub(super) async fn show(
     client: &Client,
     found: &StoredChange,
 ) -> Result<(), CommandError> {
+    if found.change.state == ChangeState::Proposed {
+        schemas::warn_about_proposal(&session.output, client, &found.change).await;
+    }
     if session.is_json() {
         return session.output.json(&to_json(found));
     }
@@ -87,15 +96,43 @@ pub(super) async fn show(
     session.output.info(format_args!(
         "{} by {}, {}: {}",
         found.change.state,
-        found.author,
+        authors(found),
         time::short(found.at),
-        found.change.note
+        note(&found.change)
     ));
     Ok(())
 }
 
+/// Who proposed or decided, with the proposer if that is someone else.
+pub(crate) fn authors(found: &StoredChange) -> String {
+    let change = &found.change;
+    // The proposer is the author of what an approval writes.
+    let decider = match change.state {
+        ChangeState::Approved if change.approver.is_empty() => "another person",
+        ChangeState::Approved => &change.approver,
+        _ => &found.author,
+    };
+    let proposer = if change.proposer.is_empty() {
+        &found.author
+    } else {
+        &change.proposer
+    };
+    match decider == proposer {
+        true => proposer.clone(),
+        false => format!("{decider} (proposed by {proposer})"),
+    }
+}
+
+/// The note, with the reason of a rejection or an emergency.
+fn note(change: &ProposedChange) -> String {
+    match change.reason.as_str() {
+        "" => change.note.clone(),
+        reason => format!("{} ({reason})", change.note),
+    }
+}
+
 /// The value that a proposal replaces, unless it is no longer kept.
-async fn replaced(
+pub(crate) async fn replaced(
     client: &Client,
     key: &Key,
     proposed: &ProposedKey,
@@ -125,6 +162,7 @@ fn to_json(found: &StoredChange) -> Json {
         "name": name(&found.key),
         "state": found.change.state.as_str(),
         "author": found.author,
+        "approver": found.change.approver,
         "at": time::rfc3339(found.at),
         "note": found.change.note,
         "reason": found.change.reason,

@@ -103,14 +103,14 @@ fn show_changes(output: &Output, plan: &ImportPlan) -> Result<(), CommandError> 
 
 /// Number of keys by kind of change.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(in crate::command) struct ChangeCounts {
-    pub(in crate::command) added: usize,
-    pub(in crate::command) changed: usize,
-    pub(in crate::command) deleted: usize,
+pub(crate) struct ChangeCounts {
+    pub(crate) added: usize,
+    pub(crate) changed: usize,
+    pub(crate) deleted: usize,
 }
 
 impl ChangeCounts {
-    pub(in crate::command) fn of(changes: &[Change]) -> Self {
+    pub(crate) fn of(changes: &[Change]) -> Self {
         let mut counts = Self::default();
         for change in changes {
             match (&change.before, &change.after) {

@@ -9,15 +9,15 @@ use holdfast_client::{
 use crate::{command::secret::plain_versions, error::CommandError, output::Output};
 
 /// Parameters that are stored as secrets.
-pub(in crate::command) struct Secrets {
-    pub(in crate::command) keys: Vec<Key>,
+pub(crate) struct Secrets {
+    pub(crate) keys: Vec<Key>,
     values: Vec<Secret>,
 }
 
 impl Secrets {
     /// Takes the parameters that match a pattern out of the document. Each pattern must match one, because a mistyped one
     /// would leave a password readable.
-    pub(in crate::command) fn take(
+    pub(crate) fn take(
         document: &mut Document,
         prefix: &str,
         patterns: &[String],
@@ -57,7 +57,7 @@ impl Secrets {
     }
 
     /// Stores them, and reports plaintext values that stay in the history. Returns the last revision.
-    pub(in crate::command) async fn store(
+    pub(crate) async fn store(
         self,
         output: &Output,
         client: &Client,

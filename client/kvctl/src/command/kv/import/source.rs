@@ -8,7 +8,7 @@ use holdfast_client::guarded_fs;
 use crate::error::CommandError;
 
 /// Reads a file. The format is detected if none is given.
-pub(in crate::command) fn read(
+pub(crate) fn read(
     path: &Path,
     format: Option<FileFormat>,
     options: &ReadOptions,

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use maud::{Markup, html};
 
 use super::number;
-use crate::command::console::monitor::Sample;
+use crate::console::monitor::Sample;
 
-pub(in crate::command::console) fn chart(
+pub(in crate::console) fn chart(
     id: &str,
     title: &str,
     samples: &VecDeque<Sample>,

@@ -5,7 +5,7 @@ use maud::html;
 
 use super::{history, layers};
 use crate::{
-    command::console::{
+    console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
         state::Console,
@@ -14,10 +14,7 @@ use crate::{
     convert::{arguments::expected, text::escape_lines},
 };
 
-pub(in crate::command::console::pages) async fn show(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
     let (client, key) = (&console.client, request.key()?);
     let may_read = console.may(Capability::Read, &key).await?;
     let options = RangeOptions {
@@ -86,10 +83,7 @@ pub(in crate::command::console::pages) async fn show(
 }
 
 /// Deletes the key, unless it has changed since the page was shown.
-pub(in crate::command::console::pages) async fn delete(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn delete(console: &Console, request: &Request) -> Outcome {
     let key = request.key()?;
     let options = DeleteOptions {
         expected: Some(expected(request.required("revision")?)),

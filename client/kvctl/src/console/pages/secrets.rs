@@ -8,14 +8,12 @@ use zeroize::Zeroizing;
 
 use super::{Outcome, Reply};
 use crate::{
-    command::{
-        console::{
-            request::{Link, Request},
-            scan::{Scan, Visit},
-            state::Console,
-            view::{Tone, keys, select, table},
-        },
-        secret::{history::kind, list::age},
+    command::secret::{history::kind, list::age},
+    console::{
+        request::{Link, Request},
+        scan::{Scan, Visit},
+        state::Console,
+        view::{Tone, keys, select, table},
     },
     convert::text::escape,
     error::CommandError,

@@ -5,12 +5,10 @@ use maud::{Markup, html};
 
 use super::Reply;
 use crate::{
-    command::{
-        cluster::status::{member_row, newest_backup},
-        console::{
-            state::Console,
-            view::{PAGE_ROWS, Tone, chart::chart, number, table},
-        },
+    command::cluster::status::{member_row, newest_backup},
+    console::{
+        state::Console,
+        view::{PAGE_ROWS, Tone, chart::chart, number, table},
     },
     convert::{
         duration,

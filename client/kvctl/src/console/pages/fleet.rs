@@ -5,13 +5,11 @@ use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
-    command::{
-        config::fleet::show::{instance, problems, revision, summary},
-        console::{
-            request::Request,
-            state::Console,
-            view::{Tone, keys, paged, table},
-        },
+    command::config::fleet::show::{instance, problems, revision, summary},
+    console::{
+        request::Request,
+        state::Console,
+        view::{Tone, keys, paged, table},
     },
     convert::{duration, text::escape},
 };

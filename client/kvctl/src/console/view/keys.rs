@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::{PAGE_ROWS, Tone, field, number, shorten, table};
 use crate::{
-    command::console::{
+    console::{
         request::{Link, Request},
         scan::Scanned,
     },
@@ -14,29 +14,43 @@ use crate::{
 };
 
 /// A key or a part of one, with invisible characters escaped.
-pub(in crate::command::console) fn name(bytes: &[u8]) -> String {
+pub(in crate::console) fn name(bytes: &[u8]) -> String {
     Key::copied(bytes).map_or_else(|_| "(no name)".to_owned(), |key| escape(&key.to_string()))
 }
 
 /// The beginning of a value, on one line.
-pub(in crate::command::console) fn preview(value: Option<&Value>) -> String {
+pub(in crate::console) fn preview(value: Option<&Value>) -> String {
     value.map_or_else(String::new, |value| {
         shorten(&value::show(value), PREVIEW_CHARACTERS)
     })
 }
 
-/// A whole value as text, from which `value::parse` restores it.
-pub(in crate::command::console) fn editable(value: &Value) -> String {
+/// Bytes that are text, as most values of etcd clients are.
+pub(in crate::console) fn bytes_as_text(value: &Value) -> Option<&str> {
+    let Value::Bytes(bytes) = value else {
+        return None;
+    };
+    let is_text = |text: &&str| {
+        text.chars()
+            .all(|character| !character.is_control() || "\n\t".contains(character))
+    };
+    str::from_utf8(bytes).ok().filter(is_text)
+}
+
+/// A whole value as text. Bytes that are no text are in base64.
+pub(in crate::console) fn editable(value: &Value) -> String {
     match value {
         Value::Text(text) | Value::Json(text) => text.clone(),
-        Value::Bytes(bytes) => BASE64_STANDARD.encode(bytes),
+        Value::Bytes(bytes) => {
+            bytes_as_text(value).map_or_else(|| BASE64_STANDARD.encode(bytes), str::to_owned)
+        }
         Value::List(items) => format!("{:#}", serde_json::json!(items)),
         other => value::show(other),
     }
 }
 
 /// Links to the folders that contain a key or prefix.
-pub(in crate::command::console) fn breadcrumbs(page: &str, path: &[u8]) -> Markup {
+pub(in crate::console) fn breadcrumbs(page: &str, path: &[u8]) -> Markup {
     let ends: Vec<usize> = (0..path.len()).filter(|end| path[*end] == b'/').collect();
     let starts = std::iter::once(0).chain(ends.iter().map(|end| end + 1));
     html! {
@@ -51,11 +65,7 @@ pub(in crate::command::console) fn breadcrumbs(page: &str, path: &[u8]) -> Marku
 }
 
 /// The fields `prefix` and `search`.
-pub(in crate::command::console) fn search_form(
-    page: &str,
-    request: &Request,
-    label: &str,
-) -> Markup {
+pub(in crate::console) fn search_form(page: &str, request: &Request, label: &str) -> Markup {
     html! {
         form.row action=(page) role="search" {
             (field(label, "search", &request.text("search"), "Press / to search"))
@@ -66,14 +76,14 @@ pub(in crate::command::console) fn search_form(
 }
 
 /// Replaces a list that the servers would refuse.
-pub(in crate::command::console) fn not_listable() -> Markup {
+pub(in crate::console) fn not_listable() -> Markup {
     Tone::Neutral.message(
         "Your roles do not allow listing all of these keys. Enter a prefix that they allow.",
     )
 }
 
 /// The rows of a scan and the link that continues it. The script follows that link until the page is full.
-pub(in crate::command::console) fn listing(
+pub(in crate::console) fn listing(
     page: &str,
     request: &Request,
     headings: &[&str],
@@ -97,7 +107,7 @@ pub(in crate::command::console) fn listing(
 }
 
 /// The cells for the time, author and note of a version.
-pub(in crate::command::console) fn authorship(entry: &Entry) -> Markup {
+pub(in crate::console) fn authorship(entry: &Entry) -> Markup {
     html! {
         td { (time::short(entry.at)) }
         td { (escape(&entry.author)) }
@@ -106,7 +116,7 @@ pub(in crate::command::console) fn authorship(entry: &Entry) -> Markup {
 }
 
 /// The link to the next page of a history, if there is one.
-pub(in crate::command::console) fn older_versions(page: &str, history: &History) -> Markup {
+pub(in crate::console) fn older_versions(page: &str, history: &History) -> Markup {
     html! {
         @if let Some(oldest) = history.versions.last().filter(|_| history.more) {
             @let link = Link::key(page, &oldest.entry.key).with("before", oldest.entry.modified.to_string());

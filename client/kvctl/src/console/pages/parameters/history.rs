@@ -4,7 +4,7 @@ use holdfast_client::{Client, Entry, History, HistoryOptions, Key, Revision};
 use maud::{Markup, html};
 
 use crate::{
-    command::console::{
+    console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
         state::Console,
@@ -63,14 +63,11 @@ pub(super) fn section(
 }
 
 /// Leads to the comparison. A form with the method `GET` could not carry a key that is not UTF-8.
-pub(in crate::command::console::pages) fn select(request: &Request) -> Reply {
+pub(in crate::console::pages) fn select(request: &Request) -> Reply {
     Reply::redirect(&request.link("parameters-compare", &["key", "from", "to"]))
 }
 
-pub(in crate::command::console::pages) async fn compare(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn compare(console: &Console, request: &Request) -> Outcome {
     let key = request.key()?;
     let from = version(&console.client, &key, request.required("from")?).await?;
     let to = version(&console.client, &key, request.required("to")?).await?;

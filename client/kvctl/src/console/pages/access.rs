@@ -6,13 +6,11 @@ use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
-    command::{
-        access::can,
-        console::{
-            request::{Link, Request},
-            state::Console,
-            view::{Tone, field, paged, select, table},
-        },
+    command::access::can,
+    console::{
+        request::{Link, Request},
+        state::Console,
+        view::{Tone, field, paged, select, table},
     },
     convert::{arguments::parse_identity, text::escape},
     error::CommandError,

@@ -3,49 +3,44 @@
 //! A save replaces only the revision that the review has shown. No error discards what the operator has typed.
 
 use axum::http::StatusCode;
-use holdfast_client::{Capability, Entry, Key, PutOptions, WriteError};
+use holdfast_client::{Capability, Entry, Key, PutOptions, ValueKind, WriteError};
 use maud::html;
 
 use super::{draft::Draft, history};
 use crate::{
-    command::console::{
+    console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
         state::Console,
         view::{Tone, diff::diff, keys},
     },
-    convert::{arguments::expected, time},
+    convert::{
+        arguments::expected,
+        time,
+        value::{self, RawValue},
+    },
     error::CommandError,
     output::Output,
-    schemas::Schemas,
+    schemas::{Schemas, warn_about_refused},
 };
 
-pub(in crate::command::console::pages) fn create(request: &Request) -> Reply {
+pub(in crate::console::pages) fn create(request: &Request) -> Reply {
     let cancel = request.link("parameters", &["prefix"]);
     new_key(&request.text("prefix"), &Draft::of(None), &cancel, None)
 }
 
-pub(in crate::command::console::pages) async fn open(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn open(console: &Console, request: &Request) -> Outcome {
     let key = request.key()?;
     let draft = Draft::of(current(console, &key).await?.as_ref());
     Ok(editor(console, &key, &draft, None).await)
 }
 
 /// Returns from the review to the editor.
-pub(in crate::command::console::pages) async fn reopen(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn reopen(console: &Console, request: &Request) -> Outcome {
     Ok(editor(console, &request.key()?, &Draft::submitted(request)?, None).await)
 }
 
-pub(in crate::command::console::pages) async fn review(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn review(console: &Console, request: &Request) -> Outcome {
     let mut draft = Draft::submitted(request)?;
     let key = match request.key() {
         Ok(key) => key,
@@ -65,10 +60,7 @@ pub(in crate::command::console::pages) async fn review(
 }
 
 /// Reviews a change back to an older value.
-pub(in crate::command::console::pages) async fn roll_back(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn roll_back(console: &Console, request: &Request) -> Outcome {
     let (key, to) = (request.key()?, request.required("to")?);
     let old = history::version(&console.client, &key, to).await?;
     if old.value.is_none() {
@@ -86,10 +78,7 @@ pub(in crate::command::console::pages) async fn roll_back(
     difference(console, &key, &mut draft).await
 }
 
-pub(in crate::command::console::pages) async fn save(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn save(console: &Console, request: &Request) -> Outcome {
     let (key, draft) = (request.key()?, Draft::submitted(request)?);
     let options = PutOptions {
         expected: Some(expected(draft.revision)),
@@ -113,14 +102,21 @@ pub(in crate::command::console::pages) async fn save(
 
 /// Compares the draft with the current value, and makes that the one that it replaces.
 async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome {
-    let value = draft.value()?;
+    let mut value = draft.value()?;
     let current = current(console, key).await?;
+    let schemas = schemas(console, key).await;
+    if let Some(kind) = schemas
+        .kind(key)
+        .filter(|_| current.is_none() && draft.kind == ValueKind::Text)
+        && let Ok(typed) = value::parse(RawValue::Argument(draft.text.clone()), Some(kind))
+    {
+        (draft.kind, value) = (kind, typed);
+    }
     let revision = current.as_ref().map_or(0, |entry| entry.modified.get());
     let is_conflict = std::mem::replace(&mut draft.revision, revision) != revision;
     let output = Output::collecting();
-    schemas(console, key)
-        .await
-        .warn_about_unknown(&output, [key]);
+    schemas.warn_about_unknown(&output, [key]);
+    warn_about_refused(&output, &console.client, [(key, Some(&value))]).await;
     let content = html! {
         @if is_conflict { (Tone::Bad.message(conflict(current.as_ref()))) }
         @for warning in output.into_warnings() { (Tone::Warning.message(warning)) }

@@ -4,7 +4,7 @@ use holdfast_client::{Capability, Entry, Key, Value};
 use maud::{Markup, html};
 
 use crate::{
-    command::console::{
+    console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
         scan::{Scan, Visit},
@@ -14,10 +14,7 @@ use crate::{
     convert::{text::escape, time},
 };
 
-pub(in crate::command::console::pages) async fn show(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
     let prefix = request.bytes("prefix");
     // The prefix as one key: a rule that denies a part of the folder still permits new keys in the rest.
     let first = Key::copied(if prefix.is_empty() { b"\0" } else { prefix });
@@ -40,7 +37,9 @@ pub(in crate::command::console::pages) async fn show(
             batch,
         };
         let scanned = scan
-            .run(&console.client, |entry| visit(entry, prefix, &search))
+            .run(&console.client.without_records(), |entry| {
+                visit(entry, prefix, &search)
+            })
             .await?;
         keys::listing(
             "parameters",

@@ -11,13 +11,11 @@ use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
-    command::{
-        cluster::audit::{tail::columns, verify::lines},
-        console::{
-            request::{Link, Request},
-            state::Console,
-            view::{PAGE_ROWS, Tone, field, select, table},
-        },
+    command::cluster::audit::{tail::columns, verify::lines},
+    console::{
+        request::{Link, Request},
+        state::Console,
+        view::{PAGE_ROWS, Tone, field, select, table},
     },
     convert::text::escape,
 };

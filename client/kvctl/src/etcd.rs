@@ -23,9 +23,9 @@ use self::{
     connector::Connector, migration::Migration, rules::Rules, source::Source, summary::Summary,
     writer::Writer,
 };
-use super::Import;
 use crate::{
-    child_process::StopSignals, convert::prefix::Prefix, error::CommandError, session::Session,
+    child_process::StopSignals, command::kv::import::Import, convert::prefix::Prefix,
+    error::CommandError, session::Session,
 };
 
 pub(super) async fn run(import: &Import, session: &Session) -> Result<(), CommandError> {

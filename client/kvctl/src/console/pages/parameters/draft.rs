@@ -5,7 +5,7 @@ use holdfast_client::{Entry, Key, Value, ValueKind};
 use maud::{Markup, html};
 
 use crate::{
-    command::console::{
+    console::{
         request::{Link, Request},
         view::{field, keys, select},
     },
@@ -15,6 +15,8 @@ use crate::{
 
 pub(super) struct Draft {
     pub(super) kind: ValueKind,
+    /// Whether bytes are edited as text instead of base64.
+    pub(super) is_text: bool,
     pub(super) text: String,
     pub(super) note: String,
     /// The revision that the change replaces; 0 for a new key.
@@ -27,6 +29,7 @@ impl Draft {
         let value = entry.and_then(|entry| entry.value.as_ref());
         Self {
             kind: value.map_or(ValueKind::Text, Value::kind),
+            is_text: value.and_then(keys::bytes_as_text).is_some(),
             text: value.map(keys::editable).unwrap_or_default(),
             note: String::new(),
             revision: entry.map_or(0, |entry| entry.modified.get()),
@@ -45,8 +48,14 @@ impl Draft {
                 .and_then(|bytes| String::from_utf8(bytes).ok())
                 .ok_or_else(|| CommandError::usage("the form is damaged; open the editor again"))?,
         };
+        let is_text = request.text("type") == BYTES_AS_TEXT;
         Ok(Self {
-            kind: request.required("type")?,
+            kind: if is_text {
+                ValueKind::Bytes
+            } else {
+                request.required("type")?
+            },
+            is_text,
             text,
             note: request.text("note"),
             revision: request.required("revision")?,
@@ -55,10 +64,21 @@ impl Draft {
 
     pub(super) fn value(&self) -> Result<Value, CommandError> {
         let text = match self.kind {
+            ValueKind::Bytes if self.is_text => {
+                return value::parse(RawValue::Bytes(self.text.clone().into()), Some(self.kind));
+            }
             ValueKind::Bytes => self.text.split_whitespace().collect(),
             _ => self.text.clone(),
         };
         value::parse(RawValue::Argument(text), Some(self.kind))
+    }
+
+    fn type_name(&self) -> &str {
+        if self.is_text {
+            BYTES_AS_TEXT
+        } else {
+            self.kind.as_str()
+        }
     }
 
     /// The editor. `above` precedes its fields.
@@ -66,13 +86,16 @@ impl Draft {
         let kinds = ValueKind::ALL
             .into_iter()
             .filter(|kind| *kind != ValueKind::Sealed);
-        let kinds: Vec<_> = kinds.map(ValueKind::as_str).collect();
+        let kinds: Vec<_> = kinds
+            .map(ValueKind::as_str)
+            .chain([BYTES_AS_TEXT])
+            .collect();
         html! {
             form.card.stack method="post" action=(action) {
                 (above)
                 input type="hidden" name="revision" value=(self.revision);
                 @if self.text.contains("\r\n") { input type="hidden" name="crlf" value="yes"; }
-                (select("Type", "type", None, &kinds, self.kind.as_str()))
+                (select("Type", "type", None, &kinds, self.type_name()))
                 label {
                     "Value"
                     // HTML drops the first line break of a text area.
@@ -92,7 +115,7 @@ impl Draft {
         html! {
             form.stack method="post" action=(Link::key("parameters-save", key)) {
                 input type="hidden" name="revision" value=(self.revision);
-                input type="hidden" name="type" value=(self.kind);
+                input type="hidden" name="type" value=(self.type_name());
                 input type="hidden" name="exact" value=(BASE64_URL_SAFE.encode(&self.text));
                 (field("Note for the history", "note", &self.note, "Why does it change?"))
                 div.actions {
@@ -104,3 +127,5 @@ impl Draft {
         }
     }
 }
+
+const BYTES_AS_TEXT: &str = "bytes as text";

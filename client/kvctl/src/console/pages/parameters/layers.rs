@@ -4,13 +4,11 @@ use holdfast_client::{Capability, Key, KeyRange, Place, RangeOptions};
 use maud::{Markup, html};
 
 use crate::{
-    command::{
-        config::explain,
-        console::{
-            request::{Link, Request},
-            state::Console,
-            view::{Tone, field, keys, table},
-        },
+    command::config::explain,
+    console::{
+        request::{Link, Request},
+        state::Console,
+        view::{Tone, field, keys, table},
     },
     error::CommandError,
 };

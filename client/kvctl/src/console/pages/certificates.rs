@@ -10,17 +10,15 @@ use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
-    command::{
-        certificate::{
-            list::{SOON, names},
-            missing,
-            status::Installed,
-        },
-        console::{
-            request::{Link, Request},
-            state::Console,
-            view::{Tone, field, paged, table},
-        },
+    command::certificate::{
+        list::{SOON, names},
+        missing,
+        status::Installed,
+    },
+    console::{
+        request::{Link, Request},
+        state::Console,
+        view::{Tone, field, paged, table},
     },
     convert::{duration, text::escape, time},
 };

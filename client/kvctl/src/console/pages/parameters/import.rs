@@ -9,21 +9,19 @@ use holdfast_client::{
 use maud::{Markup, html};
 
 use crate::{
-    command::{
-        console::{
-            pages::{Outcome, Reply},
-            request::{Link, Request},
-            state::{Console, DryRun},
-            view::{Tone, field, keys, select, table},
-        },
-        kv::import::{self, report::ChangeCounts, secrets::Secrets},
+    command::kv::import::{self, report::ChangeCounts, secrets::Secrets},
+    console::{
+        pages::{Outcome, Reply},
+        request::{Link, Request},
+        state::{Console, DryRun},
+        view::{Tone, field, keys, select, table},
     },
     convert::text::count,
     error::CommandError,
     output::Output,
 };
 
-pub(in crate::command::console::pages) fn form(request: &Request) -> Reply {
+pub(in crate::console::pages) fn form(request: &Request) -> Reply {
     let formats = FileFormat::ALL.map(FileFormat::as_str);
     let content = html! {
         form.card.stack id="import" method="post" action="parameters-dry-run" {
@@ -44,10 +42,7 @@ pub(in crate::command::console::pages) fn form(request: &Request) -> Reply {
     Reply::page("Import a file", content)
 }
 
-pub(in crate::command::console::pages) async fn dry_run(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Request) -> Outcome {
     let client = &console.client;
     let prefix = import_prefix(&request.required::<String>("prefix")?);
     let mut content = read(request)?;
@@ -63,6 +58,7 @@ pub(in crate::command::console::pages) async fn dry_run(
     plan.keep(&secrets.keys.iter().cloned().collect());
     let output = Output::collecting();
     import::warn(&output, client, &prefix, &content, &plan).await;
+    import::warn_about_refused(&output, client, &plan).await;
     if !content.nulls.is_empty() {
         output.warn(format_args!(
             "left out, because they are null: {}",
@@ -93,10 +89,7 @@ pub(in crate::command::console::pages) async fn dry_run(
     Ok(Reply::page("Import a file", content))
 }
 
-pub(in crate::command::console::pages) async fn apply(
-    console: &Console,
-    request: &Request,
-) -> Outcome {
+pub(in crate::console::pages) async fn apply(console: &Console, request: &Request) -> Outcome {
     let Some(DryRun {
         prefix,
         plan,

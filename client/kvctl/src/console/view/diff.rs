@@ -10,7 +10,7 @@ use super::{Tone, keys::editable};
 use crate::convert::text::escape;
 
 /// `None` stands for a key that does not exist.
-pub(in crate::command::console) fn diff(before: Option<&Value>, after: Option<&Value>) -> Markup {
+pub(in crate::console) fn diff(before: Option<&Value>, after: Option<&Value>) -> Markup {
     if before == after {
         return Tone::Neutral.message("The values are the same.");
     }

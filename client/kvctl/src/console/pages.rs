@@ -4,6 +4,7 @@ mod access;
 mod audit;
 mod backups;
 mod certificates;
+mod changes;
 mod fleet;
 mod overview;
 mod parameters;
@@ -120,6 +121,12 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
         ("GET", "parameters-import") => Ok(import::form(request)),
         ("POST", "parameters-dry-run") => import::dry_run(console, request).await,
         ("POST", "parameters-import") => import::apply(console, request).await,
+        ("GET", "changes") => changes::list(console, request).await,
+        ("GET", "changes-proposal") => changes::proposal::show(console, request).await,
+        ("POST", "changes-approve") => changes::proposal::approve(console, request).await,
+        ("POST", "changes-reject") => changes::proposal::reject(console, request).await,
+        ("GET", "changes-rollout") => changes::rollout::show(console, request).await,
+        ("POST", "changes-rollout") => changes::rollout::control(console, request).await,
         ("GET", "secrets") => secrets::list(console, request).await,
         ("GET", "secrets-key") => secrets::show(console, request).await,
         ("POST", "secrets-reveal") => secrets::reveal(console, request).await,

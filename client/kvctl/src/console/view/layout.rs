@@ -5,10 +5,10 @@ use holdfast_client::Capability;
 use maud::{DOCTYPE, Markup, html};
 
 use super::Tone;
-use crate::command::console::state::Console;
+use crate::console::state::Console;
 
 /// A page with the navigation, in which `section` is marked.
-pub(in crate::command::console) fn page(
+pub(in crate::console) fn page(
     console: &Console,
     section: &str,
     title: &str,
@@ -39,7 +39,7 @@ pub(in crate::command::console) fn page(
 }
 
 /// Every local user can request this page, so it says nothing about the cluster.
-pub(in crate::command::console) fn sign_in(problem: Option<&str>) -> Html<String> {
+pub(in crate::console) fn sign_in(problem: Option<&str>) -> Html<String> {
     let body = html! {
         main.sign-in {
             h1.brand { img src="/icon.svg" alt=""; "Holdfast" }
@@ -57,7 +57,7 @@ pub(in crate::command::console) fn sign_in(problem: Option<&str>) -> Html<String
 }
 
 /// Leads to the overview. An HTTP redirect would still count as a request of the sign-in file, and carry no cookie.
-pub(in crate::command::console) fn signed_in(base: &str) -> Html<String> {
+pub(in crate::console) fn signed_in(base: &str) -> Html<String> {
     let head = html! { meta http-equiv="refresh" content={ "0; url=" (base) "overview" }; };
     let body = html! { main.sign-in { a href={ (base) "overview" } { "Continue" } } };
     document("Signed in", head, body)
@@ -82,9 +82,10 @@ fn document(title: &str, head: Markup, body: Markup) -> Html<String> {
     Html(document.into_string())
 }
 
-const SECTIONS: [(&str, &str, Option<Capability>); 8] = [
+const SECTIONS: [(&str, &str, Option<Capability>); 9] = [
     ("overview", "Overview", None),
     ("parameters", "Parameters", None),
+    ("changes", "Changes", None),
     ("secrets", "Secrets", None),
     ("certificates", "Certificates", None),
     ("fleet", "Fleet", None),

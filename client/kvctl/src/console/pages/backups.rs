@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
-    command::console::{
+    console::{
         request::{Link, Request},
         state::Console,
         view::{Tone, number, paged, table},

@@ -1,0 +1,128 @@
+//! A proposal: its difference, and the decision. Only the revision that the page has shown is decided.
+
+use holdfast_client::{ChangeState, Key, StoredChange};
+use maud::{Markup, html};
+
+use crate::{
+    command::kv::change::{
+        self,
+        show::{authors, replaced},
+    },
+    console::{
+        pages::{Outcome, Reply},
+        request::{Link, Request},
+        state::Console,
+        view::{Tone, diff::diff, field, keys, shorten},
+    },
+    convert::{
+        text::{count, escape},
+        time,
+    },
+    error::CommandError,
+    output::Output,
+    schemas,
+};
+
+pub(super) fn row(found: &StoredChange) -> Markup {
+    html! {
+        tr {
+            td { (badge(found.change.state)) }
+            td.wrap { a href=(Link::key("changes-proposal", &found.key)) { (name(found)) } }
+            td { (count(found.change.keys.len() as u64, "key")) }
+            td.faint { (time::short(found.at)) }
+            td.faint { (escape(&authors(found))) }
+            td.wrap { (shorten(&escape(&found.change.note), NOTE_CHARACTERS)) }
+        }
+    }
+}
+
+pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
+    let found = find(console, request).await?;
+    let change = &found.change;
+    let mut differences = Vec::new();
+    for proposed in &change.keys {
+        let key = Key::new(proposed.key.clone())
+            .map_err(|error| CommandError::failed(error.to_string()))?;
+        let before = replaced(&console.client, &key, proposed).await?;
+        differences.push(html! { h2 { (keys::name(key.as_bytes())) } (diff(before.as_ref(), proposed.value.as_ref())) });
+    }
+    let is_open = change.state == ChangeState::Proposed;
+    let output = Output::collecting();
+    if is_open {
+        schemas::warn_about_proposal(&output, &console.client, change).await;
+    }
+    let is_own = console.operator.lock().identity == found.author;
+    let action = |page| Link::key(page, &found.key).with("revision", found.revision.to_string());
+    let content = html! {
+        p { (badge(change.state)) " by " (escape(&authors(&found))) ", " (time::short(found.at)) " UTC" }
+        @for text in [&change.note, &change.reason] { @if !text.is_empty() { (Tone::Neutral.message(text)) } }
+        @for warning in output.into_warnings() { (Tone::Warning.message(warning)) }
+        @for difference in differences { (difference) }
+        @if is_open {
+            @if is_own {
+                (Tone::Neutral.message("This is your own proposal, so another person has to approve it."))
+            } @else {
+                form.actions method="post" action=(action("changes-approve")) { button.primary { "Approve" } }
+            }
+            form.row method="post" action=(action("changes-reject")) {
+                (field("Reason", "reason", "", "Why not?"))
+                button { @if is_own { "Withdraw" } @else { "Reject" } }
+            }
+        }
+    };
+    Ok(Reply::page(format!("Proposal {}", name(&found)), content))
+}
+
+pub(in crate::console::pages) async fn approve(console: &Console, request: &Request) -> Outcome {
+    let found = find_shown(console, request).await?;
+    let revision = console.client.changes().approve(&found).await?;
+    Ok(done(&found, format!("Applied at revision {revision}.")))
+}
+
+pub(in crate::console::pages) async fn reject(console: &Console, request: &Request) -> Outcome {
+    let found = find_shown(console, request).await?;
+    console
+        .client
+        .changes()
+        .reject(&found, request.text("reason"))
+        .await?;
+    Ok(done(&found, "Rejected.".to_owned()))
+}
+
+fn done(found: &StoredChange, message: String) -> Reply {
+    Reply::Done(
+        Link::key("changes-proposal", &found.key),
+        Tone::Good.message(message),
+    )
+}
+
+async fn find(console: &Console, request: &Request) -> Result<StoredChange, CommandError> {
+    let found = console.client.changes().get(&request.key()?).await?;
+    found.ok_or_else(|| CommandError::failed("there is no such proposal; select one from the list"))
+}
+
+async fn find_shown(console: &Console, request: &Request) -> Result<StoredChange, CommandError> {
+    let found = find(console, request).await?;
+    match found.revision.get() == request.required::<u64>("revision")? {
+        true => Ok(found),
+        false => Err(CommandError::failed(
+            "someone has decided this proposal meanwhile; nothing was changed, open it again",
+        )),
+    }
+}
+
+fn name(found: &StoredChange) -> String {
+    escape(&change::name(&found.key))
+}
+
+fn badge(state: ChangeState) -> Markup {
+    let tone = match state {
+        ChangeState::Proposed => Tone::Warning,
+        ChangeState::Approved => Tone::Good,
+        ChangeState::Emergency => Tone::Bad,
+        _ => Tone::Neutral,
+    };
+    tone.badge(state.as_str())
+}
+
+const NOTE_CHARACTERS: usize = 200;

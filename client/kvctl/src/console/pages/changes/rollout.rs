@@ -1,0 +1,155 @@
+//! A rollout: its values, the progress of each instance, and its controls.
+
+use holdfast_client::{FleetEntry, Key, Rollout, RolloutState, Standing};
+use holdfast_model::rollout::{HEALTH_ITEM, staged_key};
+use maud::{Markup, html};
+
+use crate::{
+    command::config::{
+        fleet::show::{instance, problems},
+        rollout::status::step,
+    },
+    console::{
+        pages::{Outcome, Reply},
+        request::{Link, Request},
+        state::Console,
+        view::{Tone, diff::diff, keys, paged, table},
+    },
+    convert::{
+        duration,
+        text::{count, escape},
+    },
+    error::CommandError,
+};
+
+pub(super) fn row(rollout: &Rollout) -> Markup {
+    html! {
+        tr {
+            td { (badge(rollout.state)) }
+            td.wrap { a href=(link(&rollout.prefix)) { (name(rollout)) } }
+            td { (step(rollout)) }
+            td { (count(rollout.instances.len() as u64, "instance")) }
+            td.wrap { (escape(if rollout.reason.is_empty() { &rollout.note } else { &rollout.reason })) }
+        }
+    }
+}
+
+pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
+    let (client, prefix) = (&console.client, request.text("prefix"));
+    let mut all = client.rollouts().list(&prefix).await?.into_iter();
+    let rollout = all.find(|rollout| rollout.prefix == prefix);
+    let rollout = rollout.ok_or_else(|| {
+        CommandError::failed("there is no such rollout; select one from the list")
+    })?;
+    let is_active = rollout.state.is_active();
+    let mut entries = client.fleet().list(prefix.clone()).await?.entries;
+    entries.retain(|entry| entry.report.subject.prefix() == prefix.as_bytes());
+    entries.sort_by_key(|entry| !rollout.instances.contains(&entry.instance));
+    let (shown, links) = paged(&entries, request, link(&prefix))?;
+    let read = async |key: String| match Key::new(key) {
+        Ok(key) => client
+            .get(key)
+            .await
+            .map(|found| found.map(|found| found.entry)),
+        Err(_) => Ok(None),
+    };
+    let mut differences = Vec::new();
+    for key in rollout.keys.keys().filter(|_| is_active) {
+        let [old, new] =
+            [read(key.clone()).await?, read(staged_key(key)).await?].map(|entry| entry?.value);
+        differences
+            .push(html! { h2 { (keys::name(key.as_bytes())) } (diff(old.as_ref(), new.as_ref())) });
+    }
+    let selected_at = read(rollout.instances_key())
+        .await?
+        .map_or(0, |entry| entry.modified.get());
+    let rows = html! { @for entry in shown { (progress(&rollout, selected_at, entry)) } };
+    let action = |name: &str| link(&prefix).with("action", name);
+    let content = html! {
+        div id="progress" data-live {
+            p {
+                (badge(rollout.state)) " Step " (step(&rollout)) ". Each waits "
+                (duration::show(std::time::Duration::from_millis(rollout.wait_ms))) "."
+            }
+            @if !rollout.note.is_empty() { (Tone::Neutral.message(&rollout.note)) }
+            @if !rollout.reason.is_empty() { (Tone::Bad.message(&rollout.reason)) }
+            @if is_active {
+                @let (name, label) = if rollout.state == RolloutState::Paused { ("resume", "Resume") } else { ("pause", "Pause") };
+                form.actions method="post" action=(action(name)) {
+                    button { (label) }
+                    button formaction=(action("revert")) { "Revert" }
+                }
+            }
+            (table(&["Values", "Instance", "Health", "Last report", "Problem"], "No instance reports.", rows))
+            (links)
+        }
+        @for difference in differences { (difference) }
+    };
+    Ok(Reply::page(
+        format!("Rollout for {}", name(&rollout)),
+        content,
+    ))
+}
+
+pub(in crate::console::pages) async fn control(console: &Console, request: &Request) -> Outcome {
+    let (rollouts, prefix) = (console.client.rollouts(), request.text("prefix"));
+    let message = match request.text("action").as_str() {
+        "pause" => rollouts
+            .pause(&prefix)
+            .await
+            .map(|()| "Paused. Problems still revert it."),
+        "resume" => rollouts.resume(&prefix).await.map(|()| "Resumed."),
+        "revert" => rollouts
+            .revert(&prefix, "reverted by an operator")
+            .await
+            .map(|()| "Reverted."),
+        _ => return Err(CommandError::usage("select pause, resume or revert")),
+    };
+    Ok(Reply::Done(link(&prefix), Tone::Good.message(message?)))
+}
+
+/// One instance. It has the values of its step from the revision `selected_at` on.
+fn progress(rollout: &Rollout, selected_at: u64, entry: &FleetEntry) -> Markup {
+    let is_selected = rollout.state.is_active() && rollout.instances.contains(&entry.instance);
+    let (tone, values) = match entry.standing() {
+        standing @ (Standing::Rejected | Standing::Stale) => (Tone::Bad, standing.as_str()),
+        _ if rollout.state == RolloutState::Finished => (Tone::Good, "new"),
+        _ if !is_selected => (Tone::Neutral, "previous"),
+        _ if entry.report.revision < selected_at => (Tone::Warning, "changing"),
+        _ => (Tone::Good, "new"),
+    };
+    let health = entry
+        .report
+        .items
+        .iter()
+        .find(|item| item.name == HEALTH_ITEM);
+    html! {
+        tr {
+            td { (tone.badge(values)) }
+            td.wrap { (escape(&instance(entry))) }
+            td.wrap { (health.map_or_else(|| "no check".to_owned(), |item| escape(&item.result))) }
+            td { (duration::show(entry.heard)) " ago" }
+            td.wrap { (escape(&problems(entry).join("; "))) }
+        }
+    }
+}
+
+fn link(prefix: &str) -> Link {
+    Link::to("changes-rollout").with("prefix", prefix)
+}
+
+fn name(rollout: &Rollout) -> String {
+    match rollout.prefix.as_str() {
+        "" => "all keys".to_owned(),
+        prefix => escape(prefix),
+    }
+}
+
+fn badge(state: RolloutState) -> Markup {
+    let tone = match state {
+        RolloutState::Finished => Tone::Good,
+        RolloutState::Reverted => Tone::Bad,
+        _ => Tone::Warning,
+    };
+    tone.badge(state.as_str())
+}
