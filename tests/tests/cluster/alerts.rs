@@ -305,11 +305,6 @@ async fn a_failed_delivery_is_a_finding_and_is_repeated() {
     log.until("new client-rejected a/").await;
     until_gone(&client, "alert-failed").await;
 
-    client
-        .put("holdfast/alerts/rules/pager", "{")
-        .await
-        .unwrap();
-    until_found(&client, "alert-failed").await;
     alert(&cluster, "silence --for 2h").await.success();
     for name in ["pager", "log"] {
         alert(&cluster, &format!("remove {name}")).await.success();

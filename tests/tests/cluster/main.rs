@@ -4,6 +4,7 @@
 
 mod access;
 mod addresses;
+mod admission;
 mod alerts;
 mod approvals;
 mod backup;

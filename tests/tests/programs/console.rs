@@ -2,6 +2,7 @@
 
 mod administration;
 mod browser;
+mod changes;
 mod http;
 mod overview;
 mod parameters;

@@ -165,15 +165,20 @@ async fn service_ca_signs_while_clients_trust_further_cas() {
         subject.openssl("verify -CAfile trusted.crt leaf.pem");
     }
 
-    // Without a readable CA, nothing is issued and nothing is replaced.
+    // Without a usable CA, nothing is issued and nothing is replaced.
+    let before = kvctl(&subject.context, &["get", key]).await.success();
     kvctl(&subject.context, &["put", key, "damaged"])
         .await
-        .success();
+        .fails(1, &["would break"]);
+    let destroy = ["secret", "destroy", "certificates/service-ca/key", "--yes"];
+    kvctl(&subject.context, &destroy).await.success();
     kvctl(&subject.context, &issue("fourth"))
         .await
-        .fails(1, &["no certificate"]);
-    let kept = kvctl(&subject.context, &["get", key]).await.success();
-    assert_eq!(kept.trim_end(), "damaged");
+        .fails(1, &["no private key"]);
+    assert_eq!(
+        kvctl(&subject.context, &["get", key]).await.success(),
+        before
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

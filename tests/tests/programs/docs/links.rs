@@ -166,7 +166,8 @@ fn anchors(page: &Page) -> String {
 
 /// Whether it names something in the repository.
 fn is_path(span: &str) -> bool {
-    const FOLDERS: [&str; 9] = [
+    const FOLDERS: [&str; 10] = [
+        "client/formats/",
         ".ci/",
         "client/agent/",
         "client/kvctl/",

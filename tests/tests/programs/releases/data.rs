@@ -147,7 +147,11 @@ fn replace_ca(dir: &Path, address: &str) {
 async fn inspect(shell: &mut Shell, recorded: &Path) {
     shell.start_node().await;
     let mut problems = Vec::new();
-    for step in transcript::read(recorded) {
+    for mut step in transcript::read(recorded) {
+        // The releases listed their records without being asked.
+        if step.line == "kvctl list" {
+            step.line += " --records";
+        }
         problems.extend(step.repeat(shell, &[]).await);
     }
     assert!(

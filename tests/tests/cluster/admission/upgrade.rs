@@ -1,0 +1,124 @@
+//! The records of the second release after an upgrade, and its `kvctl` with this version.
+
+use holdfast_tests::{
+    harness::{Cluster, ClusterOptions, program::run, wait},
+    releases::Release,
+};
+use tokio::process::Command;
+
+use super::{TIMEOUT, User, agent, file, proposals::EDITOR, until_has};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn an_open_proposal_and_a_running_rollout_survive_an_upgrade() {
+    let release = Release("ad48458".to_owned());
+    let options = ClusterOptions {
+        program: Some(release.program("kvd")),
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::start_with(options).await.unwrap();
+    let admin = User::admin(&cluster);
+    let released = async |user: &User, line: &str| {
+        let mut command = Command::new(release.program("kvctl"));
+        run(command.arg("--context").arg(&user.0).args(line.split(' ')))
+            .await
+            .success()
+            .trim()
+            .to_owned()
+    };
+    admin.ok("put app/mode old").await;
+    let agents = [
+        agent(&cluster, "w1", "").await,
+        agent(&cluster, "w2", "").await,
+    ];
+    let ann = User::with(&cluster, "ann", EDITOR).await;
+    let open = released(&ann, "change propose app/limit 5").await;
+    let start = format!(
+        "rollout start app/ --file {} --wait",
+        file(&cluster, "new.toml", "mode = 'new'")
+    );
+    released(&admin, &format!("{start} 1h")).await;
+    until_has(&agents[0], "new").await;
+    // What that release accepted from everyone.
+    let edited = released(&ann, "change propose app/other 1").await;
+    let stored = released(&ann, &format!("-o raw get changes/{edited}")).await;
+    released(
+        &ann,
+        &format!("put changes/{edited} {}", stored.replace("\"1\"", "\"9\"")),
+    )
+    .await;
+    let schema =
+        r#"{"prefix":"","service":"web","version":"1","schema":{"properties":{"bank":false}}}"#;
+    released(&admin, &format!("put schemas/shop/web/1 {schema}")).await;
+
+    cluster.upgrade();
+    for node in 0..cluster.len() {
+        assert_eq!(admin.json("status").await["cluster_version"], 0);
+        let shown = admin.ok("delete --prefix c* --dry-run").await;
+        assert!(shown.contains(&open), "{shown}");
+        cluster.stop(node).unwrap();
+        cluster.run(node).unwrap();
+        cluster.wait_until_converged().await.unwrap();
+        released(&admin, "rollout pause app/").await;
+        released(&admin, "rollout resume app/").await;
+    }
+    let raised = wait::until("the cluster version", TIMEOUT, || async {
+        (admin.json("status").await["cluster_version"] == 2).then_some(())
+    });
+    raised.await.unwrap();
+
+    admin.finding("record-invalid", "schemas/shop/web/1").await;
+    admin.ok("put bank/limit 1").await;
+    admin
+        .refused(&format!("change approve {edited}"), "edited")
+        .await;
+    released(&admin, &format!("change reject {edited}")).await;
+    assert_eq!(admin.json("rollout status app/").await["state"], "running");
+    released(&admin, &format!("change approve {open}")).await;
+    released(&admin, "rollout revert app/").await;
+    until_has(&agents[0], "old").await;
+    released(&admin, &format!("{start} 1s")).await;
+    until_has(&agents[1], "new").await;
+    cluster.wait_until_converged().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn values_that_an_earlier_rollback_has_restored_are_removed() {
+    let program = Some(Release("ad48458".to_owned()).program("kvd"));
+    let mut cluster = Cluster::start_with(ClusterOptions {
+        nodes: 1,
+        program,
+        ..ClusterOptions::default()
+    })
+    .await
+    .unwrap();
+    let admin = User::admin(&cluster);
+    admin.ok("put app/mode old").await;
+    let agent = agent(&cluster, "w1", "").await;
+    admin
+        .ok(&format!(
+            "rollout start app/ --file {} --wait 1s --follow",
+            file(&cluster, "new.toml", "mode = 'new'")
+        ))
+        .await;
+    let finished = admin.json("get app/mode").await["revision"]
+        .as_u64()
+        .unwrap();
+    admin
+        .ok(&format!("rollback app/ --prefix --to {}", finished - 1))
+        .await;
+    admin.ok("get app/mode@role:rollout").await;
+    admin
+        .ok("put unread/_rollout@role:rollout w1 --type list")
+        .await;
+
+    cluster.upgrade();
+    cluster.stop(0).unwrap();
+    cluster.run(0).unwrap();
+    until_has(&agent, "old").await;
+    let removed = wait::until("the removal where no instance reports", TIMEOUT, || async {
+        (admin.json("list unread/ --records").await["count"] == 0).then_some(())
+    });
+    removed.await.unwrap();
+}

@@ -1,0 +1,106 @@
+//! Proposals and rollouts, and text that etcd clients have written.
+
+use std::time::Duration;
+
+use holdfast_client::{Client, Context, Key, NewRollout, Value};
+
+use super::{HTML, Subject, TIMEOUT, wait};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
+async fn proposals_are_decided_and_rollouts_are_controlled() {
+    let subject = Subject::start(1).await;
+    let (browser, client) = (&subject.browser, &subject.client);
+    subject.kvctl("put shop/timeout 30").await;
+    let folder = subject.cluster.folder().join("ann");
+    subject
+        .kvctl(&format!(
+            "identity issue ann --role operator --out {}",
+            folder.display()
+        ))
+        .await;
+    let ann = Client::connect(&Context::load(folder.join("ann.toml")).unwrap())
+        .await
+        .unwrap();
+    let key = Key::new("shop/timeout").unwrap();
+    for (value, decision, result) in [
+        (HTML, "Reject", "Rejected"),
+        ("45", "Approve", "Applied at"),
+    ] {
+        let proposed = ann
+            .changes()
+            .propose("shop/", vec![(key.clone(), Some(value.into()))], HTML)
+            .await
+            .unwrap();
+        browser.open("changes");
+        browser.check_layout("changes");
+        browser.follow(proposed.to_string().trim_start_matches("changes/"));
+        browser.expect("del", "30");
+        browser.expect("ins", value);
+        assert_eq!(browser.count("#injected"), 0);
+        browser.check_layout("proposal");
+        browser.follow(decision);
+        browser.expect("[role=status]", result);
+    }
+    assert_eq!(subject.kvctl("get shop/timeout").await.trim(), "45");
+
+    let service = client
+        .config::<serde_json::Value>("shop/")
+        .instance("web1")
+        .open()
+        .await
+        .unwrap();
+    let reported = wait::until("its report", TIMEOUT, || async {
+        client.fleet().list("shop/").await.ok()?.entries.pop()
+    });
+    reported.await.unwrap();
+    let rollout = NewRollout {
+        prefix: "shop/".to_owned(),
+        values: vec![(key, "60".into())],
+        steps: vec!["1".parse().unwrap()],
+        wait: Duration::from_secs(3_600),
+        note: HTML.to_owned(),
+    };
+    client.rollouts().start(rollout).await.unwrap();
+    browser.open("changes");
+    browser.follow("shop/");
+    browser.expect("ins", "60");
+    browser.expect("#progress tbody", "new\tweb1");
+    browser.check_layout("rollout");
+    for (action, state) in [
+        ("Pause", "paused"),
+        ("Resume", "running"),
+        ("Revert", "reverted"),
+    ] {
+        browser.follow(action);
+        browser.expect("#progress .badge", state);
+    }
+    wait::until_true("the old value", TIMEOUT, || {
+        service.load()["timeout"] == "45"
+    })
+    .await
+    .unwrap();
+    browser.open("parameters");
+    assert!(browser.contains("shop/") && !browser.contains("rollouts/"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
+async fn bytes_that_are_text_are_shown_and_edited_as_text() {
+    let subject = Subject::start(1).await;
+    let browser = &subject.browser;
+    subject
+        .client
+        .put("etcd/leader", Value::Bytes("node one".into()))
+        .await
+        .unwrap();
+    browser.open("parameters-key?key=etcd/leader");
+    browser.expect("#value", "node one");
+    browser.follow("Edit");
+    browser.fill("value", "node two");
+    browser.follow("Review");
+    browser.expect("ins", "node two");
+    browser.follow("Save");
+    let stored = subject.client.get("etcd/leader").await.unwrap().unwrap();
+    assert!(*stored.value() == Value::Bytes("node two".into()));
+}
