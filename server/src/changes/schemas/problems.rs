@@ -91,7 +91,7 @@ impl Published {
     }
 
     /// Whether a service with this schema may still run: an instance has reported it, or it is the newest one of its
-    /// service.
+    /// service that has an effect.
     fn is_in_use(&self, state: &State, key: &Key, schema: &ConfigSchema, now: Timestamp) -> bool {
         if users(state, key, schema).next().is_some() {
             return true;
@@ -107,6 +107,7 @@ impl Published {
             let other = other.schema();
             (&other.prefix, &other.service) == (&schema.prefix, &schema.service)
                 && written(other_key) > written(key)
+                && check_author(state, other_key, other).is_ok()
         });
         !(is_replaced || (schema.reported && is_old))
     }

@@ -91,6 +91,20 @@ async fn a_schema_acts_only_within_the_prefix_of_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_schema_without_effect_replaces_no_other() {
+    let (cluster, admin) = start(1).await;
+    let sam = User::with(&cluster, "sam", "--allow write:schemas/shop/").await;
+    let strict = schema("shop/", "web");
+    admin.ok(&format!("put schemas/shop/web/1 {strict}")).await;
+    let lenient = strict.replace("\"1\"", "\"2\"").replace("false", "true");
+    sam.ok(&format!("put schemas/shop/web/2 {lenient}")).await;
+    admin.ok("put shop/a 1").await;
+
+    admin.ok("identity revoke sam --yes").await;
+    admin.refused("put shop/b 1", "(web 1)").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn schemas_give_types_and_are_checked_in_every_preview() {
     let (cluster, admin) = start(1).await;
     admin.ok("put app/t 900 --type integer").await;
