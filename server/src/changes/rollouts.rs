@@ -49,7 +49,7 @@ fn keys_of(rollout: &Rollout) -> Vec<String> {
         .collect()
 }
 
-/// The staged values under a prefix that belong to no active rollout. Earlier releases restored them in rollbacks.
+/// The staged values under a prefix that belong to no active rollout. Data from before cluster version 2 can have some.
 fn leftovers(state: &State, prefix: &str) -> Vec<Key> {
     let owned: BTreeSet<String> = staged_keys(state).collect();
     let keys = state
@@ -68,12 +68,17 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     for key in review.records(Record::Rollout) {
         explained.extend(check_transition(review, key).map_err(broken(key))?);
     }
-    for key in review.records(Record::Staged) {
-        if !explained.contains(&key.to_string()) {
-            check_leftover(review, key).map_err(broken(key))?;
-        }
+    let staged = review.records(Record::Staged);
+    let unexplained: Vec<&Key> = staged
+        .filter(|key| !explained.contains(&key.to_string()))
+        .collect();
+    if unexplained.is_empty() {
+        return Ok(());
     }
-    Ok(())
+    let owned = staged_keys(review.before).collect();
+    unexplained
+        .into_iter()
+        .try_for_each(|key| check_leftover(review, &owned, key))
 }
 
 /// Returns the staged values that the transition may change.
@@ -145,8 +150,7 @@ fn check_start(
             format!("{key} is a secret")
         })?;
         require(
-            Record::possible_at(key.as_bytes()).is_none()
-                || records::kind(state, &Key::new(key.clone())?).is_none(),
+            records::kind(state, &Key::new(key.clone())?).is_none(),
             || format!("{key} is a record of Holdfast"),
         )?;
     }
@@ -161,20 +165,22 @@ fn check_start(
 }
 
 /// A staged value changes without its rollout only if it belongs to none, and is deleted.
-fn check_leftover(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
+fn check_leftover(review: &Review<'_>, owned: &BTreeSet<String>, key: &Key) -> Result<(), Failure> {
     require(review.after.get(key.as_bytes()).is_none(), || {
         "the role `rollout` is reserved for rollouts; use `kvctl rollout start`, or another role"
             .to_owned()
-    })?;
-    require(
-        staged_keys(review.before).all(|staged| staged.as_bytes() != key.as_bytes()),
-        || "it belongs to an active rollout; use `kvctl rollout revert`".to_owned(),
-    )?;
-    let may_delete = match review.actor {
-        Actor::Client(caller) => caller.permit(review.before).delete(&KeyRange::single(key)),
-        _ => Ok(()),
-    };
-    may_delete.map_err(|denied| Violation(denied.message().to_owned()))
+    })
+    .map_err(broken(key))?;
+    require(!owned.contains(&key.to_string()), || {
+        "it belongs to an active rollout; use `kvctl rollout revert`".to_owned()
+    })
+    .map_err(broken(key))?;
+    if let Actor::Client(caller) = review.actor {
+        caller
+            .permit(review.before)
+            .delete(&KeyRange::single(key))?;
+    }
+    Ok(())
 }
 
 /// Why the new values must not be used any longer: a key has changed, or their author may not change it.

@@ -1,5 +1,6 @@
 //! The records of the second release after an upgrade, and its `kvctl` with this version.
 
+use holdfast_client::{Key, Operation, Transaction, WriteError};
 use holdfast_tests::{
     harness::{Cluster, ClusterOptions, program::run, wait},
     releases::Release,
@@ -50,6 +51,8 @@ async fn an_open_proposal_and_a_running_rollout_survive_an_upgrade() {
     let schema =
         r#"{"prefix":"","service":"web","version":"1","schema":{"properties":{"bank":false}}}"#;
     released(&admin, &format!("put schemas/shop/web/1 {schema}")).await;
+    released(&admin, "alert set pager command none").await;
+    released(&admin, "put holdfast/alerts/rules/pager {").await;
 
     cluster.upgrade();
     for node in 0..cluster.len() {
@@ -69,6 +72,11 @@ async fn an_open_proposal_and_a_running_rollout_survive_an_upgrade() {
 
     admin.finding("record-invalid", "schemas/shop/web/1").await;
     admin.ok("put bank/limit 1").await;
+    let receivers = admin.ok("-o json alert list").await;
+    assert!(
+        receivers.contains("the default rule applies"),
+        "{receivers}"
+    );
     admin
         .refused(&format!("change approve {edited}"), "edited")
         .await;
@@ -112,6 +120,7 @@ async fn values_that_an_earlier_rollback_has_restored_are_removed() {
     admin
         .ok("put unread/_rollout@role:rollout w1 --type list")
         .await;
+    admin.ok("put bank/limit@role:rollout 1").await;
 
     cluster.upgrade();
     cluster.stop(0).unwrap();
@@ -121,4 +130,17 @@ async fn values_that_an_earlier_rollback_has_restored_are_removed() {
         (admin.json("list unread/ --records").await["count"] == 0).then_some(())
     });
     removed.await.unwrap();
+
+    // No list selects an instance for this one, so it stays until someone with the right deletes it.
+    let sam = User::with(&cluster, "sam", "--allow write:rollouts/").await;
+    let key = |text: &str| Key::try_from(text).unwrap();
+    let like_a_revert = Transaction::new()
+        .then(Operation::put(&key("rollouts/own"), 1))
+        .then(Operation::delete(&key("bank/limit@role:rollout")));
+    let refused = sam.client().await.transact(like_a_revert, "").await;
+    assert!(
+        matches!(refused, Err(WriteError::Denied { .. })),
+        "{refused:?}"
+    );
+    admin.ok("delete bank/limit@role:rollout").await;
 }
