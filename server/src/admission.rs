@@ -14,7 +14,7 @@
 //!   has changed, the review is repeated. Concurrent requests therefore cannot break a rule together.
 //! * **A lagging node never refuses on its own.** It repeats a failed check after a barrier.
 //! * **Bulk commands leave out the [records] that their range does not name.**
-//! * **Other writes cost no copy of the state and carry no guard.** Like a revoked right, the first schema of a prefix
+//! * **Other writes are not reviewed and carry no guard.** Like a revoked right, the first schema of a prefix
 //!   takes effect at a node when that node applies it.
 //!
 //! The end of a lease deletes keys without a review, so no record may have a lease.

@@ -9,7 +9,7 @@ pub(crate) mod schemas;
 
 use holdfast_core::{Entry, State};
 use holdfast_model::{finding::Severity, record::Violation};
-use holdfast_proto::{Key, Timestamp};
+use holdfast_proto::{Key, Timestamp, limits};
 
 use crate::context::{
     NodeContext,
@@ -49,6 +49,16 @@ fn quoted(word: &str) -> String {
             word.replace('\'', r"'\''").replace(char::is_control, "?")
         ),
     }
+}
+
+/// Appends a remark to a note, which is shortened if both do not fit.
+fn with_remark(note: &str, remark: &str) -> String {
+    let separator = if note.is_empty() { "" } else { "; " };
+    let room = limits::NOTE_BYTES.saturating_sub(separator.len() + remark.len());
+    format!(
+        "{}{separator}{remark}",
+        &note[..note.floor_char_boundary(room)]
+    )
 }
 
 /// The text of a record; empty if its value has none.

@@ -74,17 +74,18 @@ pub(super) fn folders_in(range: &KeyRange) -> impl Iterator<Item = KeyRange> {
 
 /// The keys that are in both ranges.
 pub(crate) fn intersection(one: &KeyRange, other: &KeyRange) -> Option<KeyRange> {
+    if !one.overlaps(other) {
+        return None;
+    }
+    if let Some(single) = [one, other]
+        .into_iter()
+        .find(|range| range.as_single().is_some())
+    {
+        return Some(single.clone());
+    }
     let start = one.start().max(other.start());
-    let (one_rest, other_rest) = (
-        one.continue_from(start.clone()),
-        other.continue_from(start.clone()),
-    );
-    one.overlaps(other).then(|| match () {
-        () if one.as_single().is_some() => one.clone(),
-        () if other.as_single().is_some() => other.clone(),
-        () if one_rest.is_within(&other_rest) => one_rest,
-        () => other_rest,
-    })
+    let [one, other] = [one, other].map(|range| range.continue_from(start.clone()));
+    Some(if one.is_within(&other) { one } else { other })
 }
 
 /// The records that these deletions cover and do not name. Neighbours are joined into one range.

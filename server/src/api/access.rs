@@ -11,7 +11,7 @@ use holdfast_core::{
 use holdfast_model::schema::ConfigSchema;
 use holdfast_proto::{
     Key, KeyRange,
-    log::v1::{self as log},
+    log::v1 as log,
     v1::{self, access_server::Access},
 };
 use tonic::{Request, Response, Status};

@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 use holdfast_core::{Role, State, access::Capability};
 use holdfast_proto::{
     NodeId,
-    log::v1::{self as log},
+    log::v1 as log,
     peer::v1::{self as peer, change_membership_request::Change},
     v1::{self, cluster_server::Cluster},
 };

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Instant};
 use bytes::Bytes;
 use holdfast_core::{EpochInfo, Recovery, State};
 use holdfast_proto::{
-    log::v1::{self as log},
+    log::v1 as log,
     v1::{self, keyring_server::Keyring},
 };
 use holdfast_seal::{EscrowProof, Protector};

@@ -11,11 +11,11 @@ use holdfast_model::{
     record::{Record, Violation, require},
     schema::ConfigSchema,
 };
-use holdfast_proto::{Key, KeyRange, limits};
+use holdfast_proto::{Key, KeyRange};
 use tonic::Status;
 
 use self::problems::Problem;
-use super::{invalid_record, proposals, text};
+use super::{invalid_record, proposals, text, with_remark};
 use crate::{
     admission::{
         Failure, Write, records,
@@ -155,12 +155,10 @@ pub(crate) fn judge(problems: &[Problem], write: &Write) -> Result<String, Statu
         return Ok(write.note.clone());
     };
     if write.ignores_schemas {
-        let separator = if write.note.is_empty() { "" } else { "; " };
-        let addition = format!("{separator}{FORCED} {}", first.service);
-        let end = write
-            .note
-            .floor_char_boundary(limits::NOTE_BYTES.saturating_sub(addition.len()));
-        return Ok(format!("{}{addition}", &write.note[..end]));
+        return Ok(with_remark(
+            &write.note,
+            &format!("{FORCED} {}", first.service),
+        ));
     }
     let shown: Vec<String> = problems
         .iter()
@@ -188,7 +186,7 @@ pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
     invalid.collect()
 }
 
-/// Begins the note of a write that ignored a schema.
+/// Begins the remark in the note of a write that ignored a schema.
 pub(super) const FORCED: &str = "forced, against the schema of";
 /// More problems are only counted.
 const MAX_SHOWN: usize = 5;

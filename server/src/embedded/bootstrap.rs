@@ -8,11 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use holdfast_core::TokenDigest;
-use holdfast_proto::{
-    limits,
-    log::v1::{self as log},
-    v1,
-};
+use holdfast_proto::{limits, log::v1 as log, v1};
 
 use crate::{
     admission::Body,

@@ -8,7 +8,7 @@ use holdfast_proto::{
         CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse, PutRequest,
         PutResponse, RangeRequest, RangeResponse, TxnRequest, TxnResponse, kv_server::Kv,
     },
-    log::v1::{self as log},
+    log::v1 as log,
     v1,
 };
 use tonic::{Request, Response, Status};

@@ -19,7 +19,7 @@ use holdfast_proto::{
         LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse, lease_server::Lease,
     },
     limits,
-    log::v1::{self as log},
+    log::v1 as log,
 };
 use tonic::{Request, Response, Status, Streaming};
 

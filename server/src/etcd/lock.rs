@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdfast_core::State;
 use holdfast_proto::{
     etcd::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse, lock_server::Lock},
-    log::v1::{self as log},
+    log::v1 as log,
     v1,
 };
 use tonic::{Request, Response, Status};

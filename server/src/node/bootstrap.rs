@@ -6,10 +6,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_proto::{
-    log::v1::{self as log},
-    v1,
-};
+use holdfast_proto::{log::v1 as log, v1};
 use holdfast_raft::{InitializeError, PeerNode};
 
 use crate::{

@@ -12,11 +12,7 @@ use std::{
 };
 
 use futures::future::join_all;
-use holdfast_proto::{
-    log::v1::{self as log},
-    peer::v1 as peer,
-    v1,
-};
+use holdfast_proto::{log::v1 as log, peer::v1 as peer, v1};
 use holdfast_raft::PeerNode;
 use tonic::Code;
 

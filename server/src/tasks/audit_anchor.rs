@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use holdfast_core::Anchor;
-use holdfast_proto::log::v1::{self as log};
+use holdfast_proto::log::v1 as log;
 
 use crate::{admission::Body, audit::Head, context::NodeContext};
 

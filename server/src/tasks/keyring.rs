@@ -9,10 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use holdfast_core::{State, VersionId};
-use holdfast_proto::{
-    limits,
-    log::v1::{self as log},
-};
+use holdfast_proto::{limits, log::v1 as log};
 use holdfast_seal::{
     Context, Epoch, Keyring, Kind, OsRandom, PayloadDigest, PublicKey, Recipient, RewrapPlan,
     envelope,

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_proto::log::v1::{self as log};
+use holdfast_proto::log::v1 as log;
 
 use crate::{
     admission::Body,

@@ -27,7 +27,7 @@ pub enum Record {
     Alert,
 }
 
-/// Why a record is invalid, or a change of it is not allowed. Contains no value.
+/// Why a record is invalid, or a change of it is not allowed. May quote a field of the record, which is never a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct Violation(pub String);

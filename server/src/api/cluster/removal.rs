@@ -13,11 +13,7 @@ use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
 use holdfast_core::{Member, Role, State};
-use holdfast_proto::{
-    NodeId, Timestamp,
-    log::v1::{self as log},
-    v1,
-};
+use holdfast_proto::{NodeId, Timestamp, log::v1 as log, v1};
 use tonic::Status;
 
 use super::{ClusterService, is_witness, rotation, status, transfer};

@@ -9,11 +9,7 @@ use std::{
 
 use bytes::Bytes;
 use holdfast_core::{Authority, Role, RotationCause, State};
-use holdfast_proto::{
-    NodeId, Timestamp,
-    log::v1::{self as log},
-    v1,
-};
+use holdfast_proto::{NodeId, Timestamp, log::v1 as log, v1};
 use tonic::Status;
 
 use super::{ClusterService, statuses};

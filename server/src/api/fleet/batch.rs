@@ -9,10 +9,7 @@ use std::{
 };
 
 use holdfast_core::{ReplyBody, Report};
-use holdfast_proto::{
-    limits,
-    log::v1::{self as log},
-};
+use holdfast_proto::{limits, log::v1 as log};
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;

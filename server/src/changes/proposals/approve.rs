@@ -12,13 +12,14 @@ use holdfast_model::{
     rollout::{self, NewValue, Rollout},
     transaction::{Condition, Transaction},
 };
-use holdfast_proto::{Key, Revision, limits, v1};
+use holdfast_proto::{Key, Revision, v1};
 use tonic::Status;
 
 use crate::{
     access::Caller,
     admission::{Actor, Write, records},
     audit::Entry,
+    changes::with_remark,
     cluster_version,
     context::NodeContext,
     status::{Reason, invalid},
@@ -90,12 +91,7 @@ pub(crate) async fn approve(
             format!("approved by {}", caller.author()),
         ),
     };
-    let separator = if change.note.is_empty() { "" } else { "; " };
-    // The remark must fit, however long the proposer's note is.
-    let end = change
-        .note
-        .floor_char_boundary(limits::NOTE_BYTES.saturating_sub(remark.len() + separator.len()));
-    let note = format!("{}{separator}{remark}", &change.note[..end]);
+    let note = with_remark(&change.note, &remark);
     let mut decided = change.decided(&proposer, decision, reason.to_owned());
     if !is_alone {
         decided.approver = caller.author().to_string();

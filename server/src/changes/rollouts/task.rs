@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_core::{Entry, State};
+use holdfast_core::{Entry, ReplyBody, State};
 use holdfast_model::{
     rollout::{self, Rollout},
     transaction::{Condition, Operation, Transaction},
@@ -79,52 +79,37 @@ async fn advance(
         Some(why) => Decision::Revert(why),
         None => decision::next(rollout, &Instances::of(state, rollout, now_ms), now_ms),
     };
-    let why = match decision {
+    let revert = |why: &str| {
+        tracing::warn!(prefix, why, "a rollout is reverted");
+        (
+            rollout.revert(read_at, why),
+            format!("rollout reverted: {why}"),
+        )
+    };
+    let (change, note) = match decision {
         Decision::Wait => return Ok(()),
         Decision::Begin(step, instances) => {
             tracing::info!(prefix, step, ?instances, "a step of a rollout begins");
             let note = format!("step {step} of {} of a rollout", rollout.steps.len());
-            return write(
-                context,
-                own(
-                    context,
-                    rollout.begin_step(read_at, step, instances, now_ms),
-                    note,
-                )?,
-            )
-            .await;
+            (rollout.begin_step(read_at, step, instances, now_ms), note)
         }
         Decision::Working => {
             let mut next = rollout.clone();
             next.working_since_ms = now_ms;
-            return write(context, own(context, next.change(read_at), String::new())?).await;
+            (next.change(read_at), String::new())
         }
         Decision::Finish => match finish(context, state, rollout, record).await {
-            // A schema or another key has changed since the start.
+            // A schema or another key has changed since the start. The advice after the first problem is for clients.
             Err(status)
                 if Reason::Schema.is_of(&status) || status.code() == Code::InvalidArgument =>
             {
-                status
-                    .message()
-                    .split("; ")
-                    .next()
-                    .unwrap_or_default()
-                    .to_owned()
+                revert(status.message().split("; ").next().unwrap_or_default())
             }
             finished => return finished,
         },
-        Decision::Revert(why) => why,
+        Decision::Revert(why) => revert(&why),
     };
-    tracing::warn!(prefix, why, "a rollout is reverted");
-    write(
-        context,
-        own(
-            context,
-            rollout.revert(read_at, &why),
-            format!("rollout reverted: {why}"),
-        )?,
-    )
-    .await
+    write(context, own(context, change, note)?).await.map(drop)
 }
 
 /// Writes the new values in the name of their author.
@@ -147,8 +132,9 @@ async fn finish(
         change.actor = Actor::Node(staged.meta.author.to_string());
         change.ignores_schemas = staged.meta.note.contains(FORCED);
     }
-    write(context, change).await?;
-    tracing::info!(prefix = rollout.prefix, "a rollout is complete");
+    if write(context, change).await? {
+        tracing::info!(prefix = rollout.prefix, "a rollout is complete");
+    }
     Ok(())
 }
 
@@ -166,18 +152,14 @@ async fn clean_up(context: &Arc<NodeContext>, state: &State) -> Result<bool, Sta
         let mut keys = leftovers(state, prefix);
         // The list goes last, because it shows that there is more to do.
         keys.sort_by_key(|key| key.as_bytes() == instances.as_bytes());
-        let change = keys.iter().take(limits::TRANSACTION_OPERATIONS).fold(
-            Transaction::new(),
-            |change, key| {
-                let written = state
-                    .get(key.as_bytes())
-                    .map(|entry| Condition::modified_at(key, entry.meta.revision));
-                written
-                    .into_iter()
-                    .fold(change, Transaction::when)
-                    .then(Operation::delete(key))
-            },
-        );
+        let mut change = Transaction::new();
+        for key in keys.iter().take(limits::TRANSACTION_OPERATIONS) {
+            if let Some(entry) = state.get(key.as_bytes()) {
+                change = change
+                    .when(Condition::modified_at(key, entry.meta.revision))
+                    .then(Operation::delete(key));
+            }
+        }
         tracing::warn!(prefix, "the values of an ended rollout are deleted");
         write(
             context,
@@ -201,12 +183,12 @@ fn own(
     })
 }
 
-/// If the rollout has changed meanwhile, nothing is written, and the next tick decides again.
-async fn write(context: &Arc<NodeContext>, write: Write) -> Result<(), Status> {
-    context
+/// Returns whether it was written. If the rollout has changed meanwhile, the next tick decides again.
+async fn write(context: &Arc<NodeContext>, write: Write) -> Result<bool, Status> {
+    let reply = context
         .write(write, Instant::now() + PROPOSAL_TIMEOUT)
         .await?;
-    Ok(())
+    Ok(matches!(reply.body, ReplyBody::Transact(result) if result.succeeded))
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

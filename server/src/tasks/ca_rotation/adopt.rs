@@ -3,10 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use holdfast_core::{Authority, Role, State};
-use holdfast_proto::{
-    log::v1::{self as log},
-    peer::v1 as peer,
-};
+use holdfast_proto::{log::v1 as log, peer::v1 as peer};
 use rustls_pki_types::CertificateDer;
 
 use super::Rotation;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_core::{Authority, Role};
-use holdfast_proto::log::v1::{self as log};
+use holdfast_proto::log::v1 as log;
 
 use super::Rotation;
 use crate::{admission::Body, identity::CertificateAuthority};

@@ -3,10 +3,7 @@
 use std::time::Instant;
 
 use holdfast_core::State;
-use holdfast_proto::{
-    log::v1::{self as log},
-    v1,
-};
+use holdfast_proto::{log::v1 as log, v1};
 use holdfast_seal::{PublicKey, SetId};
 use tonic::Status;
 
