@@ -138,9 +138,7 @@ pub use admin::backup::{
 };
 #[cfg(feature = "identities")]
 pub use admin::client_key::ClientKey;
-pub use admin::cluster::{
-    ClusterClient, ClusterInfo, JoinToken, Limit, Member, MemberStatus, Members, Role, Status,
-};
+pub use admin::cluster::{ClusterClient, JoinToken, Member, Members, Role};
 pub use admin::fleet::{
     Fleet, FleetClient, FleetEntry, ForgetOptions, Report, ReportItem, ReportState,
     ReportedOverride, Reporter, ReporterStatus, Standing, Subject, default_instance,
@@ -152,6 +150,7 @@ pub use admin::keyring::{
 };
 pub use admin::removal::{DestroyedSecret, ReadableSecret, Removal};
 pub use admin::rotation::{ClusterCa, Removed, Rotation};
+pub use admin::status::{ClusterInfo, Limit, MemberStatus, Status};
 pub use client::Client;
 pub use config::cache::{CacheError, CacheStatus, StartPolicy};
 #[cfg(feature = "figment")]

@@ -1,6 +1,6 @@
 //! Administration of a cluster: access control, members, keyring, backups, audit log, fleet, health and alerts.
 //!
-//! Each module has one client type, created by a method of [`Client`](crate::Client). Reading and
+//! A module has at most one client type, created by a method of [`Client`](crate::Client). Reading and
 //! writing keys belongs to [`kv`](crate::kv).
 
 pub(crate) mod access;
@@ -16,3 +16,4 @@ pub(crate) mod keyring;
 pub(crate) mod recovery;
 pub(crate) mod removal;
 pub(crate) mod rotation;
+pub(crate) mod status;
