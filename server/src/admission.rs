@@ -134,7 +134,7 @@ impl Write {
 
     /// Whether a rule may depend on the result of this write.
     fn needs_review(&self, context: &NodeContext) -> bool {
-        let schemas = context.schemas.current(context.replica.store()).1;
+        let schemas = context.schemas.published(context.replica.store());
         let mut steps = self.change.steps().into_iter();
         steps.any(|step| match step {
             Step::Put(put) => {

@@ -34,21 +34,33 @@ impl Schemas {
     pub(crate) fn current(&self, store: &Store) -> (State, Arc<Published>) {
         let mut index = self.0.lock();
         let state = store.view();
-        if index.revision != state.revision() {
-            index.follow(&state);
-        }
+        index.follow(&state);
         (state, Arc::clone(&index.published))
+    }
+
+    /// Only the schemas. Does not copy the state unless one of them has changed.
+    pub(crate) fn published(&self, store: &Store) -> Arc<Published> {
+        let mut index = self.0.lock();
+        match store.read(|state| index.changed(state).is_empty().then(|| state.revision())) {
+            Some(revision) => index.revision = revision,
+            None => index.follow(&store.view()),
+        }
+        Arc::clone(&index.published)
     }
 }
 
 impl Index {
-    fn follow(&mut self, state: &State) {
+    /// The keys of schemas that may differ in this state.
+    fn changed(&self, state: &State) -> Vec<Key> {
+        if state.revision() == self.revision {
+            return Vec::new();
+        }
         let folder = KeyRange::prefix(ConfigSchema::PREFIX);
         let is_later = state.revision() > self.revision;
         let changes = state
             .recent_changes(self.revision + 1, usize::MAX)
             .filter(|_| is_later);
-        let keys: Vec<Key> = match changes {
+        match changes {
             Some(changes) => {
                 let keys = changes
                     .iter()
@@ -64,8 +76,11 @@ impl Index {
                 .chain(self.published.0.keys())
                 .cloned()
                 .collect(),
-        };
-        for key in keys {
+        }
+    }
+
+    fn follow(&mut self, state: &State) {
+        for key in self.changed(state) {
             let entry = state
                 .get(key.as_bytes())
                 .filter(|_| records::kind(state, &key).is_some());
