@@ -11,10 +11,9 @@ use tonic::Status;
 
 use crate::{admission::Body, context::NodeContext, health, status::Reason, tasks};
 
-/// Planned replacements of the CA.
-pub(crate) const PLANNED_ROTATIONS: u32 = 1;
-/// Guards of commands, compaction only for etcd clients, and rollouts of proposals.
-pub(crate) const GUARDS: u32 = 2;
+pub(crate) use holdfast_model::cluster_version::{
+    APPROVED_ROLLOUTS, ETCD_COMPACTIONS, GUARDS, PLANNED_ROTATIONS,
+};
 
 /// The leader raises the version as soon as every member supports it. Then this task ends.
 pub(crate) async fn run(context: Arc<NodeContext>) {

@@ -7,6 +7,7 @@ use holdfast_client::{
     Capability, Client, Consistency, Diff, KeyRange, Origin, Page, RangeOptions, ReadError,
     Revision,
 };
+use holdfast_model::cluster_version;
 
 use crate::{
     convert::{prefix::Prefix, text::count},
@@ -204,7 +205,7 @@ impl<'a> Selection<'a> {
 /// A client that shows what a bulk command would change. While older nodes are members, that may include records.
 pub(crate) async fn for_dry_run(client: &Client) -> Client {
     match client.cluster().info().await {
-        Ok(info) if info.version < 2 => client.clone(),
+        Ok(info) if info.version < cluster_version::GUARDS => client.clone(),
         _ => client.without_records(),
     }
 }

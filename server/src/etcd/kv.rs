@@ -109,9 +109,13 @@ impl Kv for KvService {
         let deadline = deadline::of(request.metadata());
         let caller = Caller::of(&request);
         // While older nodes are members, a compaction deletes the versions, as it does on them.
-        let raised =
-            cluster_version::require(&self.0.context, cluster_version::GUARDS, "this", deadline)
-                .await;
+        let raised = cluster_version::require(
+            &self.0.context,
+            cluster_version::ETCD_COMPACTIONS,
+            "this",
+            deadline,
+        )
+        .await;
         let body = Body::Compact(log::Compact {
             only_for_etcd: raised.is_ok(),
             revision: u64::try_from(request.into_inner().revision).unwrap_or(0),

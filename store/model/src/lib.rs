@@ -21,6 +21,7 @@
 //! Not here: a client, a node, the clock, and the rights of an author, which the server's `admission` checks.
 
 pub mod certificate;
+pub mod cluster_version;
 pub mod duration;
 pub mod finding;
 pub mod layer;

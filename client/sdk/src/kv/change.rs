@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use holdfast_model::proposal::{ChangeState, ProposedChange};
+use holdfast_model::{
+    cluster_version::APPROVED_ROLLOUTS,
+    proposal::{ChangeState, ProposedChange},
+};
 use holdfast_proto::{Key, KeyRange, Revision, Value, v1};
 
 use super::{entry::InvalidResponse, write::Expected};
@@ -175,9 +178,9 @@ impl ChangesClient {
         wait: Duration,
     ) -> Result<Revision, ChangeError> {
         // An older node would ignore the request for a rollout, and write the values for everyone.
-        if self.client.cluster().info().await?.version < ROLLOUTS_VERSION {
+        if self.client.cluster().info().await?.version < APPROVED_ROLLOUTS {
             return Err(ChangeError::Invalid(format!(
-                "the rollout of a proposal needs cluster version {ROLLOUTS_VERSION}; update every node first"
+                "the rollout of a proposal needs cluster version {APPROVED_ROLLOUTS}; update every node first"
             )));
         }
         let rollout = v1::ApprovedRollout {
@@ -260,6 +263,3 @@ impl StoredChange {
         }
     }
 }
-
-/// The cluster version from which nodes roll out proposals.
-const ROLLOUTS_VERSION: u32 = 2;

@@ -1,0 +1,10 @@
+//! The cluster version that a feature needs. Nodes enforce it; clients check it where an older node would not refuse.
+
+/// Planned replacements of the CA.
+pub const PLANNED_ROTATIONS: u32 = 1;
+/// Guards of commands, which also keep bulk commands from deleting records.
+pub const GUARDS: u32 = 2;
+/// Compactions that only etcd clients see.
+pub const ETCD_COMPACTIONS: u32 = 2;
+/// Rollouts of proposals.
+pub const APPROVED_ROLLOUTS: u32 = 2;
