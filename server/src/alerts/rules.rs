@@ -5,16 +5,23 @@ use holdfast_model::record::{ALERTS, Record, Violation, require};
 use holdfast_proto::Key;
 
 use super::stored;
-use crate::admission::{
-    Actor, Failure,
-    review::{Review, broken},
+use crate::{
+    admission::{
+        Actor, Failure,
+        review::{Review, broken},
+    },
+    certificates::stored::secret,
 };
 
 pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
     let mut written = review
         .records(Record::Alert)
         .filter(|key| review.after.get(key.as_bytes()).is_some());
-    written.try_for_each(|key| check(review, key).map_err(broken(key)))
+    written.try_for_each(|key| {
+        // A node that cannot decrypt yet asks to try again.
+        secret(review.keys, review.after, key)?;
+        check(review, key).map_err(broken(key))
+    })
 }
 
 fn check(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
