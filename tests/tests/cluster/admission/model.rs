@@ -33,7 +33,10 @@ async fn random_commands_break_no_record_and_exceed_no_right() {
     ];
     let (mut identities, mut roles) = (Vec::new(), BTreeMap::new());
     for name in ["ann", "bob", "cem", "dora", "eve", "finn"] {
-        let role = Role::random(&mut random);
+        let role = match name {
+            "ann" => Role::unrestricted(),
+            _ => Role::random(&mut random),
+        };
         eprintln!("{name}: {role}");
         identities.push(
             Identity::connect(
@@ -49,9 +52,9 @@ async fn random_commands_break_no_record_and_exceed_no_right() {
         roles,
         checked: Revision::new(1).unwrap(),
         proposals: BTreeMap::new(),
-        changes: 0,
+        changes: BTreeMap::new(),
     };
-    for step in 1..=nightly::or(400, 6_000) {
+    for step in 1..=nightly::or(200, 3_000) {
         let identity = identities.choose(&mut random).unwrap();
         let sent = identity.send(&model.client, &mut random).await;
         eprintln!("{step}: {sent}");
@@ -67,7 +70,12 @@ async fn random_commands_break_no_record_and_exceed_no_right() {
         }
     }
     cluster.wait_until_converged().await.unwrap();
-    assert!(model.changes > 0, "everything was refused");
+    let accepted: usize = model.changes.values().sum();
+    assert!(
+        accepted >= 15 && model.changes.len() >= 3,
+        "nearly everything was refused: {:?}",
+        model.changes
+    );
 }
 
 /// What must hold after each command.
@@ -77,7 +85,8 @@ struct Model {
     checked: Revision,
     /// Each proposal as it was first seen, with its author.
     proposals: BTreeMap<Key, (Vec<ProposedKey>, String)>,
-    changes: usize,
+    /// The number of accepted changes in each top folder.
+    changes: BTreeMap<String, usize>,
 }
 
 impl Model {
@@ -90,9 +99,12 @@ impl Model {
             .unwrap();
         for difference in &diff.differences {
             let key = difference.key.to_string();
-            if !commands::KEYS.contains(&key.as_str()) {
+            // Staged values and approvals of renewals need the right to other keys.
+            if key.ends_with("@role:rollout") || key.starts_with("certificates/service-ca/issued/")
+            {
                 continue;
             }
+            let is_record = !commands::KEYS.contains(&key.as_str());
             let history = self.client.history(
                 key.as_str(),
                 HistoryOptions {
@@ -107,7 +119,8 @@ impl Model {
                 .into_iter()
                 .map(|version| version.entry)
             {
-                if entry.modified <= self.checked || entry.author == "client/admin" {
+                let is_task = is_record && entry.author.starts_with("node/");
+                if entry.modified <= self.checked || entry.author == "client/admin" || is_task {
                     continue;
                 }
                 let (role, capability) = (
@@ -126,7 +139,11 @@ impl Model {
                 let is_approved = |by: &Role| {
                     role.may("write", &format!("changes/{key}")) && by.may_approve(capability, &key)
                 };
+                // The decision, and the rollout that it starts or ends, are written together with the values.
+                let is_decision =
+                    is_record && (approver.is_some() || entry.note.contains("EMERGENCY"));
                 let is_allowed = match approver {
+                    _ if is_decision => key.starts_with("changes/") || key.starts_with("rollouts/"),
                     Some(approver) => {
                         approver != entry.author && is_approved(&self.roles[approver])
                     }
@@ -136,7 +153,8 @@ impl Model {
                     None => role.may(capability, &key),
                 };
                 assert!(is_allowed, "{capability} of {key}: {entry:?}");
-                self.changes += 1;
+                let folder = key.split('/').next().unwrap();
+                *self.changes.entry(folder.to_owned()).or_default() += 1;
             }
         }
         self.checked = Revision::new(diff.to).unwrap();

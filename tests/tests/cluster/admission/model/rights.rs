@@ -8,6 +8,15 @@ use rand::{RngExt as _, rngs::StdRng};
 pub(super) struct Role(Vec<(&'static str, &'static str, &'static str)>);
 
 impl Role {
+    /// Makes sure that there are records to aim at, whatever the other roles are.
+    pub(super) fn unrestricted() -> Self {
+        Self(
+            ["read", "write", "delete"]
+                .map(|capability| ("allow", capability, ""))
+                .into(),
+        )
+    }
+
     pub(super) fn random(random: &mut StdRng) -> Self {
         let mut rules = vec![("allow", "read", ""), ("allow", "write", "bank/")];
         let folders = [
