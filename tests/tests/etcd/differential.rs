@@ -35,7 +35,7 @@ async fn etcd_and_holdfast_return_the_same() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn etcd_and_holdfast_return_the_same_over_json_and_tls_1_2() -> anyhow::Result<()> {
     let options = ClusterOptions {
         etcd: true,

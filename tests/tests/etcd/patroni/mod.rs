@@ -9,13 +9,13 @@ use self::{member::Member, observer::Observer};
 use crate::application::{Store, TIMEOUT, Transport};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Patroni"]
+#[ignore = "nightly: needs Patroni, and takes minutes"]
 async fn patroni_keeps_one_primary_over_tls() {
     keeps_one_primary(Transport::Tls).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: needs Patroni"]
+#[ignore = "nightly: needs Patroni, and takes minutes"]
 async fn patroni_keeps_one_primary_in_plaintext() {
     keeps_one_primary(Transport::Plaintext).await;
 }

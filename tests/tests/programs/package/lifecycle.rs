@@ -3,7 +3,7 @@
 use super::{machine::Machine, pack};
 
 #[tokio::test]
-#[ignore = "ci: needs root, debhelper, mmdebstrap and systemd-nspawn"]
+#[ignore = "nightly: needs root, debhelper, mmdebstrap and systemd-nspawn"]
 async fn packages_install_run_upgrade_and_uninstall_on_a_new_system() {
     let machine = Machine::boot().await;
     pack(&machine.home(), &[]).await;
