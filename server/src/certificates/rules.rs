@@ -14,7 +14,10 @@ use tonic::{Code, Status};
 
 use super::stored;
 use crate::{
-    admission::{Actor, Failure, records, review::Review},
+    admission::{
+        Actor, Failure, records,
+        review::{Review, broken},
+    },
     context::findings::{Finding, Visibility},
     keyring::Keys,
     status::invalid,
@@ -30,6 +33,7 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     for (key, (name, version)) in parts {
         // The settings decide whether the other keys are parts.
         review.rely_on(name.range());
+        check_place(review, key).map_err(broken(key))?;
         if [review.before, review.after]
             .iter()
             .any(|state| records::kind(state, key) == Some(Record::Certificate))
@@ -45,16 +49,19 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         if !keys.any(|(key, _)| certificate::of_part(key).is_some()) {
             continue;
         }
-        let Err(why) = check(review.keys, review.after, &name, version)?
-            .and_then(|()| check_kept(review, &name, version))
-        else {
-            continue;
+        let why = match (
+            check_kept(review, &name, version),
+            check(review.keys, review.after, &name, version)?,
+        ) {
+            (Ok(()), Ok(())) => continue,
+            (Ok(()), Err(_))
+                if has_settings(review.before, &name)
+                    && check(review.keys, review.before, &name, version)?.is_err() =>
+            {
+                continue;
+            }
+            (Err(why), _) | (_, Err(why)) => why,
         };
-        if has_settings(review.before, &name)
-            && check(review.keys, review.before, &name, version)?.is_err()
-        {
-            continue;
-        }
         return Err(invalid(format!(
             "this would break the certificate {name}: {why}; nothing was changed, use `kvctl certificate`, or roll back \
              all of {} with --prefix",
@@ -63,6 +70,18 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         .into());
     }
     Ok(())
+}
+
+/// A new certificate does not replace the keys of a user, nor a private key that has lost its settings.
+fn check_place(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
+    let is_own =
+        review.before.get(key.as_bytes()).is_some() && records::kind(review.before, key).is_none();
+    require(
+        !is_own || !matches!(review.actor, Actor::CertificateOwner(..)),
+        || {
+            "it exists and belongs to no certificate; choose another name, or move or delete that key".to_owned()
+        },
+    )
 }
 
 /// The private key of an older version decrypts data, so it ends only when someone retires it.

@@ -69,6 +69,16 @@ impl Record {
         is_record.then_some(kind)
     }
 
+    /// Refuses to store a record in place of a user's own value.
+    pub fn check_place(key: &Key, present: Option<&Value>) -> Result<(), Violation> {
+        let is_own = present.is_some() && Self::of(key, |_| present.cloned()).is_none();
+        require(!is_own, || {
+            format!(
+                "{key} is needed for a record of Holdfast, but has another value; move or delete that key"
+            )
+        })
+    }
+
     /// Whether a caller who gives this range means records of this kind. Bulk commands leave out all others.
     pub fn is_named_by(self, range: &KeyRange) -> bool {
         let mut folders = Self::FOLDERS.into_iter().filter(|(kind, _)| *kind == self);

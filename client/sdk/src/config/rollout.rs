@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_model::{
-    record::Violation,
+    record::{Record, Violation},
     rollout::{NewValue, Rollout, RolloutState, RolloutStep, instances_key, record_key},
 };
 use holdfast_proto::{Key, KeyError, KeyRange, Revision, Value, v1};
@@ -147,14 +147,10 @@ impl RolloutsClient {
             .get(record.clone())
             .await?
             .map(|found| found.entry);
-        if previous
-            .as_ref()
-            .is_some_and(|entry| parse(entry).is_none())
-        {
-            return Err(RolloutError::Invalid(format!(
-                "the progress of this rollout belongs in {record}, which has another value; move that key"
-            )));
-        }
+        Record::check_place(
+            &record,
+            previous.as_ref().and_then(|entry| entry.value.as_ref()),
+        )?;
         let mut values = Vec::new();
         for (key, value) in new.values {
             let present = self.client.get(key.clone()).await?;

@@ -38,7 +38,7 @@ pub(crate) async fn approve(
     if request.rollout.is_some() {
         cluster_version::require(
             context,
-            cluster_version::GUARDS,
+            cluster_version::APPROVED_ROLLOUTS,
             "the rollout of a proposal",
             deadline,
         )
@@ -161,11 +161,7 @@ fn start_rollout(
     });
     let record = rollout::record_key(&plan.prefix)?;
     let previous = state.get(record.as_bytes());
-    if previous.is_some() && records::kind(state, &record).is_none() {
-        return Err(Violation(format!(
-            "the progress of this rollout belongs in {record}, which has another value"
-        )));
-    }
+    Record::check_place(&record, previous.map(|entry| &entry.value))?;
     let mut rollout = Rollout::new(
         plan.prefix,
         steps,

@@ -200,6 +200,32 @@ async fn no_command_separates_a_certificate_from_its_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_record_does_not_replace_the_key_of_a_user() {
+    let (cluster, admin) = start(1).await;
+    let schema = file(&cluster, "s.json", "{}");
+    for (key, command) in [
+        (
+            "schemas/app/web/1",
+            format!("schema publish {schema} --prefix app --service web"),
+        ),
+        (
+            "certificates/web/key",
+            "certificate issue web --dns web.test".to_owned(),
+        ),
+        (
+            "certificates/mail/request",
+            "certificate issue mail --dns mail.test".to_owned(),
+        ),
+    ] {
+        admin.ok(&format!("put {key} mine")).await;
+        admin.refused(&command, "move or delete that key").await;
+        assert_eq!(admin.ok(&format!("get {key}")).await, "mine");
+        admin.ok(&format!("delete {key}")).await;
+        admin.ok(&command).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn settings_of_alerts_are_valid_and_only_nodes_write_their_ledgers() {
     let (_cluster, admin) = start(1).await;
     admin.ok("alert set pager command none").await;

@@ -23,7 +23,7 @@ async fn ordinary_commands_end_a_rollout_or_leave_it_whole() {
     admin.ok("put rollouts/app blue").await;
     sam.refused(
         &format!("{start} 1h"),
-        "rollouts/app, which has another value",
+        "rollouts/app is needed for a record",
     )
     .await;
     admin.ok("delete rollouts/app").await;

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use holdfast_model::record::Record;
 use holdfast_proto::Value;
 
 use super::ConfigSchema;
-use crate::{Client, Expected, PutOptions, ReadError, WriteError};
+use crate::{Client, Expected, Found, PutOptions, ReadError, WriteError};
 
 /// Writes the schema unless it is stored already. Repeats that while no server is reachable.
 pub(in crate::config) async fn publish(client: Client, schema: ConfigSchema) {
@@ -38,6 +39,9 @@ async fn write(client: &Client, schema: &ConfigSchema) -> Result<(), WriteError>
     let expected = match client.get(key.clone()).await {
         Ok(Some(found)) if *found.value() == value => return Ok(()),
         Ok(found) => {
+            let present = found.as_ref().map(Found::value);
+            Record::check_place(&key, present)
+                .map_err(|why| WriteError::Invalid { message: why.0 })?;
             Some(found.map_or(Expected::Absent, |found| Expected::At(found.entry.modified)))
         }
         // Writing does not require the right to read.

@@ -3,10 +3,10 @@
 use std::{collections::BTreeSet, path::PathBuf};
 
 use holdfast_client::{
-    Client, ConfigSchema, KeyRange, RangeOptions, SchemaChecker, Value, formats::import_prefix,
-    guarded_fs,
+    Client, ConfigSchema, Found, KeyRange, RangeOptions, ReadError, SchemaChecker, Value,
+    formats::import_prefix, guarded_fs,
 };
-use holdfast_model::layer::Selector;
+use holdfast_model::{layer::Selector, record::Record};
 use serde_json::json;
 
 use crate::{error::CommandError, session::Session};
@@ -52,6 +52,13 @@ impl Publish {
             .key()
             .map_err(|error| CommandError::usage(error.to_string()))?;
         let client = session.connect().await?;
+        match client.get(key.clone()).await {
+            Ok(found) => Record::check_place(&key, found.as_ref().map(Found::value))
+                .map_err(|why| CommandError::failed(format!("{why}; nothing was published")))?,
+            // Publishing does not require the right to read.
+            Err(ReadError::Denied { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
         let written = client
             .put(key.clone(), Value::Json(schema.to_json()))
             .await?;
