@@ -6,14 +6,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
 use rustls_pki_types::{CertificateDer, ServerName, pem::PemObject as _};
 use x509_parser::{
     prelude::{FromDer as _, GeneralName, X509Certificate},
     public_key::PublicKey,
 };
 
-use super::CertificateError;
+use super::{CertificateError, path, pem::pem, signature::has_signed};
 
 /// A certificate with the certificates that lead to its root: the service's first, then each issuer.
 #[derive(Clone, PartialEq, Eq)]
@@ -85,47 +84,47 @@ impl CertificateChain {
         certificates: Vec<CertificateDer<'static>>,
         public_key: Option<&[u8]>,
     ) -> Result<(Self, Option<String>), CertificateError> {
-        let mut rest = Vec::new();
+        let mut distinct: Vec<&CertificateDer<'static>> = Vec::new();
         for certificate in &certificates {
-            let parsed = parse(certificate)?;
-            let is_duplicate = |(known, _): &(&CertificateDer<'_>, _)| *known == certificate;
-            if !rest.iter().any(is_duplicate) {
-                rest.push((certificate, parsed));
+            if !distinct.contains(&certificate) {
+                distinct.push(certificate);
             }
         }
+        let all: Vec<_> = distinct
+            .iter()
+            .map(|one| parse(one))
+            .collect::<Result<_, _>>()?;
+        let other = all.first().ok_or(CertificateError::NoCertificate)?;
         let first = match public_key {
-            Some(key) => rest.iter().position(|(_, one)| one.public_key().raw == key),
-            None => rest.iter().position(|(leaf, one)| {
-                let signed_by_it = |other: &X509Certificate<'_>| other.issuer() == one.subject();
-                !rest
-                    .iter()
-                    .any(|(der, other)| der != leaf && signed_by_it(other))
-            }),
+            Some(key) => all.iter().position(|one| one.public_key().raw == key),
+            None => path::leaf(&all).or(Some(0)),
         };
-        let first = match (first, rest.first()) {
-            (Some(first), _) => first,
-            (None, None) => return Err(CertificateError::NoCertificate),
-            (None, Some((_, other))) => {
-                return Err(CertificateError::Mismatch {
-                    subject: subject(other),
-                });
-            }
+        let first = first.ok_or_else(|| CertificateError::Mismatch {
+            subject: subject(path::leaf(&all).map_or(other, |leaf| &all[leaf])),
+        })?;
+        let path = path::from(first, &all);
+        let chain = Self {
+            certificates: path
+                .chain
+                .iter()
+                .map(|&one| distinct[one].clone())
+                .collect(),
+            info: CertificateInfo::of(distinct[first], &all[first]),
         };
-        let mut chain = vec![rest.remove(first)];
-        while let Some((_, last)) = chain.last() {
-            let issuer = rest.iter().position(|(_, one)| {
-                one.subject() == last.issuer()
-                    && last.verify_signature(Some(one.public_key())).is_ok()
-            });
-            match issuer {
-                Some(issuer) => chain.push(rest.remove(issuer)),
-                None => break,
-            }
-        }
-        let unrelated = rest.first().map(|(_, one)| subject(one));
-        let info = CertificateInfo::of(chain[0].0, &chain[0].1);
-        let certificates = chain.into_iter().map(|(der, _)| der.clone()).collect();
-        Ok((Self { certificates, info }, unrelated))
+        Ok((chain, path.unrelated.map(|one| subject(&all[one]))))
+    }
+
+    /// This chain, continued with those of `others` that have signed it.
+    pub fn continued(&self, others: &[CertificateDer<'static>]) -> Self {
+        let all = [&self.certificates, others].concat();
+        Self::with_rest(all, Some(&self.info.public_key))
+            .map_or_else(|_| self.clone(), |(chain, _)| chain)
+    }
+
+    /// What each certificate says, the service's first.
+    pub fn infos(&self) -> impl Iterator<Item = CertificateInfo> {
+        let all = self.certificates.iter();
+        all.filter_map(|one| Some(CertificateInfo::of(one, &parse(one).ok()?)))
     }
 
     /// Refuses a certificate that is not valid at `now`, or too weak.
@@ -160,24 +159,27 @@ impl CertificateChain {
         &self,
         names: impl IntoIterator<Item = &'n str>,
     ) -> Result<(), CertificateError> {
-        let leaf = webpki::EndEntityCert::try_from(&self.certificates[0]);
-        let leaf = leaf.map_err(|error| damaged(&error))?;
         let mut missing = Vec::new();
         for name in names {
             // A wildcard is covered by the same wildcard only.
-            let is_covered = match name.starts_with("*.") {
-                true => self
-                    .info
+            let wildcard = match ServerName::try_from(name) {
+                Ok(ServerName::DnsName(_)) => name
+                    .split_once('.')
+                    .map(|(_, parent)| format!("*.{parent}")),
+                Ok(_) => None,
+                Err(_) if name.starts_with("*.") => None,
+                Err(_) => return Err(CertificateError::HostName(name.to_owned())),
+            };
+            let plain = name
+                .parse::<IpAddr>()
+                .map_or_else(|_| name.to_owned(), |address| address.to_string());
+            let mut covering = [plain].into_iter().chain(wildcard);
+            if !covering.any(|one| {
+                self.info
                     .names
                     .iter()
-                    .any(|one| one.eq_ignore_ascii_case(name)),
-                false => {
-                    let host = ServerName::try_from(name)
-                        .map_err(|_| CertificateError::HostName(name.to_owned()))?;
-                    leaf.verify_is_valid_for_subject_name(&host).is_ok()
-                }
-            };
-            if !is_covered {
+                    .any(|own| own.eq_ignore_ascii_case(&one))
+            }) {
                 missing.push(name);
             }
         }
@@ -203,10 +205,15 @@ impl CertificateChain {
         &self.info
     }
 
+    /// Whether this CA has signed the first certificate.
+    pub fn is_issued_by(&self, ca: &CertificateDer<'_>) -> bool {
+        matches!((parse(ca), parse(&self.certificates[0])), (Ok(ca), Ok(leaf)) if has_signed(&ca, &leaf))
+    }
+
     /// Whether the first certificate signed itself.
     pub fn is_self_signed(&self) -> bool {
         let parsed = parse(&self.certificates[0]);
-        parsed.is_ok_and(|one| one.subject() == one.issuer() && one.verify_signature(None).is_ok())
+        parsed.is_ok_and(|one| path::is_root(&one))
     }
 
     /// PEM, the service's certificate first.
@@ -261,22 +268,7 @@ impl CertificateInfo {
     }
 }
 
-/// PEM with 64 characters in each line.
-pub fn pem(label: &str, der: &[u8]) -> String {
-    let encoded = BASE64_STANDARD.encode(der);
-    // Reserved at once, so that no copy of a private key is left behind by growing.
-    let mut pem = String::with_capacity(encoded.len() * 66 / 64 + 2 * label.len() + 40);
-    pem.extend(["-----BEGIN ", label, "-----\n"]);
-    for line in encoded.as_bytes().chunks(64) {
-        pem.extend(line.iter().map(|&byte| char::from(byte)));
-        pem.push('\n');
-    }
-    pem.extend(["-----END ", label, "-----\n"]);
-    zeroize::Zeroize::zeroize(&mut encoded.into_bytes());
-    pem
-}
-
-fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
+pub(crate) fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
     match X509Certificate::from_der(certificate) {
         Ok(([], parsed)) => Ok(parsed),
         Ok(_) => Err(damaged(&"it has trailing bytes")),
@@ -292,7 +284,7 @@ fn damaged(error: &dyn fmt::Display) -> CertificateError {
 }
 
 /// The common name, or else the whole name or the first alternative one.
-fn subject(parsed: &X509Certificate<'_>) -> String {
+pub(crate) fn subject(parsed: &X509Certificate<'_>) -> String {
     let common = parsed.subject().iter_common_name().next();
     if let Some(name) = common.and_then(|name| name.as_str().ok()) {
         return name.to_owned();

@@ -11,10 +11,25 @@ pub enum CertificateError {
     Name(String),
     /// Nothing that can be read as certificate or key.
     #[error(
-        "the file contains no certificate and no private key in PEM, DER or PKCS#12; export it again \
-         in one of these formats"
+        "the file contains no certificate and no private key in PEM, DER, PKCS#7 or PKCS#12; export it again \
+         in one of these formats, a Java keystore with `keytool -importkeystore -srckeystore FILE -destkeystore new.p12`"
     )]
     Unknown,
+    /// A signing request in the place of its answer.
+    #[error(
+        "the file is a signing request, not a certificate; send it to the CA, and import the answer"
+    )]
+    IsRequest,
+    /// Clients refuse the chain.
+    #[error(
+        "clients would refuse the certificate for {subject}: {why}; use other names or another CA"
+    )]
+    Invalid {
+        /// The certificate's subject.
+        subject: String,
+        /// Which certificate of the chain is the cause, and why.
+        why: String,
+    },
     /// A part of the file is damaged.
     #[error("the {what} is damaged: {why}")]
     Damaged {
@@ -37,7 +52,7 @@ pub enum CertificateError {
     SeveralKeys(usize),
     /// A certificate without its key.
     #[error(
-        "there is a certificate but no private key; add the key with --key, or export the certificate \
+        "there is a certificate but no private key; add its file with another --file, or export the certificate \
          together with its key"
     )]
     NoKey,

@@ -1,12 +1,12 @@
 //! Certificates and private keys in files, in any usual format.
 
-use rustls_pki_types::{
-    CertificateDer,
-    pem::{self, SectionKind},
-};
-use zeroize::Zeroizing;
+use rustls_pki_types::CertificateDer;
 
-use super::{CertificateChain, CertificateError, KeyedCertificate, PrivateKey};
+use super::{
+    CertificateChain, CertificateError, KeyedCertificate, PrivateKey,
+    ber::{CONTEXT_0, Element, SEQUENCE},
+    pem::{self, Section},
+};
 
 /// The certificates and the private key in a file.
 ///
@@ -31,69 +31,37 @@ pub struct CertificateFile {
 }
 
 impl CertificateFile {
-    /// Reads PEM or DER, and with the feature `keystore` PKCS#12 and encrypted private keys.
+    /// Reads PEM, DER and PKCS#7, and with the feature `keystore` PKCS#12 and encrypted private keys.
     pub fn read(bytes: &[u8], password: Option<&str>) -> Result<Self, CertificateError> {
-        if let Some(text) = as_ascii(bytes)
-            && text.windows(BEGIN.len()).any(|part| part == BEGIN)
-        {
-            return Self::read_pem(&text, password);
-        }
-        if x509_parser::parse_x509_certificate(bytes).is_ok_and(|(rest, _)| rest.is_empty()) {
-            return Ok(Self {
-                certificates: vec![CertificateDer::from(bytes.to_vec())],
-                key: None,
-            });
-        }
-        #[cfg(feature = "keystore")]
-        if let Some(read) = super::keystore::read(bytes, password) {
-            return read;
-        }
-        match PrivateKey::from_der(bytes) {
-            Ok(key) => Ok(Self {
-                certificates: Vec::new(),
-                key: Some(key),
-            }),
-            Err(_) => Err(CertificateError::Unknown),
-        }
-    }
-
-    fn read_pem(text: &[u8], password: Option<&str>) -> Result<Self, CertificateError> {
-        let mut file = Self::default();
-        let mut keys = Vec::new();
-        for section in pem::SliceIter::new(text) {
-            let (kind, der) = section.map_err(|error| CertificateError::Damaged {
-                what: "PEM text",
-                // Some of its errors quote the text.
-                why: match error {
-                    pem::Error::MissingSectionEnd { .. } => "a section has no end".to_owned(),
-                    pem::Error::Base64Decode(_) => "a section is not valid base64".to_owned(),
-                    _ => "a section is not valid".to_owned(),
-                },
-            })?;
-            match kind {
-                SectionKind::Certificate => file.certificates.push(CertificateDer::from(der)),
-                SectionKind::PrivateKey
-                | SectionKind::RsaPrivateKey
-                | SectionKind::EcPrivateKey => {
-                    keys.push(Zeroizing::new(der));
-                }
-                _ => {}
-            }
-        }
-        #[cfg(feature = "keystore")]
-        keys.extend(super::keystore::encrypted_keys(text, password)?);
-        #[cfg(not(feature = "keystore"))]
-        let _ = password;
-        keys.dedup();
-        file.key = match &keys[..] {
-            [] => None,
-            [key] => Some(PrivateKey::from_der(key)?),
-            _ => return Err(CertificateError::SeveralKeys(keys.len())),
+        let mut found = Found::default();
+        let text = pem::ascii(bytes);
+        // DER begins with a sequence, which text hardly does: `0` and a length.
+        let sections = match bytes {
+            [SEQUENCE, 0x80..=0xFF, ..] => Vec::new(),
+            _ => pem::sections(&text)?,
         };
-        if file.key.is_none() && file.certificates.is_empty() {
-            return Err(CertificateError::Unknown);
+        if sections.is_empty() {
+            // Windows also writes base64 without the lines around it.
+            let decoded = pem::base64(&text);
+            found.add(decoded.as_ref().map_or(bytes, |decoded| decoded), password)?;
         }
-        Ok(file)
+        for section in &sections {
+            found.add_section(section, password)?;
+        }
+        let Found {
+            certificates,
+            mut keys,
+        } = found;
+        keys.sort_by(|one, other| one.public_key().cmp(other.public_key()));
+        keys.dedup_by(|one, other| one.public_key() == other.public_key());
+        match keys.len() {
+            0 if certificates.is_empty() => Err(nothing_in(&sections)),
+            0 | 1 => Ok(Self {
+                certificates,
+                key: keys.pop(),
+            }),
+            several => Err(CertificateError::SeveralKeys(several)),
+        }
     }
 
     /// The certificate with its key and chain.
@@ -112,23 +80,116 @@ impl CertificateFile {
     }
 }
 
-/// Text files as ASCII: some programs save PEM as UTF-16.
-fn as_ascii(bytes: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-    let decode = |units: &[u8], of: fn([u8; 2]) -> u16| {
-        let units = units.chunks_exact(2).map(|unit| of([unit[0], unit[1]]));
-        // Other characters can only be comments.
-        units
-            .map(|unit| u8::try_from(unit).unwrap_or(b'?'))
-            .collect()
-    };
-    Some(Zeroizing::new(match bytes {
-        [0xFF, 0xFE, rest @ ..] => decode(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => decode(rest, u16::from_be_bytes),
-        [0xEF, 0xBB, 0xBF, rest @ ..] => rest.to_vec(),
-        // DER begins with a sequence, which text hardly does: `0` and a length.
-        [0x30, length, ..] if *length >= 0x80 => return None,
-        _ => bytes.to_vec(),
-    }))
+/// The content of the parts of a file.
+#[derive(Default)]
+pub(crate) struct Found {
+    pub(crate) certificates: Vec<CertificateDer<'static>>,
+    pub(crate) keys: Vec<PrivateKey>,
 }
 
-const BEGIN: &[u8] = b"-----BEGIN ";
+impl Found {
+    fn add_section(
+        &mut self,
+        section: &Section<'_>,
+        password: Option<&str>,
+    ) -> Result<(), CertificateError> {
+        if section.body.contains("Proc-Type:") {
+            return Err(CertificateError::Password(
+                "the private key is encrypted in OpenSSL's outdated way, with MD5; convert it with `openssl pkcs8 \
+                 -topk8 -in FILE -out new.key`",
+            ));
+        }
+        match section.label {
+            // AD CS gives this label to PKCS#7, too. OpenSSL appends its settings to a trusted certificate.
+            "CERTIFICATE"
+            | "X509 CERTIFICATE"
+            | "TRUSTED CERTIFICATE"
+            | "PKCS7"
+            | "PKCS #7 SIGNED DATA"
+            | "CMS" => {
+                let der = section.decode()?;
+                let first = Element::first(&der).map_or(&der[..], |(first, _)| first.raw);
+                match signed_data(first) {
+                    Some(certificates) => self.certificates.extend(certificates),
+                    None => self.certificates.push(first.to_vec().into()),
+                }
+            }
+            "ENCRYPTED PRIVATE KEY" | "PKCS12" => self.add(&section.decode()?, password)?,
+            label if label.ends_with("PRIVATE KEY") => {
+                self.keys.push(PrivateKey::from_der(&section.decode()?)?)
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Adds the binary values that follow each other in `bytes`. Ignores what is none.
+    fn add(&mut self, mut bytes: &[u8], password: Option<&str>) -> Result<(), CertificateError> {
+        while bytes.first() == Some(&SEQUENCE) {
+            let Some((element, rest)) = Element::first(bytes) else {
+                return match bytes {
+                    [_, 0x80..=0xFF, ..] => Err(CertificateError::Damaged {
+                        what: "file",
+                        why: "it is incomplete, or was copied as text; copy it again".to_owned(),
+                    }),
+                    _ => Ok(()),
+                };
+            };
+            bytes = rest;
+            self.add_element(element, password)?;
+        }
+        Ok(())
+    }
+
+    #[cfg_attr(not(feature = "keystore"), allow(unused_variables))]
+    fn add_element(
+        &mut self,
+        element: Element<'_>,
+        password: Option<&str>,
+    ) -> Result<(), CertificateError> {
+        #[cfg(feature = "keystore")]
+        if let Some(read) = super::protected::read(element, password) {
+            let found = read?;
+            self.certificates.extend(found.certificates);
+            self.keys.extend(found.keys);
+            return Ok(());
+        }
+        if x509_parser::parse_x509_certificate(element.raw).is_ok() {
+            self.certificates.push(element.raw.to_vec().into());
+        } else if let Some(certificates) = signed_data(element.raw) {
+            self.certificates.extend(certificates);
+        } else if matches!(element.content, [2, 1, 0 | 1, ..]) {
+            // Every format of private keys begins with its version.
+            self.keys.push(PrivateKey::from_der(element.raw)?);
+        }
+        Ok(())
+    }
+}
+
+/// The certificates in PKCS#7 (RFC 5652, 5.1), byte for byte. `None` for other values.
+fn signed_data(bytes: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
+    let [kind, content] = Element::first(bytes)?.0.children()?[..] else {
+        return None;
+    };
+    (kind.content == SIGNED_DATA).then_some(())?;
+    let fields = content.children()?.first()?.children()?;
+    let certificates = fields
+        .iter()
+        .find(|field| field.tag == CONTEXT_0)?
+        .children()?;
+    let certificates = certificates.iter().filter(|one| one.tag == SEQUENCE);
+    Some(certificates.map(|one| one.raw.to_vec().into()).collect())
+}
+
+fn nothing_in(sections: &[Section<'_>]) -> CertificateError {
+    match sections
+        .iter()
+        .any(|one| one.label.ends_with("CERTIFICATE REQUEST"))
+    {
+        true => CertificateError::IsRequest,
+        false => CertificateError::Unknown,
+    }
+}
+
+/// 1.2.840.113549.1.7.2
+const SIGNED_DATA: &[u8] = &[0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 1, 7, 2];

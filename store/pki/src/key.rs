@@ -15,7 +15,7 @@ use holdfast_seal::Secret;
 use rustls_pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
 use zeroize::Zeroizing;
 
-use super::{CertificateError, chain};
+use super::{CertificateError, pem};
 
 /// A private key. Wiped when dropped, and never printed.
 pub struct PrivateKey {
@@ -68,7 +68,7 @@ impl PrivateKey {
 
     /// PKCS#8, PEM.
     pub fn to_pem(&self) -> Secret {
-        let pem = Zeroizing::new(chain::pem("PRIVATE KEY", &self.pkcs8));
+        let pem = Zeroizing::new(pem::pem("PRIVATE KEY", &self.pkcs8));
         Secret::from(pem.as_bytes().to_vec())
     }
 

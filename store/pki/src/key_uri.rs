@@ -5,11 +5,15 @@ use std::{fmt, str::FromStr};
 use super::CertificateError;
 
 /// The address of a private key in a security module that every host can reach (RFC 7512), such as
-/// `pkcs11:token=shop;object=web`. The attributes `token`, `object` and `id` are supported.
+/// `pkcs11:token=shop;object=web`. The attributes `token`, `manufacturer`, `model`, `serial`, `object` and `id` are
+/// supported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyUri {
     text: String,
     token: Option<String>,
+    manufacturer: Option<String>,
+    model: Option<String>,
+    serial: Option<String>,
     object: Option<String>,
     id: Option<Vec<u8>>,
 }
@@ -18,6 +22,19 @@ impl KeyUri {
     /// The label of the token.
     pub fn token(&self) -> Option<&str> {
         self.token.as_deref()
+    }
+
+    /// Whether a token with these properties is meant.
+    pub fn matches_token(
+        &self,
+        label: &str,
+        manufacturer: &str,
+        model: &str,
+        serial: &str,
+    ) -> bool {
+        let wanted = [&self.token, &self.manufacturer, &self.model, &self.serial];
+        let mut pairs = wanted.into_iter().zip([label, manufacturer, model, serial]);
+        pairs.all(|(wanted, found)| wanted.as_ref().is_none_or(|wanted| wanted == found))
     }
 
     /// The label of the key.
@@ -48,6 +65,9 @@ impl FromStr for KeyUri {
         let mut uri = Self {
             text: text.to_owned(),
             token: None,
+            manufacturer: None,
+            model: None,
+            serial: None,
             object: None,
             id: None,
         };
@@ -62,8 +82,10 @@ impl FromStr for KeyUri {
                 ("token", Ok(label)) => uri.token = Some(label),
                 ("object", Ok(label)) => uri.object = Some(label),
                 ("id", _) => uri.id = Some(value),
-                // They say what kind of object it is, or describe the token further.
-                ("type" | "manufacturer" | "model" | "serial", _) => {}
+                ("manufacturer", Ok(text)) => uri.manufacturer = Some(text),
+                ("model", Ok(text)) => uri.model = Some(text),
+                ("serial", Ok(text)) => uri.serial = Some(text),
+                ("type", _) => {}
                 _ => return Err(invalid("it has an unsupported attribute")),
             }
         }
@@ -95,6 +117,17 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_attribute_of_a_token_must_match() {
+        let uri: KeyUri = "pkcs11:token=shop;manufacturer=Acme;model=X;serial=7;object=web"
+            .parse()
+            .unwrap();
+        assert!(uri.matches_token("shop", "Acme", "X", "7"));
+        assert!(!uri.matches_token("shop", "Acme", "X", "8"));
+        assert!(!uri.matches_token("shop", "Acme", "Y", "7"));
+        assert!(!uri.matches_token("shop", "Other", "X", "7"));
+    }
 
     #[test]
     fn attributes_are_decoded_and_secrets_are_refused() {

@@ -1,4 +1,4 @@
-//! Certificates, private keys and the files that contain them: PEM, DER and PKCS#12.
+//! Certificates, private keys and the files that contain them: PEM, DER, PKCS#7 and PKCS#12.
 //!
 //! The server and the SDK read them with the same code, so a file that one accepts works for the other. Services use
 //! these types as `holdfast_client::certificates`.
@@ -12,6 +12,7 @@
 //! Not here: the keys of the store that hold a certificate (`holdfast-model`), signing (`holdfast-server`), files on
 //! disk and the network.
 
+mod ber;
 mod chain;
 mod error;
 mod file;
@@ -20,10 +21,21 @@ mod key_uri;
 #[cfg(feature = "keystore")]
 pub mod keystore;
 mod pair;
+mod path;
+mod pem;
+#[cfg(feature = "keystore")]
+mod protected;
+mod revocation;
+mod signature;
+mod verify;
 
-pub use chain::{CertificateChain, CertificateInfo, pem};
+pub use chain::{CertificateChain, CertificateInfo};
 pub use error::CertificateError;
 pub use file::CertificateFile;
 pub use key::PrivateKey;
 pub use key_uri::KeyUri;
 pub use pair::KeyedCertificate;
+pub use pem::pem;
+pub use revocation::{RevocationList, Revoked};
+pub use signature::key_identifier;
+pub use verify::Usage;

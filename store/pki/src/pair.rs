@@ -23,8 +23,12 @@ impl KeyedCertificate {
 
     /// From the values of the keys `certificate` and `key`.
     pub fn from_pem(certificate: &[u8], key: &[u8]) -> Result<Self, CertificateError> {
-        let chain = CertificateChain::from_pem(certificate)?;
         let key = super::CertificateFile::read(key, None)?.into_key()?;
+        // Other CAs to trust follow that of a CA.
+        let chain = match CertificateChain::first_in(certificate) {
+            Ok(ca) if ca.info().is_ca && ca.info().public_key == key.public_key() => ca,
+            _ => CertificateChain::from_pem(certificate)?,
+        };
         Self::new(chain, key)
     }
 

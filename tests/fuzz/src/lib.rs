@@ -9,6 +9,7 @@
 mod access;
 #[path = "../../../server/src/etcd/authority_filter.rs"]
 mod authority_filter;
+mod certificate;
 mod envelope;
 mod files;
 mod http2;
@@ -18,8 +19,9 @@ mod settings;
 pub type Target = fn(&[u8]) -> bool;
 
 /// All targets, by name.
-pub const TARGETS: [(&str, Target); 10] = [
+pub const TARGETS: [(&str, Target); 11] = [
     ("backup-head", files::backup_head),
+    ("certificate", certificate::file),
     ("envelope", envelope::open),
     ("http2", http2::connection),
     ("log", files::log),
