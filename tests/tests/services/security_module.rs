@@ -157,3 +157,53 @@ async fn service_signs_with_a_key_that_the_cluster_does_not_have() {
     import(&third, KEY_URI).await.success();
     visitor.until_cached(3).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs SoftHSM"]
+async fn a_p384_key_signs_for_tls_1_3_in_the_token_that_its_address_describes() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let (context, folder) = (cluster.context_file(), cluster.folder().path());
+    let openssl = |line: &str| {
+        succeed(
+            Command::new("openssl")
+                .args(line.split(' '))
+                .current_dir(folder),
+        )
+    };
+    openssl("req -x509 -newkey ec -pkeyopt group:P-384 -nodes -keyout web.key -out web.crt -subj /CN=web").unwrap();
+    let token = SoftHsm::new(folder, &folder.join("web.key"));
+    let certificate = folder.join("web.crt");
+    let import = async |uri: &str| {
+        let import = [
+            "certificate",
+            "import",
+            "web",
+            "--file",
+            certificate.to_str().unwrap(),
+            "--key-uri",
+            uri,
+        ];
+        kvctl(&context, &import).await.success();
+    };
+    let address = format!("127.0.0.1:{}", ports::free::<1>()[0]);
+    let service = || {
+        let mut command = Command::new(binaries::example("tls_service"));
+        command
+            .env("HOLDFAST_CONTEXT", &context)
+            .env("SOFTHSM2_CONF", &token.settings);
+        command
+            .env("PKCS11_LIBRARY", LIBRARY)
+            .env("PKCS11_PIN", PIN);
+        command.arg("web").arg(folder.join("cache")).arg(&address);
+        command
+    };
+    import(&format!("{KEY_URI};serial=0")).await;
+    run(&mut service().into()).await.fails(1, &["has no token"]);
+
+    import(&format!("{KEY_URI};manufacturer=SoftHSM%20project")).await;
+    let _running = Process::spawn(&mut service(), &folder.join("service.log")).unwrap();
+    let handshake = format!("s_client -tls1_3 -connect {address}");
+    wait::until_true("a handshake", TIMEOUT, || openssl(&handshake).is_ok())
+        .await
+        .unwrap();
+}

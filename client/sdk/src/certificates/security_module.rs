@@ -40,7 +40,41 @@ use super::{CertificateChain, CertificateError, KeyUri};
 #[derive(Clone)]
 pub struct SecurityModule {
     library: Pkcs11,
-    pin: Arc<AuthPin>,
+    pin: Arc<Pin>,
+}
+
+/// A PIN that is not sent again once it was refused, because a token locks itself after a few attempts.
+struct Pin(Mutex<Option<AuthPin>>);
+
+impl Pin {
+    fn log_in(
+        &self,
+        attempt: impl FnOnce(&AuthPin) -> Result<(), Error>,
+    ) -> Result<(), CertificateError> {
+        let mut pin = self.0.lock();
+        let valid = pin.as_ref().ok_or_else(|| {
+            CertificateError::SecurityModule(
+                "the security module has refused the PIN; restart the service with the right one"
+                    .to_owned(),
+            )
+        })?;
+        match attempt(valid) {
+            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok(()),
+            Err(error) => {
+                use RvError::{PinExpired, PinIncorrect, PinInvalid, PinLenRange, PinLocked};
+                if matches!(
+                    error,
+                    Error::Pkcs11(
+                        PinExpired | PinIncorrect | PinInvalid | PinLenRange | PinLocked,
+                        _
+                    )
+                ) {
+                    *pin = None;
+                }
+                Err(failed(&error))
+            }
+        }
+    }
 }
 
 impl SecurityModule {
@@ -60,7 +94,7 @@ impl SecurityModule {
         }
         Ok(Self {
             library,
-            pin: Arc::new(AuthPin::from(pin)),
+            pin: Arc::new(Pin(Mutex::new(Some(AuthPin::from(pin))))),
         })
     }
 
@@ -93,7 +127,7 @@ impl SecurityModule {
         }
         match failure {
             _ if !key.schemes.is_empty() => Ok(key),
-            Some(error) if !signed => Err(failed(&error)),
+            Some(error) if !signed => Err(error),
             _ => Err(CertificateError::Mismatch {
                 subject: chain.info().subject.clone(),
             }),
@@ -106,29 +140,31 @@ impl SecurityModule {
             .map_err(|error| failed(&error))?
             .into_iter()
             .find(|slot| {
-                let token = self.library.get_token_info(*slot);
-                let has_label =
-                    |label: &str| token.as_ref().is_ok_and(|token| token.label() == label);
-                uri.token().is_none_or(has_label)
+                self.library.get_token_info(*slot).is_ok_and(|token| {
+                    uri.matches_token(
+                        token.label(),
+                        token.manufacturer_id(),
+                        token.model(),
+                        token.serial_number(),
+                    )
+                })
             });
         let slot = slot.ok_or_else(|| missing("token", uri))?;
-        let opened = self.library.open_ro_session(slot).and_then(|session| {
-            match session.login(UserType::User, Some(&self.pin)) {
-                Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {}
-                Err(error) => return Err(error),
-            }
-            let mut wanted = vec![Attribute::Class(ObjectClass::PRIVATE_KEY)];
-            wanted.extend(uri.object().map(|label| Attribute::Label(label.into())));
-            wanted.extend(uri.id().map(|id| Attribute::Id(id.to_vec())));
-            let found = session.find_objects(&wanted)?;
-            Ok((session, found))
-        });
-        match opened.map_err(|error| failed(&error))? {
-            (session, found) if found.len() == 1 => Ok(OpenKey {
-                session,
-                key: found[0],
-            }),
-            (_, found) if found.is_empty() => Err(missing("private key", uri)),
+        let session = self
+            .library
+            .open_ro_session(slot)
+            .map_err(|error| failed(&error))?;
+        self.pin
+            .log_in(|pin| session.login(UserType::User, Some(pin)))?;
+        let mut wanted = vec![Attribute::Class(ObjectClass::PRIVATE_KEY)];
+        wanted.extend(uri.object().map(|label| Attribute::Label(label.into())));
+        wanted.extend(uri.id().map(|id| Attribute::Id(id.to_vec())));
+        match session
+            .find_objects(&wanted)
+            .map_err(|error| failed(&error))?[..]
+        {
+            [key] => Ok(OpenKey { session, key }),
+            [] => Err(missing("private key", uri)),
             _ => Err(CertificateError::SecurityModule(format!(
                 "several private keys match {uri}; add the attribute id"
             ))),
@@ -186,7 +222,7 @@ impl SigningKey for ModuleKey {
 impl Signer for ModuleSigner {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rustls::Error> {
         let signature = self.key.sign(self.scheme, message);
-        signature.map_err(|error| rustls::Error::General(failed(&error).to_string()))
+        signature.map_err(|error| rustls::Error::General(error.to_string()))
     }
 
     fn scheme(&self) -> SignatureScheme {
@@ -196,19 +232,16 @@ impl Signer for ModuleSigner {
 
 impl SharedKey {
     /// Opens the key again after a failure, since the module may have been restarted.
-    fn sign(&self, scheme: SignatureScheme, message: &[u8]) -> Result<Vec<u8>, Error> {
+    fn sign(&self, scheme: SignatureScheme, message: &[u8]) -> Result<Vec<u8>, CertificateError> {
         let mut open = self.open.lock();
         if let Some(key) = &*open {
             match key.sign(scheme, message) {
-                Err(Error::Pkcs11(reason, _)) if is_lost(&reason) => {}
-                signed => return signed,
+                Err(Error::Pkcs11(reason, _)) if is_lost(&reason) => *open = None,
+                signed => return signed.map_err(|error| failed(&error)),
             }
         }
-        *open = self.module.open(&self.uri).ok();
-        match &*open {
-            Some(key) => key.sign(scheme, message),
-            None => Err(Error::InvalidValue),
-        }
+        let key = open.insert(self.module.open(&self.uri)?);
+        key.sign(scheme, message).map_err(|error| failed(&error))
     }
 }
 
@@ -281,12 +314,11 @@ fn is_valid(
     };
     let known = default_provider().signature_verification_algorithms.mapping;
     let algorithms = known.iter().find(|(known, _)| *known == scheme);
-    algorithms.is_some_and(|(_, algorithms)| {
-        let mut algorithms = algorithms.iter();
-        algorithms.any(|algorithm| {
-            leaf.verify_signature(*algorithm, message, signature)
-                .is_ok()
-        })
+    // TLS 1.3 allows only the first, whose curve is the one that the scheme names.
+    let algorithm = algorithms.and_then(|(_, algorithms)| algorithms.first());
+    algorithm.is_some_and(|algorithm| {
+        leaf.verify_signature(*algorithm, message, signature)
+            .is_ok()
     })
 }
 
@@ -321,3 +353,21 @@ const SCHEMES: [SignatureScheme; 4] = [
     SignatureScheme::RSA_PSS_SHA256,
     SignatureScheme::RSA_PKCS1_SHA256,
 ];
+
+#[cfg(test)]
+mod tests {
+    use cryptoki::context::Function;
+
+    use super::*;
+
+    #[test]
+    fn a_refused_pin_is_not_sent_again() {
+        let pin = Pin(Mutex::new(Some(AuthPin::from("1234".to_owned()))));
+        let refusal = |reason| move |_: &AuthPin| Err(Error::Pkcs11(reason, Function::Login));
+        pin.log_in(refusal(RvError::DeviceError)).unwrap_err();
+        pin.log_in(|_| Ok(())).unwrap();
+        pin.log_in(refusal(RvError::PinIncorrect)).unwrap_err();
+        let again = pin.log_in(|_| panic!("it was sent again")).unwrap_err();
+        assert!(again.to_string().contains("refused the PIN"), "{again}");
+    }
+}
