@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::{EnvelopeError, seal};
+use super::{EnvelopeError, seal, seal_authenticated};
 use crate::certificates::{CertificateChain, CertificateError};
 
 /// Encrypts data with a certificate, as long as that is valid.
@@ -26,6 +26,12 @@ impl Encryptor {
     pub fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
         check(&self.chain, SystemTime::now())?;
         seal(&self.chain, plaintext)
+    }
+
+    /// Like [`seal`](Self::seal), so that every change of the data is noticed; see [`seal_authenticated`].
+    pub fn seal_authenticated(&self, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
+        check(&self.chain, SystemTime::now())?;
+        seal_authenticated(&self.chain, plaintext)
     }
 
     /// The certificate.

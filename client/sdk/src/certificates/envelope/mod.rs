@@ -27,18 +27,22 @@
 //!
 //! # Limits
 //!
-//! * **The content is not authenticated.** Anyone with the certificate can encrypt data. Anyone who can
-//!   change an envelope can change its data, mostly without an error. If others can write where the
-//!   envelopes are kept, sign them as well. Do not tell senders whether their data could be decrypted:
-//!   from many such answers they could learn the data of others.
+//! * **[`seal`] does not authenticate the content.** Anyone who can change an envelope can change its data,
+//!   mostly without an error. Do not tell senders whether their data could be decrypted: from many such
+//!   answers they could learn the data of others. [`seal_authenticated`] writes AuthEnvelopedData
+//!   (RFC 5083) with AES-256-GCM instead, which .NET does not read. Refuse other envelopes then, with
+//!   [`is_authenticated`].
+//! * Anyone with the certificate can encrypt data. If it matters who has written an envelope, sign it.
+//! * A wrong RSA padding and a wrong padding of the content give the same error.
 //! * For .NET (`EnvelopedCms`), use certificates with RSA keys: outside Windows it supports no others. There
 //!   it also changes binary data that begins like an ASN.1 OCTET STRING, with the byte 4 and a length, and
 //!   returns only the contents of that string. Text is not affected.
 //! * An envelope is processed in memory and holds at most 1 GiB.
-//! * Reading supports what `openssl cms -encrypt` writes with AES-CBC or Triple DES, except AES-192 with
-//!   elliptic curve keys. AES-GCM (AuthEnvelopedData) is not supported: .NET does not read it.
+//! * Reading supports what `openssl cms -encrypt` writes with AES-CBC, AES-GCM or Triple DES, except
+//!   AES-192 with elliptic curve keys.
 
 mod agreement;
+mod authenticated;
 mod content;
 mod decryptor;
 mod encoding;
@@ -56,9 +60,9 @@ pub use decryptor::Decryptor;
 pub use encryptor::Encryptor;
 pub use error::EnvelopeError;
 pub(super) use open::open_by;
-pub use open::{open, recipients};
+pub use open::{is_authenticated, open, recipients};
 pub use recipient::Recipient;
-pub use seal::seal;
+pub use seal::{seal, seal_authenticated};
 
 /// The most data that an envelope holds, in bytes: 1 GiB.
 pub const MAX_PLAINTEXT: usize = 1 << 30;

@@ -1,7 +1,8 @@
 //! Reads envelopes.
 
 use super::{
-    EnvelopeError, Recipient, content::EncryptedContent, encoding, recipient::EncryptedKey,
+    EnvelopeError, Recipient, authenticated::AuthenticatedContent, content::EncryptedContent,
+    encoding, recipient::EncryptedKey,
 };
 use crate::{Secret, certificates::KeyedCertificate};
 
@@ -23,8 +24,23 @@ pub(in crate::certificates) fn open_by<'c>(
     envelope: &[u8],
 ) -> Result<(Secret, &'c KeyedCertificate), EnvelopeError> {
     let envelope = encoding::read(envelope)?;
-    let content = EncryptedContent::new(envelope.encrypted_content)?;
-    let keys = EncryptedKey::all(&envelope.recip_infos)?;
+    let (key_bytes, decrypt): (_, Decrypt) = match envelope.mac {
+        Some(mac) => {
+            let content = AuthenticatedContent::new(envelope.content, mac)?;
+            (
+                content.key_bytes(),
+                Box::new(move |key| content.decrypt(key)),
+            )
+        }
+        None => {
+            let content = EncryptedContent::new(envelope.content)?;
+            (
+                content.key_bytes(),
+                Box::new(move |key| content.decrypt(key)),
+            )
+        }
+    };
+    let keys = EncryptedKey::all(&envelope.recipients)?;
     let certificates: Vec<_> = certificates.collect();
     let pairs = |is_candidate: &dyn Fn(EncryptedKey<'_>, &KeyedCertificate) -> bool| {
         let pairs = keys.iter().flat_map(|key| {
@@ -40,8 +56,8 @@ pub(in crate::certificates) fn open_by<'c>(
     }
     let mut failure = None;
     for (key, certificate) in candidates {
-        let key = key.decrypt(certificate.key(), content.key_bytes());
-        match key.and_then(|key| content.decrypt(&key)) {
+        let key = key.decrypt(certificate.key(), key_bytes);
+        match key.and_then(|key| decrypt(&key)) {
             Ok(plaintext) => return Ok((plaintext, certificate)),
             Err(error) => failure = Some(error),
         }
@@ -58,9 +74,16 @@ pub(in crate::certificates) fn open_by<'c>(
 /// For whom data was encrypted. Needs no private key.
 pub fn recipients(envelope: &[u8]) -> Result<Vec<Recipient>, EnvelopeError> {
     let envelope = encoding::read(envelope)?;
-    let keys = EncryptedKey::all(&envelope.recip_infos)?;
+    let keys = EncryptedKey::all(&envelope.recipients)?;
     Ok(keys.into_iter().map(EncryptedKey::recipient).collect())
 }
+
+/// Whether [`open`] notices every change of this envelope. A service that writes only such envelopes should refuse others.
+pub fn is_authenticated(envelope: &[u8]) -> Result<bool, EnvelopeError> {
+    Ok(encoding::read(envelope)?.mac.is_some())
+}
+
+type Decrypt = Box<dyn Fn(&[u8]) -> Result<Secret, EnvelopeError>>;
 
 /// How many keys are tried. Bounds the time that a hostile envelope can take.
 const MAX_ATTEMPTS: usize = 100;

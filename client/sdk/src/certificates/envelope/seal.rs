@@ -5,15 +5,19 @@ use cms::{
     cert::IssuerAndSerialNumber,
     content_info::CmsVersion,
     enveloped_data::{
-        EnvelopedData, KeyAgreeRecipientIdentifier, KeyTransRecipientInfo, RecipientIdentifier,
-        RecipientInfo, RecipientInfos,
+        EncryptedContentInfo, KeyAgreeRecipientIdentifier, KeyTransRecipientInfo,
+        RecipientIdentifier, RecipientInfo, RecipientInfos,
     },
 };
 use der::{Decode as _, asn1::OctetString};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 use zeroize::Zeroizing;
 
-use super::{EnvelopeError, MAX_PLAINTEXT, agreement, content, encoding, transport};
+use super::{
+    EnvelopeError, MAX_PLAINTEXT, agreement, authenticated, content,
+    encoding::{self, Mac, Message},
+    transport,
+};
 use crate::certificates::{CertificateChain, CertificateError};
 
 /// Encrypts data with the first certificate of `chain`. Returns DER.
@@ -21,6 +25,26 @@ use crate::certificates::{CertificateChain, CertificateError};
 /// Does not check whether the certificate is valid or meant for encryption: see
 /// [`Encryptor`](super::Encryptor).
 pub fn seal(chain: &CertificateChain, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
+    seal_with(chain, plaintext, |key| {
+        Some((content::encrypt(key, plaintext)?, None))
+    })
+}
+
+/// Like [`seal`] with AES-256-GCM, so that every change is noticed. OpenSSL 3 reads this, and .NET does not.
+pub fn seal_authenticated(
+    chain: &CertificateChain,
+    plaintext: &[u8],
+) -> Result<Vec<u8>, EnvelopeError> {
+    seal_with(chain, plaintext, |key| {
+        authenticated::encrypt(key, plaintext).map(|(content, mac)| (content, Some(mac)))
+    })
+}
+
+fn seal_with(
+    chain: &CertificateChain,
+    plaintext: &[u8],
+    encrypt: impl FnOnce(&[u8]) -> Option<(EncryptedContentInfo, Option<Mac>)>,
+) -> Result<Vec<u8>, EnvelopeError> {
     if plaintext.len() > MAX_PLAINTEXT {
         return Err(EnvelopeError::TooLong(plaintext.len()));
     }
@@ -44,20 +68,15 @@ pub fn seal(chain: &CertificateChain, plaintext: &[u8]) -> Result<Vec<u8>, Envel
             RecipientInfo::Kari(agreement.ok_or_else(algorithm)?)
         }
     };
-    // RFC 5652, 6.1.
-    let version = match recipient {
-        RecipientInfo::Ktri(_) => CmsVersion::V0,
-        _ => CmsVersion::V2,
-    };
     let too_long = || EnvelopeError::TooLong(plaintext.len());
-    let envelope = EnvelopedData {
-        version,
-        originator_info: None,
-        recip_infos: RecipientInfos::try_from(vec![recipient]).map_err(|_| algorithm())?,
-        encrypted_content: content::encrypt(&*key, plaintext).ok_or_else(too_long)?,
-        unprotected_attrs: None,
-    };
-    encoding::write(envelope).map_err(|_| too_long())
+    let recipients = RecipientInfos::try_from(vec![recipient]).map_err(|_| algorithm())?;
+    let (content, mac) = encrypt(&*key).ok_or_else(too_long)?;
+    encoding::write(Message {
+        recipients,
+        content,
+        mac,
+    })
+    .map_err(|_| too_long())
 }
 
 fn identifier(chain: &CertificateChain) -> Result<IssuerAndSerialNumber, EnvelopeError> {

@@ -84,12 +84,14 @@ pub(super) fn decrypt(
         None => Pkcs1PrivateDecryptingKey::new(rsa)
             .and_then(|key| Ok(key.decrypt(encrypted, &mut buffer)?.len())),
     };
+    // Always computed, so that the time does not tell whether it is used.
+    let substitute = substitute(private_key, encrypted, key_bytes);
     match decrypted {
         Ok(bytes) if bytes == key_bytes => {
             buffer.truncate(bytes);
             Ok(buffer)
         }
-        _ if oaep.is_none() => Ok(substitute(private_key, encrypted, key_bytes)),
+        _ if oaep.is_none() => Ok(substitute),
         _ => Err(EnvelopeError::Damaged),
     }
 }

@@ -3,7 +3,7 @@
 use proptest::{prelude::*, sample::Index};
 
 use super::{
-    super::{EnvelopeError, open, recipients, seal},
+    super::{EnvelopeError, is_authenticated, open, recipients, seal, seal_authenticated},
     fixture::CERTIFICATES,
 };
 
@@ -36,6 +36,27 @@ fn a_changed_content_key_is_refused() {
         changed[envelope.len() - 78 - 8] ^= 1;
         let error = open([certificate].into_iter(), &changed).unwrap_err();
         assert_eq!(error, EnvelopeError::Damaged);
+    }
+}
+
+#[test]
+fn every_change_of_authenticated_content_is_refused() {
+    let certificate = &CERTIFICATES[2];
+    let envelope = seal_authenticated(certificate.chain(), b"some data").unwrap();
+    assert!(is_authenticated(&envelope).unwrap() && !is_authenticated(&envelopes()[2]).unwrap());
+    let opened = |envelope: &[u8]| {
+        open([certificate].into_iter(), envelope)
+            .ok()
+            .map(|data| data.expose().clone())
+    };
+    assert_eq!(opened(&envelope).unwrap(), b"some data");
+    for place in 0..envelope.len() {
+        let mut changed = envelope.clone();
+        changed[place] ^= 1;
+        assert!(
+            opened(&changed).is_none_or(|data| data == b"some data"),
+            "{place}"
+        );
     }
 }
 

@@ -31,7 +31,7 @@ fn faulty_pkcs1_padding_does_not_stop_the_decryption() {
 fn too_many_recipients_are_refused() {
     let rsa = &CERTIFICATES[0];
     let mut envelope = encoding::read(&seal(rsa.chain(), b"data").unwrap()).unwrap();
-    let Some(RecipientInfo::Ktri(recipient)) = envelope.recip_infos.0.get(0).cloned() else {
+    let Some(RecipientInfo::Ktri(recipient)) = envelope.recipients.0.get(0).cloned() else {
         unreachable!()
     };
     let recipients = (0..1001_u16).map(|number| {
@@ -40,7 +40,7 @@ fn too_many_recipients_are_refused() {
         RecipientInfo::Ktri(recipient)
     });
     let recipients: Vec<_> = recipients.collect();
-    envelope.recip_infos = RecipientInfos::try_from(recipients).unwrap();
+    envelope.recipients = RecipientInfos::try_from(recipients).unwrap();
     let envelope = encoding::write(envelope).unwrap();
     let error = open([rsa].into_iter(), &envelope).unwrap_err();
     assert!(matches!(error, EnvelopeError::Unsupported(_)), "{error}");

@@ -180,11 +180,6 @@ fn other_messages_of_openssl_are_refused_by_name() {
         signed.to_string().contains("signed, not encrypted"),
         "{signed}"
     );
-    let authenticated = run(&["-encrypt", "-aes-256-gcm", "certificate.pem"]);
-    assert!(
-        matches!(authenticated, EnvelopeError::Unsupported(_)),
-        "{authenticated}"
-    );
     let secret = "000102030405060708090a0b0c0d0e0f";
     let password = run(&[
         "-encrypt",
@@ -198,4 +193,47 @@ fn other_messages_of_openssl_are_refused_by_name() {
         matches!(password, EnvelopeError::NoRecipient { .. }),
         "{password}"
     );
+}
+
+#[test]
+#[ignore = "ci: needs OpenSSL 3"]
+fn authenticated_envelopes_are_exchanged_with_openssl() {
+    for one in &*CERTIFICATES {
+        for cipher in ["-aes-128-gcm", "-aes-256-gcm"] {
+            let theirs = cms(one, b"data", &["-encrypt", cipher, "certificate.pem"]).unwrap();
+            assert_eq!(open([one].into_iter(), &theirs).unwrap().expose(), b"data");
+        }
+        let ours = super::super::seal_authenticated(one.chain(), b"data").unwrap();
+        let decrypt = [
+            "-decrypt",
+            "-inform",
+            "DER",
+            "-recip",
+            "certificate.pem",
+            "-inkey",
+            "key.pem",
+        ];
+        assert_eq!(cms(one, &ours, &decrypt).unwrap(), b"data");
+    }
+}
+
+#[test]
+#[ignore = "ci: needs OpenSSL 3"]
+fn wrong_paddings_of_key_and_content_give_the_same_error() {
+    let rsa = &CERTIFICATES[0];
+    let arguments = ["-encrypt", "-aes256", "-outform", "DER", "certificate.pem"];
+    let envelope = cms(rsa, b"some data that fills two blocks", &arguments).unwrap();
+    // The last byte of the first block decides about the padding. The RSA block ends before the content's 78 bytes.
+    for from_end in [17, 100] {
+        let errors = (1..=40).filter_map(|change| {
+            let mut changed = envelope.clone();
+            changed[envelope.len() - from_end] ^= change;
+            open([rsa].into_iter(), &changed).err()
+        });
+        let errors: Vec<_> = errors.collect();
+        assert!(
+            errors.len() > 30 && errors.iter().all(|error| *error == EnvelopeError::Damaged),
+            "{errors:?}"
+        );
+    }
 }
