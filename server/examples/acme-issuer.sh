@@ -1,18 +1,24 @@
 #!/bin/sh
-# Obtains certificates from an ACME server with lego (https://go-acme.github.io/lego/). In certificate-issuers.toml:
+# Obtains certificates from an ACME server with lego 4 or 5 (https://go-acme.github.io/lego/). In certificate-issuers.toml:
 #
 #   [acme]
-#   exec = ["/usr/local/bin/acme-issuer.sh", "/var/lib/holdfast-acme",
+#   exec = ["/usr/share/holdfast/acme-issuer.sh", "/var/lib/holdfast-acme",
 #           "--server", "https://ca.example/acme/directory", "--email", "admin@example", "--http"]
 #
 # The first argument is a folder for accounts, the others are those of lego. It has to prove that the names belong to
 # this node: `--http` answers on port 80, `--dns PROVIDER` changes DNS records. For a private CA, put
-# "env", "LEGO_CA_CERTIFICATES=/etc/ssl/ca.pem" before the command.
+# "env", "LEGO_CA_CERTIFICATES=/etc/ssl/ca.pem" before the command. The packaged unit needs examples/acme.conf.
 set -eu
 folder=$1/$HOLDFAST_CERTIFICATE
 shift
 rm -rf "$folder/certificates"
 mkdir -p "$folder"
 cat >"$folder/request.pem"
-lego --path "$folder" --accept-tos --csr "$folder/request.pem" "$@" run >&2
+set -- --path "$folder" --accept-tos --csr "$folder/request.pem" "$@"
+# From version 5 on, the options follow the command.
+if lego run --help | grep -q -e --accept-tos; then
+    lego run "$@" >&2
+else
+    lego "$@" run >&2
+fi
 cat "$folder"/certificates/*.crt
