@@ -39,6 +39,8 @@ pub struct Client {
     timeout: Duration,
     pub(crate) ignores_schemas: bool,
     pub(crate) hides_records: bool,
+    /// Selects the secrets that the mirrors of this handle reveal.
+    pub(crate) needs_secret: fn(&holdfast_proto::Key) -> bool,
 }
 
 pub(crate) struct Inner {
@@ -166,6 +168,7 @@ impl Client {
             timeout: options.request_timeout.min(MAX_TIMEOUT),
             ignores_schemas: false,
             hides_records: false,
+            needs_secret: |_| true,
             inner: Arc::new(Inner {
                 nodes,
                 sessions: Sessions::new(),

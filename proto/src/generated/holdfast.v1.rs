@@ -6473,6 +6473,9 @@ pub struct CertificateImportRequest {
     /// instead of a key: where a security module has it (RFC 7512), without PIN
     #[prost(string, tag = "7")]
     pub key_uri: ::prost::alloc::string::String,
+    /// the certificates are CAs to trust, without a key
+    #[prost(bool, tag = "8")]
+    pub trust: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateIssueRequest {
@@ -6486,17 +6489,26 @@ pub struct CertificateIssueRequest {
     /// DNS names and IP addresses
     #[prost(string, repeated, tag = "4")]
     pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// 0: 90 days. Ignored for requests
+    /// 0: as before, or 90 days. Ignored for requests
     #[prost(uint64, tag = "5")]
     pub valid_seconds: u64,
-    /// p256, p384, rsa3072; empty: p256, for encryption rsa3072
+    /// p256, p384, rsa2048, rsa3072, rsa4096; empty: as before, or p256, for encryption rsa3072
     #[prost(string, tag = "6")]
     pub algorithm: ::prost::alloc::string::String,
     #[prost(string, tag = "7")]
     pub note: ::prost::alloc::string::String,
-    /// for requests: the command on the nodes that obtains the certificate; empty: none
+    /// for requests: the command on the nodes that obtains the certificate; empty: as before
     #[prost(string, tag = "8")]
     pub issuer: ::prost::alloc::string::String,
+    /// for requests: no command obtains it any longer
+    #[prost(bool, tag = "9")]
+    pub without_issuer: bool,
+    /// RFC 4514; empty: as before
+    #[prost(string, tag = "10")]
+    pub subject: ::prost::alloc::string::String,
+    /// extended key usages; none: as before
+    #[prost(string, repeated, tag = "11")]
+    pub usages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateRenewRequest {
@@ -6505,6 +6517,21 @@ pub struct CertificateRenewRequest {
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
+    pub note: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateVersionRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The start of the SHA-256 of a version, or a revision at which it was in use. Neither: for Rollback the one before, for
+    /// Revoke all.
+    #[prost(string, tag = "3")]
+    pub fingerprint: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub revision: u64,
+    #[prost(string, tag = "5")]
     pub note: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6522,6 +6549,8 @@ pub struct CertificateResponse {
     /// the previous certificate stays in use until every service has the new private key
     #[prost(bool, tag = "5")]
     pub is_next: bool,
+    #[prost(string, repeated, tag = "6")]
+    pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Generated client implementations.
 #[cfg(feature = "grpc")]
@@ -6715,6 +6744,56 @@ pub mod certificates_client {
                 .insert(GrpcMethod::new("holdfast.v1.Certificates", "Renew"));
             self.inner.unary(req, path, codec).await
         }
+        /// Uses an earlier version again. Keeps the keys of all versions of an encryption certificate.
+        pub async fn rollback(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CertificateVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CertificateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Certificates/Rollback",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Certificates", "Rollback"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Adds versions to the revocation list of the service CA, and replaces the one in use if it is among them.
+        pub async fn revoke(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CertificateVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CertificateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Certificates/Revoke",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Certificates", "Revoke"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -6759,6 +6838,22 @@ pub mod certificates_server {
         async fn renew(
             &self,
             request: tonic::Request<super::CertificateRenewRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CertificateResponse>,
+            tonic::Status,
+        >;
+        /// Uses an earlier version again. Keeps the keys of all versions of an encryption certificate.
+        async fn rollback(
+            &self,
+            request: tonic::Request<super::CertificateVersionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CertificateResponse>,
+            tonic::Status,
+        >;
+        /// Adds versions to the revocation list of the service CA, and replaces the one in use if it is among them.
+        async fn revoke(
+            &self,
+            request: tonic::Request<super::CertificateVersionRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CertificateResponse>,
             tonic::Status,
@@ -7005,6 +7100,96 @@ pub mod certificates_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RenewSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Certificates/Rollback" => {
+                    #[allow(non_camel_case_types)]
+                    struct RollbackSvc<T: Certificates>(pub Arc<T>);
+                    impl<
+                        T: Certificates,
+                    > tonic::server::UnaryService<super::CertificateVersionRequest>
+                    for RollbackSvc<T> {
+                        type Response = super::CertificateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CertificateVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Certificates>::rollback(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RollbackSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Certificates/Revoke" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeSvc<T: Certificates>(pub Arc<T>);
+                    impl<
+                        T: Certificates,
+                    > tonic::server::UnaryService<super::CertificateVersionRequest>
+                    for RevokeSvc<T> {
+                        type Response = super::CertificateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CertificateVersionRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Certificates>::revoke(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

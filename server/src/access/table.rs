@@ -98,6 +98,8 @@ pub(crate) const METHODS: &[(&str, Required)] = &[
     ("holdfast.v1.Certificates/Issue", keys(&[Write])),
     ("holdfast.v1.Certificates/Request", keys(&[Write])),
     ("holdfast.v1.Certificates/Renew", keys(&[Write])),
+    ("holdfast.v1.Certificates/Rollback", keys(&[Write])),
+    ("holdfast.v1.Certificates/Revoke", keys(&[Write])),
     ("holdfast.v1.Audit/Tail", cluster(AdminAudit)),
     ("holdfast.v1.Audit/Verify", cluster(AdminAudit)),
     ("holdfast.v1.Backup/Create", cluster(AdminBackup)),

@@ -7,6 +7,7 @@
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{State, ValueLocation, VersionId};
+use holdfast_model::certificate;
 use holdfast_proto::{
     Key, Revision, Value,
     log::v1::{self as log, reply},
@@ -17,9 +18,10 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     access::{Caller, Permit},
-    admission::{Actor, Change, Write},
+    admission::{Actor, Change, Failure, Write},
     api::{convert, kv::history},
     audit::Entry,
+    certificates::copies,
     context::{
         NodeContext,
         deadline::{self, pause},
@@ -182,6 +184,8 @@ impl Secrets for SecretsService {
         let caller = Caller::of(&request);
         let request = request.into_inner();
         let key = convert::key(request.key)?;
+        let owner = certificate::of_part(&key).filter(|_| certificate::is_private_key(&key));
+        let owner = owner.map(|(name, _)| name);
         let write = Write {
             request: request.request,
             note: request.note,
@@ -190,7 +194,13 @@ impl Secrets for SecretsService {
                 Change::Destroy(key, request.revision),
             )
         };
-        let reply = self.context.write(write, deadline).await?.into_wire();
+        let reply = self.context.write(write, deadline).await;
+        // Also if nothing was left here, so that a repeated request completes an interrupted one.
+        if let (Some(name), Ok(_) | Err(Failure::Refused(_))) = (owner, &reply) {
+            self.context.barrier(deadline).await?;
+            copies::destroy(&self.context, name.range(), deadline).await?;
+        }
+        let reply = reply?.into_wire();
         let destroyed = match reply.body {
             Some(reply::Body::Delete(result)) => result.deleted,
             _ => {

@@ -1,29 +1,35 @@
-//! `holdfast.v1.Certificates`: imports, issues and requests certificates of services.
+//! `holdfast.v1.Certificates`: imports, issues, requests and revokes certificates of services.
 //!
 //! Issuing requires the right to write the service CA's keys too, since clients trust whatever it signs; the same holds
 //! for certificates that a command of the nodes obtains. Renewals repeat what was [approved](approval).
+
+mod template;
 
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::State;
 use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSettings,
-    CertificateSource, KeyAlgorithm, SERVICE_CA,
+    CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSource, service_ca,
 };
 use holdfast_pki::{CertificateError, KeyUri};
-use holdfast_proto::v1::{self, certificates_server::Certificates};
+use holdfast_proto::{
+    Revision,
+    v1::{self, certificates_server::Certificates},
+};
 use holdfast_seal::SecretBytes;
 use tonic::{Request, Response, Status};
 
+use self::template::parse;
 use crate::{
     access::{Caller, Permit},
     admission::Actor,
     certificates::{
         approval,
         change::{Change, Origin},
-        plan::{self, Planner},
+        plan::{self, Planner, Selection},
         stored,
     },
+    cluster_version,
     context::{NodeContext, deadline},
     status::{Reason, invalid},
 };
@@ -55,8 +61,7 @@ impl CertificatesService {
         plan: impl Fn(&Planner<'_>) -> Result<Change, Status> + Send + Sync + 'static,
     ) -> Result<Response<v1::CertificateResponse>, Status> {
         let plan = Arc::new(plan);
-        let ca: CertificateName = SERVICE_CA.parse().map_err(invalid)?;
-        let (range, ca) = (write.name.range(), ca.range());
+        let (range, ca) = (write.name.range(), service_ca().range());
         loop {
             self.context.barrier(write.deadline).await?;
             let check = |_: &State, permit: &Permit| {
@@ -78,6 +83,10 @@ impl CertificatesService {
                 }
                 change => change?,
             };
+            if change.approves && !write.is_issued {
+                write.is_issued = true;
+                continue;
+            }
             let applied = change
                 .commit(&self.context, &write.origin, write.deadline)
                 .await?;
@@ -85,7 +94,11 @@ impl CertificatesService {
                 // Another node may have applied the write first.
                 let is_here = |state: &State| (state.revision() >= revision.get()).then_some(());
                 self.context.wait_for(Some(write.deadline), is_here).await?;
-                return Ok(Response::new(self.response(&write.name, revision.get())));
+                return Ok(Response::new(self.response(
+                    &write.name,
+                    revision.get(),
+                    change,
+                )));
             }
             // The first attempt was refused; its request id would only return that again.
             write.origin.request = None;
@@ -98,14 +111,23 @@ impl CertificatesService {
     }
 
     /// What is stored now. A repeated request planned another certificate than the one that was written.
-    fn response(&self, name: &CertificateName, revision: u64) -> v1::CertificateResponse {
+    fn response(
+        &self,
+        name: &CertificateName,
+        revision: u64,
+        change: Change,
+    ) -> v1::CertificateResponse {
         let text = |part| {
             let key = name.key(part);
             self.context
                 .read(|state| stored::text(state, &key))
                 .unwrap_or_default()
         };
-        let signing_request = text(Part::Request);
+        let signing_request = if change.is_request {
+            text(Part::Request)
+        } else {
+            String::new()
+        };
         let next = name.next(Part::Certificate);
         let next = self.context.read(|state| stored::text(state, &next));
         v1::CertificateResponse {
@@ -117,66 +139,41 @@ impl CertificatesService {
                 false => String::new(),
             },
             signing_request,
+            warnings: change.warnings,
         }
     }
 
-    /// The settings for a new certificate: as requested, or else as before.
-    fn settings(
+    /// Issues a certificate or creates a signing request.
+    async fn obtain(
         &self,
-        request: &v1::CertificateIssueRequest,
+        request: Request<v1::CertificateIssueRequest>,
         source: CertificateSource,
-        name: &CertificateName,
-    ) -> Result<CertificateSettings, Status> {
-        let is_issued = source == CertificateSource::Issue || !request.issuer.is_empty();
-        // Whoever may write the certificate must not choose what others issue.
-        let before = self.context.read(|state| match is_issued {
-            true => approval::settings(state, name),
-            false => stored::settings(state, name),
-        });
-        let purpose = match parse::<CertificatePurpose>(&request.purpose)? {
-            Some(CertificatePurpose::Ca) => {
-                return Err(invalid(
-                    "the service CA issues no other CAs; import one with its certificate and key",
-                ));
-            }
-            Some(purpose) => purpose,
-            None => before.as_ref().map(|it| it.purpose).unwrap_or_default(),
-        };
-        let algorithm = match (parse::<KeyAlgorithm>(&request.algorithm)?, &before) {
-            (Some(algorithm), _) => algorithm,
-            (None, Some(before)) => before.algorithm,
-            // .NET and older programs decrypt with RSA only.
-            (None, None) if purpose == CertificatePurpose::Encryption => KeyAlgorithm::Rsa3072,
-            (None, None) => KeyAlgorithm::default(),
-        };
-        let names = match request.names.is_empty() {
-            true => before.map_or_else(Vec::new, |it| it.names),
-            false => request.names.clone(),
-        };
-        if names.is_empty() && purpose == CertificatePurpose::Tls {
-            return Err(invalid(
-                "a certificate for TLS needs the names that clients connect to; add --dns or --ip",
-            ));
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let mut write = Write::of(&request, &request.get_ref().name)?;
+        let mut request = request.into_inner();
+        write.origin.request = request.request.take();
+        write.origin.note = std::mem::take(&mut request.note);
+        let name = write.name.clone();
+        self.context.barrier(write.deadline).await?;
+        let template = self
+            .context
+            .read(|state| template::requested(state, &name, &request, source))?;
+        write.is_issued = approval::is_needed(&template.settings);
+        if template.has_options() {
+            let what = "a subject, a usage or this key size";
+            cluster_version::require(
+                &self.context,
+                cluster_version::CERTIFICATE_OPTIONS,
+                what,
+                write.deadline,
+            )
+            .await?;
         }
-        let valid_seconds = match (source, request.valid_seconds) {
-            (CertificateSource::Request, _) => 0,
-            (_, 0) => DEFAULT_VALIDITY,
-            (_, seconds @ MIN_VALIDITY..=MAX_VALIDITY) => seconds,
-            _ => {
-                return Err(invalid(
-                    "certificates of the service CA are valid for 10 seconds to 825 days",
-                ));
-            }
-        };
-        let issuer = Some(request.issuer.clone()).filter(|issuer| !issuer.is_empty());
-        Ok(CertificateSettings {
-            purpose,
-            source,
-            names,
-            valid_seconds,
-            algorithm,
-            issuer: issuer.filter(|_| source == CertificateSource::Request),
+        self.write(write, move |planner| match source {
+            CertificateSource::Issue => planner.issue(&name, &template),
+            _ => planner.request(&name, &template),
         })
+        .await
     }
 }
 
@@ -190,12 +187,16 @@ impl Certificates for CertificatesService {
         let mut request = request.into_inner();
         let key = SecretBytes::new(std::mem::take(&mut request.key).to_vec());
         let key = (!key.is_empty()).then_some(key);
-        let purpose = parse(&request.purpose)?;
+        let purpose = parse(&request.purpose)?
+            .or((write.name == service_ca()).then_some(CertificatePurpose::Ca));
         let key_uri: Option<KeyUri> = parse(&request.key_uri)?;
         write.origin.request = request.request.take();
         write.origin.note = std::mem::take(&mut request.note);
         let name = write.name.clone();
         self.write(write, move |planner| {
+            if request.trust {
+                return planner.import_trusted(&name, &request.certificate);
+            }
             if let Some(key_uri) = &key_uri {
                 return planner.import_external(&name, purpose, &request.certificate, key_uri);
             }
@@ -208,30 +209,39 @@ impl Certificates for CertificatesService {
         &self,
         request: Request<v1::CertificateIssueRequest>,
     ) -> Result<Response<v1::CertificateResponse>, Status> {
-        let mut write = Write::of(&request, &request.get_ref().name)?;
-        let mut request = request.into_inner();
-        write.is_issued = true;
-        write.origin.request = request.request.take();
-        write.origin.note = std::mem::take(&mut request.note);
-        let name = write.name.clone();
-        let settings = self.settings(&request, CertificateSource::Issue, &name)?;
-        self.write(write, move |planner| planner.issue(&name, &settings))
-            .await
+        self.obtain(request, CertificateSource::Issue).await
     }
 
     async fn request(
         &self,
         request: Request<v1::CertificateIssueRequest>,
     ) -> Result<Response<v1::CertificateResponse>, Status> {
-        let mut write = Write::of(&request, &request.get_ref().name)?;
-        let mut request = request.into_inner();
-        write.origin.request = request.request.take();
-        write.is_issued = !request.issuer.is_empty();
-        write.origin.note = std::mem::take(&mut request.note);
+        self.obtain(request, CertificateSource::Request).await
+    }
+
+    async fn rollback(
+        &self,
+        request: Request<v1::CertificateVersionRequest>,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let (write, selection) = Write::of_version(request)?;
         let name = write.name.clone();
-        let settings = self.settings(&request, CertificateSource::Request, &name)?;
-        self.write(write, move |planner| planner.request(&name, &settings))
-            .await
+        self.write(write, move |planner| {
+            planner.roll_back(&name, selection.as_ref())
+        })
+        .await
+    }
+
+    async fn revoke(
+        &self,
+        request: Request<v1::CertificateVersionRequest>,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let (mut write, selection) = Write::of_version(request)?;
+        write.is_issued = true;
+        let name = write.name.clone();
+        self.write(write, move |planner| {
+            planner.revoke(&name, selection.as_ref())
+        })
+        .await
     }
 
     async fn renew(
@@ -248,6 +258,19 @@ impl Certificates for CertificatesService {
 }
 
 impl Write {
+    fn of_version(
+        request: Request<v1::CertificateVersionRequest>,
+    ) -> Result<(Self, Option<Selection>), Status> {
+        let mut write = Self::of(&request, &request.get_ref().name)?;
+        let request = request.into_inner();
+        (write.origin.request, write.origin.note) = (request.request, request.note);
+        let selection = match request.fingerprint.is_empty() {
+            true => Revision::new(request.revision).map(Selection::At),
+            false => Some(Selection::Fingerprint(request.fingerprint)),
+        };
+        Ok((write, selection))
+    }
+
     fn of<T>(request: &Request<T>, name: &str) -> Result<Self, Status> {
         let caller = Caller::of(request);
         let name: CertificateName = name
@@ -266,17 +289,3 @@ impl Write {
         })
     }
 }
-
-/// A word of a request. Empty means that the caller did not choose.
-fn parse<T: std::str::FromStr<Err = CertificateError>>(word: &str) -> Result<Option<T>, Status> {
-    match word {
-        "" => Ok(None),
-        word => word.parse().map(Some).map_err(invalid),
-    }
-}
-
-const DEFAULT_VALIDITY: u64 = 90 * DAY;
-const MIN_VALIDITY: u64 = 10;
-/// Apple's systems accept no longer ones for TLS.
-const MAX_VALIDITY: u64 = 825 * DAY;
-const DAY: u64 = 24 * 60 * 60;

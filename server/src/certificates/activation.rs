@@ -1,12 +1,17 @@
-//! When the next version of an encryption certificate replaces the one in use.
+//! When the next version of an encryption certificate or of the service CA replaces the one in use.
 //!
 //! Services decrypt also while no server answers, so everyone needs the next private key before anyone encrypts for it.
-//! Services report to the fleet up to which revision they have the keys below a certificate.
+//! Services report to the fleet up to which revision they have the keys below a certificate, and agents
+//! which version they have installed.
+//!
+//! Clients of the service CA do not report, so they get time instead.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use holdfast_core::State;
-use holdfast_model::certificate::{CertificateName, CertificatePart as Part};
+use holdfast_model::certificate::{
+    CertificateName, CertificatePart as Part, DECRYPTS_ITEM, service_ca,
+};
 
 use super::{renewal, stored};
 
@@ -15,27 +20,58 @@ pub(crate) fn is_awaited(state: &State, name: &CertificateName, now: SystemTime)
     let has_time = stored::chain(state, name).is_some_and(|chain| {
         chain.check(now).is_ok() && now < renewal::latest_activation(chain.info())
     });
-    has_time && !revisions(state, name).is_empty()
+    has_time && holders(state, name).next().is_some()
 }
 
 /// Whether every service has the next version, or the one in use expires soon.
 pub(crate) fn is_due(state: &State, name: &CertificateName, now: SystemTime) -> bool {
-    let Some(next) = state.get(name.next(Part::Key).as_bytes()) else {
+    let Some(next) = stored::chain_in(state, &name.next(Part::Certificate)) else {
         return false;
     };
-    let written = next.meta.revision.get();
-    let has_next = |revision| revision >= written;
-    !is_awaited(state, name, now) || revisions(state, name).into_iter().all(has_next)
+    if *name == service_ca() {
+        return of_ca(state).is_some_and(|at| now >= at);
+    }
+    let written = stored::revision(state, &name.next(Part::Key));
+    let has_next = |holder| match holder {
+        Holder::Service(revision) => revision >= written,
+        Holder::Agent(newest) => hex::encode(newest) == next.info().fingerprint,
+    };
+    !is_awaited(state, name, now) || holders(state, name).all(has_next)
 }
 
-/// Up to where each service has the keys of a certificate. Includes services that are not running: what is encrypted
-/// in the meantime must not be lost to them if they start while no server answers.
-fn revisions(state: &State, name: &CertificateName) -> Vec<u64> {
-    let prefix = name.prefix();
-    let reports = state.fleet().reports(prefix.as_bytes());
-    let of_services =
-        reports.filter(|(key, _)| key.set.is_empty() && *key.prefix == *prefix.as_bytes());
-    of_services
-        .map(|(_, stored)| stored.report.revision())
-        .collect()
+/// When the next service CA begins to sign: after half a year, or a third of the time that the present one has left.
+pub(crate) fn of_ca(state: &State) -> Option<SystemTime> {
+    let announced = stored::written_at(state, &service_ca().next(Part::Key))?;
+    let end = stored::chain(state, &service_ca()).map_or(announced, |ca| ca.info().not_after);
+    Some(announced + CA_OVERLAP.min(end.duration_since(announced).unwrap_or_default() / 3))
 }
+
+/// What someone who decrypts has.
+enum Holder<'a> {
+    /// The keys up to this revision.
+    Service(u64),
+    /// The versions up to the one with this fingerprint.
+    Agent(&'a [u8]),
+}
+
+/// Includes those that are not running: what is encrypted in the meantime must not be lost to them if they start while
+/// no server answers.
+fn holders<'a>(state: &'a State, name: &CertificateName) -> impl Iterator<Item = Holder<'a>> {
+    let prefix = name.prefix();
+    let reports = state.fleet().reports(CertificateName::PREFIX.as_bytes());
+    reports.filter_map(
+        move |(key, stored)| match key.prefix.strip_prefix(prefix.as_bytes())? {
+            b"" if key.set.is_empty() => Some(Holder::Service(stored.report.revision())),
+            _ => {
+                let item = stored
+                    .report
+                    .items()
+                    .iter()
+                    .find(|item| item.name == DECRYPTS_ITEM)?;
+                Some(Holder::Agent(&item.digest))
+            }
+        },
+    )
+}
+
+const CA_OVERLAP: Duration = Duration::from_secs(180 * 24 * 60 * 60);

@@ -7,7 +7,8 @@
 
 use holdfast_core::State;
 use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, CertificateSettings, CertificateSource, approval_key,
+    CertificateName, CertificatePart as Part, CertificateSettings, CertificateSource, Template,
+    approval_key,
 };
 use holdfast_proto::{Key, Value};
 use tonic::Status;
@@ -21,8 +22,8 @@ pub(crate) fn is_needed(settings: &CertificateSettings) -> bool {
 }
 
 /// The settings, if they are as they were approved.
-pub(crate) fn settings(state: &State, name: &CertificateName) -> Option<CertificateSettings> {
-    is_approved(state, name, Part::Settings).then(|| stored::settings(state, name))?
+pub(crate) fn template(state: &State, name: &CertificateName) -> Option<Template> {
+    is_approved(state, name, Part::Settings).then(|| stored::template(state, name))?
 }
 
 /// Refuses settings or a signing request that were written without the right to issue.
@@ -59,6 +60,6 @@ fn is_approved(state: &State, name: &CertificateName, part: Part) -> bool {
 }
 
 /// Approves the settings that the same change writes.
-pub(crate) fn grant(change: &mut Change, name: &CertificateName, settings: &CertificateSettings) {
-    change.put(approval_key(name), Value::Json(settings.to_json()));
+pub(crate) fn grant(change: &mut Change, name: &CertificateName, template: &Template) {
+    change.put(approval_key(name), Value::Json(template.to_json()));
 }

@@ -16,6 +16,7 @@ use holdfast_proto::{
 use holdfast_seal::SecretBytes;
 use tonic::Status;
 
+use super::stored;
 use crate::{
     admission::{self, Actor, Write},
     context::{NodeContext, deadline::pause},
@@ -29,6 +30,12 @@ pub(crate) struct Change {
     puts: Vec<(Key, Value)>,
     secrets: Vec<(Key, SecretBytes)>,
     deletions: Vec<Key>,
+    /// For the caller.
+    pub(crate) warnings: Vec<String>,
+    /// Whether the caller gets a signing request instead of a certificate.
+    pub(crate) is_request: bool,
+    /// Whether it approves other settings for renewals, which needs the right to issue.
+    pub(crate) approves: bool,
 }
 
 /// Who makes a change, and why.
@@ -47,6 +54,9 @@ impl Change {
             puts: Vec::new(),
             secrets: Vec::new(),
             deletions: Vec::new(),
+            warnings: Vec::new(),
+            is_request: false,
+            approves: false,
         };
         change.requires_unchanged(state, name);
         change
@@ -64,12 +74,10 @@ impl Change {
 
     /// Also requires that this key has not changed.
     pub(crate) fn requires_same(&mut self, state: &State, key: &Key) {
-        let written = state.get(key.as_bytes());
-        let written = written.map_or(0, |entry| entry.meta.revision.get());
         self.unchanged.push(v1::Compare {
             range: Some(KeyRange::single(key).into()),
             relation: Relation::Equal.into(),
-            target: Some(Target::Modified(written)),
+            target: Some(Target::Modified(stored::revision(state, key))),
         });
     }
 

@@ -6,10 +6,12 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | [`plan`] | what an import, an issue, a request or a renewal writes |
-//! | [`activation`] | when the next version of an encryption certificate is used |
+//! | [`plan`] | what an import, an issue, a request, a rollback or a revocation writes |
+//! | [`activation`] | when the next version of an encryption certificate or of the service CA is used |
 //! | [`approval`] | what may be renewed |
 //! | [`stored`] | reads what is stored |
+//! | [`history`] | reads earlier versions |
+//! | [`copies`] | destroys the copies of destroyed keys |
 //! | [`change`] | writes plaintext and secrets in one revision |
 //! | [`rules`] | what every write must leave of a certificate |
 //! | [`renewal`] | when a certificate is due |
@@ -20,6 +22,8 @@
 pub(crate) mod activation;
 pub(crate) mod approval;
 pub(crate) mod change;
+pub(crate) mod copies;
+pub(crate) mod history;
 pub(crate) mod plan;
 pub(crate) mod renewal;
 pub(crate) mod rules;

@@ -1,83 +1,167 @@
-//! When a certificate is due for renewal.
+//! When a certificate is due for renewal. Every node computes the same times.
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_model::certificate::CertificateName;
-use holdfast_pki::CertificateInfo;
+use holdfast_core::State;
+use holdfast_model::certificate::{
+    CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSource, service_ca,
+};
+use holdfast_pki::{CertificateChain, CertificateInfo};
 
-/// After two thirds of the validity, and up to a thirtieth of it later: certificates of the same age are not all
-/// renewed at once. Every node computes the same time.
+use super::stored;
+use crate::identity::{authority::CLOCK_TOLERANCE, service_ca as signing};
+
+/// Who replaces a certificate, and when.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Renewal {
+    /// A person.
+    Manual,
+    /// The leader, once there is a service CA that lasts longer than the certificate.
+    AfterCa,
+    /// The leader. After `overdue`, something has failed.
+    Planned {
+        due: SystemTime,
+        overdue: SystemTime,
+    },
+}
+
+/// `None` if there is no certificate yet.
+pub(crate) fn of(state: &State, name: &CertificateName) -> Option<Renewal> {
+    let (settings, chain) = (stored::settings(state, name)?, stored::chain(state, name)?);
+    let written = stored::written_at(state, &name.key(Part::Certificate))?;
+    let from = |due: SystemTime| {
+        Some(Renewal::Planned {
+            due,
+            overdue: due + DAY,
+        })
+    };
+    if is_own_ca(state, name) {
+        return from(before(chain.info().not_after, CA_RENEWAL));
+    }
+    if settings.source == CertificateSource::Issue && settings.purpose != CertificatePurpose::Ca {
+        if let Some(ca) = stored::chain(state, &service_ca()) {
+            // Earlier releases changed some names of issuers, and a CA may have been removed.
+            if !stored::trusted(state, &service_ca())
+                .iter()
+                .any(|ca| chain.is_issued_by(ca))
+            {
+                return from(written + MIN_INTERVAL);
+            }
+            if chain.info().not_after >= end(&ca) {
+                return Some(Renewal::AfterCa);
+            }
+        }
+    } else if settings.issuer.is_none() {
+        return Some(Renewal::Manual);
+    }
+    Some(planned(name, chain.info(), settings.valid_seconds, written))
+}
+
+/// After two thirds of the validity, and up to a thirtieth of it later: certificates of the same age are not all renewed
+/// at once. A certificate that arrives later than that is used for a third of its remaining time, and for a minute.
 ///
-/// `valid_seconds` is the validity that was asked for; 0: what the certificate says.
-pub(crate) fn due_at(
+/// `asked_seconds` is the validity that the service CA was asked for, or 0.
+fn planned(
     name: &CertificateName,
     info: &CertificateInfo,
-    valid_seconds: u64,
-) -> SystemTime {
-    let valid = valid(info, valid_seconds);
+    asked_seconds: u64,
+    written: SystemTime,
+) -> Renewal {
+    let asked = Duration::from_secs(asked_seconds);
+    let (valid, pause) = match asked_seconds {
+        0 => (validity(info), MIN_INTERVAL),
+        // Without the time before the signature that allows for wrong clocks.
+        _ => (
+            validity(info).saturating_sub(CLOCK_TOLERANCE),
+            MIN_INTERVAL.min(asked / 2),
+        ),
+    };
     let seed = blake3::hash(format!("{name} {}", info.serial).as_bytes());
     let share = f64::from(seed.as_bytes()[0]) / 256.0;
-    let before_the_end = valid / 3 - (valid / 30).mul_f64(share);
-    info.not_after
-        .checked_sub(before_the_end)
-        .unwrap_or(info.not_after)
+    let regular = before(info.not_after, valid / 3 - (valid / 30).mul_f64(share));
+    let left = info.not_after.duration_since(written).unwrap_or_default();
+    let due = regular.max(written + pause.max(left / 3));
+    Renewal::Planned {
+        due,
+        overdue: (due + valid / 20).min(info.not_after),
+    }
+}
+
+/// Whether this is the service CA, and the cluster has created it.
+pub(crate) fn is_own_ca(state: &State, name: &CertificateName) -> bool {
+    *name == service_ca() && stored::chain(state, name).is_some_and(|chain| signing::is_own(&chain))
+}
+
+/// When the first certificate of a chain expires.
+pub(crate) fn end(chain: &CertificateChain) -> SystemTime {
+    chain
+        .infos()
+        .map(|info| info.not_after)
+        .fold(chain.info().not_after, Ord::min)
 }
 
 /// When a renewed certificate is used at the latest, although some services may not have its private key.
 pub(crate) fn latest_activation(info: &CertificateInfo) -> SystemTime {
-    let before_the_end = valid(info, 0) / 10;
+    before(info.not_after, validity(info) / 10)
+}
+
+fn validity(info: &CertificateInfo) -> Duration {
     info.not_after
-        .checked_sub(before_the_end)
-        .unwrap_or(info.not_after)
+        .duration_since(info.not_before)
+        .unwrap_or_default()
 }
 
-/// Whether a renewal should have happened some time ago.
-pub(crate) fn is_overdue(
-    name: &CertificateName,
-    info: &CertificateInfo,
-    valid_seconds: u64,
-    now: SystemTime,
-) -> bool {
-    now > due_at(name, info, valid_seconds) + valid(info, valid_seconds) / 20
+fn before(time: SystemTime, by: Duration) -> SystemTime {
+    time.checked_sub(by).unwrap_or(time)
 }
 
-/// Without the time before the signature that allows for wrong clocks.
-fn valid(info: &CertificateInfo, seconds: u64) -> Duration {
-    match seconds {
-        0 => info
-            .not_after
-            .duration_since(info.not_before)
-            .unwrap_or_default(),
-        seconds => Duration::from_secs(seconds),
-    }
-}
+const MIN_INTERVAL: Duration = Duration::from_secs(60);
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+/// After the overlap, the old CA still outlasts the longest certificate that it may have issued.
+const CA_RENEWAL: Duration = Duration::from_secs(3 * 365 * 24 * 60 * 60);
 
 #[cfg(test)]
 mod tests {
-    use holdfast_pki::CertificateChain;
-
     use super::*;
-    use crate::identity::service_ca;
 
-    const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+    const NOW: Duration = Duration::from_secs(20_000 * 24 * 60 * 60);
+
+    /// The days from the signature of a certificate for ten years until its renewal.
+    fn due_after(asked: Duration, written_after: Duration) -> f64 {
+        let now = SystemTime::UNIX_EPOCH + NOW;
+        let chain =
+            CertificateChain::new(vec![signing::create("cluster", now).unwrap().0], None).unwrap();
+        let plan = || {
+            planned(
+                &"web".parse().unwrap(),
+                chain.info(),
+                asked.as_secs(),
+                now + written_after,
+            )
+        };
+        assert_eq!(plan(), plan());
+        let Renewal::Planned { due, .. } = plan() else {
+            unreachable!()
+        };
+        due.duration_since(now).unwrap().div_duration_f64(DAY)
+    }
 
     #[test]
-    fn renewal_is_due_after_two_thirds_with_a_stable_jitter() {
-        let now = SystemTime::UNIX_EPOCH + 20_000 * DAY;
-        let mut times = Vec::new();
-        for _ in 0..20 {
-            let (certificate, _) = service_ca::create("cluster", now).unwrap();
-            let chain = CertificateChain::new(vec![certificate], None).unwrap();
-            let name = "web".parse().unwrap();
-            let due = due_at(&name, chain.info(), 0);
-            assert_eq!(due, due_at(&name, chain.info(), 0));
-            let after = due.duration_since(now).unwrap() / DAY.as_secs() as u32;
-            assert!((2_433..2_556).contains(&after.as_secs()), "{after:?}");
-            times.push(due);
-            assert!(!is_overdue(&name, chain.info(), 0, due));
-            assert!(is_overdue(&name, chain.info(), 0, due + 200 * DAY));
-        }
-        times.dedup();
-        assert!(times.len() > 10, "all at the same time");
+    fn renewal_is_due_after_two_thirds_of_the_real_validity_with_a_jitter() {
+        let mut days: Vec<f64> = (0..20)
+            .map(|_| due_after(20_000 * DAY, Duration::ZERO))
+            .collect();
+        assert!(
+            days.iter().all(|days| (2_433.0..2_556.0).contains(days)),
+            "{days:?}"
+        );
+        days.dedup();
+        assert!(days.len() > 10, "all at the same time");
+    }
+
+    #[test]
+    fn a_certificate_that_arrives_late_is_not_renewed_at_once() {
+        assert_eq!(due_after(Duration::ZERO, 3_620 * DAY), 3_630.0);
+        assert!(due_after(Duration::ZERO, 3_650 * DAY) > 3_650.0);
     }
 }

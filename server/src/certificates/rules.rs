@@ -1,23 +1,21 @@
 //! What every write must leave of a certificate: valid settings and a certificate with its own key, or nothing.
+//! No write loses an encryption key or a revocation.
 
 use std::collections::BTreeSet;
 
 use holdfast_core::State;
 use holdfast_model::{
-    certificate::{self, CertificateName, CertificatePart as Part},
+    certificate::{self, CertificateName, CertificatePart as Part, CertificatePurpose as Purpose},
     finding::Severity,
     record::{Record, Violation, require},
 };
-use holdfast_pki::{CertificateChain, KeyUri, KeyedCertificate};
-use holdfast_proto::{Key, ValueKind};
+use holdfast_pki::{CertificateChain, KeyUri, KeyedCertificate, RevocationList};
+use holdfast_proto::{Key, KeyRange, ValueKind};
 use tonic::{Code, Status};
 
 use super::stored;
 use crate::{
-    admission::{
-        Actor, Failure, records,
-        review::{Review, broken},
-    },
+    admission::{Actor, Failure, records, review::Review},
     context::findings::{Finding, Visibility},
     keyring::Keys,
     status::invalid,
@@ -33,7 +31,6 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     for (key, (name, version)) in parts {
         // The settings decide whether the other keys are parts.
         review.rely_on(name.range());
-        check_place(review, key).map_err(broken(key))?;
         if [review.before, review.after]
             .iter()
             .any(|state| records::kind(state, key) == Some(Record::Certificate))
@@ -44,24 +41,32 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     let has_settings = |state: &State, name: &CertificateName| {
         records::kind(state, &name.key(Part::Settings)).is_some()
     };
+    for name in versions
+        .iter()
+        .map(|(name, _)| name)
+        .collect::<BTreeSet<_>>()
+    {
+        review.rely_on(KeyRange::single(
+            &certificate::service_ca().key(Part::Revocations),
+        ));
+        let kept = check_place(review, name)
+            .and_then(|()| check_keys_kept(review, name))
+            .and_then(|()| check_revocations(review, name));
+        kept.map_err(|why| invalid(format!("{why}; nothing was changed")))?;
+    }
     for (name, version) in versions {
         let mut keys = review.after.range(&name.range());
         if !keys.any(|(key, _)| certificate::of_part(key).is_some()) {
             continue;
         }
-        let why = match (
-            check_kept(review, &name, version),
-            check(review.keys, review.after, &name, version)?,
-        ) {
-            (Ok(()), Ok(())) => continue,
-            (Ok(()), Err(_))
-                if has_settings(review.before, &name)
-                    && check(review.keys, review.before, &name, version)?.is_err() =>
-            {
-                continue;
-            }
-            (Err(why), _) | (_, Err(why)) => why,
+        let Err(why) = check(review.keys, review.after, &name, version)? else {
+            continue;
         };
+        if has_settings(review.before, &name)
+            && check(review.keys, review.before, &name, version)?.is_err()
+        {
+            continue;
+        }
         return Err(invalid(format!(
             "this would break the certificate {name}: {why}; nothing was changed, use `kvctl certificate`, or roll back \
              all of {} with --prefix",
@@ -72,32 +77,101 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A new certificate does not replace the keys of a user, nor a private key that has lost its settings.
-fn check_place(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
-    let is_own =
-        review.before.get(key.as_bytes()).is_some() && records::kind(review.before, key).is_none();
-    require(
-        !is_own || !matches!(review.actor, Actor::CertificateOwner(..)),
-        || {
-            "it exists and belongs to no certificate; choose another name, or move or delete that key".to_owned()
-        },
-    )
+/// A new certificate does not take over the keys of a user, unless they are a certificate that was stored with `put`.
+fn check_place(review: &Review<'_>, name: &CertificateName) -> Result<(), Violation> {
+    let state = review.before;
+    if !matches!(review.actor, Actor::CertificateOwner(..)) || stored::chain(state, name).is_some()
+    {
+        return Ok(());
+    }
+    let mut keys = state.range(&name.range()).map(|(key, _)| key);
+    let own =
+        keys.find(|key| certificate::of_part(key).is_some() && records::kind(state, key).is_none());
+    own.map_or(Ok(()), |key| Err(Violation(format!("{key} exists and belongs to no certificate; choose another name, or move or delete that key"))))
 }
 
-/// The private key of an older version decrypts data, so it ends only when someone retires it.
-fn check_kept(review: &Review<'_>, name: &CertificateName, version: &str) -> Result<(), Violation> {
-    let key = format!("{}{version}key", name.prefix());
-    let is_lost =
-        review.before.get(key.as_bytes()).is_some() && review.after.get(key.as_bytes()).is_none();
-    let is_planned = matches!(review.actor, Actor::CertificateOwner(..) | Actor::Node(_));
+/// Data may be encrypted for a key, so it ends only when someone destroys it, which is not reviewed.
+fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Violation> {
+    let [before, after] = [review.before, review.after]
+        .map(|state| stored::settings(state, name).map(|it| it.purpose));
+    let (had, has) = (
+        private_keys(review.before, name),
+        private_keys(review.after, name),
+    );
+    let is_encryption = before == Some(Purpose::Encryption);
+    // The only key may get another purpose, to correct a mistake.
+    let is_correction = has.len() < 2
+        && has
+            .iter()
+            .map(|(_, id)| id)
+            .eq(had.iter().map(|(_, id)| id));
     require(
-        !is_lost || is_planned || !version.starts_with("previous/"),
+        !is_encryption || after.is_none() || after == before || is_correction,
         || {
             format!(
-                "data may be encrypted for {key}, which only `kvctl certificate retire` removes"
+                "{name} is for encryption, and its keys are needed to decrypt; use another name for another purpose"
             )
         },
-    )
+    )?;
+    let lost = had.iter().find(|(key, id)| {
+        let is_previous =
+            certificate::of_part(key).is_some_and(|(_, version)| version.starts_with("previous/"));
+        (is_encryption || (is_previous && before != Some(Purpose::Ca)))
+            && !has.iter().any(|(_, kept)| kept == id)
+    });
+    lost.map_or(Ok(()), |(key, _)| {
+        Err(Violation(format!(
+            "data may be encrypted for {key}, which only `kvctl certificate retire` and `destroy` remove; `kvctl \
+             certificate rollback` returns to an earlier version and keeps it"
+        )))
+    })
+}
+
+/// The readable private keys of all versions. Each is identified by the certificate beside it, or else by its version.
+fn private_keys(state: &State, name: &CertificateName) -> Vec<(Key, String)> {
+    let keys = state.range(&name.range()).filter(|(key, entry)| {
+        certificate::is_private_key(key)
+            && **key != name.key(Part::RequestKey)
+            && state.wrap(key.as_bytes(), entry.meta.revision).is_some()
+    });
+    let identified = keys.map(|(key, entry)| {
+        let chain = stored::chain_in(state, &stored::beside(key, "certificate"));
+        let id = chain.map_or_else(
+            || format!("{key} {}", entry.meta.revision),
+            |chain| chain.info().key_id.clone(),
+        );
+        (key.clone(), id)
+    });
+    identified.collect()
+}
+
+/// A revocation lasts as long as the service CA, and no revoked certificate is put to use.
+fn check_revocations(review: &Review<'_>, name: &CertificateName) -> Result<(), Violation> {
+    let is_changed = |part| review.changed.contains(&name.key(part));
+    let Some(settings) = stored::settings(review.after, name) else {
+        return Ok(());
+    };
+    let lists = stored::revocations(review.after);
+    if *name == certificate::service_ca() && is_changed(Part::Revocations) {
+        let lists = lists.map_err(|error| Violation(error.to_string()))?;
+        let before = stored::revocations(review.before).unwrap_or_default();
+        let mut revoked = before.iter().flat_map(RevocationList::revoked);
+        return require(
+            revoked.all(|one| lists.iter().any(|list| list.revoked().contains(one))),
+            || "a revocation cannot be undone; issue a new certificate".to_owned(),
+        );
+    }
+    let is_new = is_changed(Part::Certificate) && settings.purpose != Purpose::Encryption;
+    let chain = stored::chain(review.after, name).filter(|_| is_new);
+    let is_revoked = chain.is_some_and(|chain| {
+        lists
+            .iter()
+            .flatten()
+            .any(|list| list.contains(&chain.certificates()[0]))
+    });
+    require(!is_revoked, || {
+        format!("this version of {name} is revoked; issue a new one")
+    })
 }
 
 /// Checks the settings and one version. The outer error says that this node cannot decrypt now.
@@ -126,9 +200,8 @@ fn parts(
     name: &CertificateName,
     version: &str,
 ) -> Result<Option<(CertificateChain, Key)>, Violation> {
-    require(stored::settings(state, name).is_some(), || {
-        "its settings are missing or invalid".to_owned()
-    })?;
+    let settings = stored::settings(state, name)
+        .ok_or_else(|| Violation("its settings are missing or invalid".to_owned()))?;
     let part = |part: &str| Key::new(format!("{}{version}{part}", name.prefix()));
     let (certificate, key) = (part("certificate")?, part("key")?);
     let kind = |key: &Key| state.get(key.as_bytes()).map(|entry| entry.value.kind());
@@ -145,6 +218,10 @@ fn parts(
     match (kind(&key), stored::text(state, &part("key-uri")?)) {
         (Some(ValueKind::Sealed), _) => Ok(Some((chain, key))),
         (None, Some(uri)) if uri.parse::<KeyUri>().is_ok() => Ok(None),
+        // A list of CAs to trust.
+        (None, None) if settings.purpose == Purpose::Ca && *name != certificate::service_ca() => {
+            Ok(None)
+        }
         _ => Err(Violation(format!("{key} is missing, or is no secret"))),
     }
 }

@@ -1,10 +1,17 @@
 //! Reads the certificates in the replicated state.
 
+use std::time::{Duration, SystemTime};
+
 use holdfast_core::{State, VersionId};
-use holdfast_model::certificate::{CertificateName, CertificatePart, CertificateSettings};
-use holdfast_pki::{CertificateChain, CertificateFile, PrivateKey};
+use holdfast_model::certificate::{
+    self, CertificateName, CertificatePart, CertificateSettings, Template,
+};
+use holdfast_pki::{
+    CertificateChain, CertificateError, CertificateFile, PrivateKey, RevocationList,
+};
 use holdfast_proto::{Key, KeyRange, Value};
 use holdfast_seal::SecretBytes;
+use rustls_pki_types::CertificateDer;
 use tonic::Status;
 
 use crate::{
@@ -18,10 +25,67 @@ pub(crate) fn settings(state: &State, name: &CertificateName) -> Option<Certific
     CertificateSettings::from_json(&json).ok()
 }
 
+/// The settings with the options of later releases.
+pub(crate) fn template(state: &State, name: &CertificateName) -> Option<Template> {
+    Template::from_json(&text(state, &name.key(CertificatePart::Settings))?).ok()
+}
+
 /// The certificate with its chain. `None` if there is none yet, or if someone replaced it by something else.
 pub(crate) fn chain(state: &State, name: &CertificateName) -> Option<CertificateChain> {
-    let pem = text(state, &name.key(CertificatePart::Certificate))?;
-    CertificateChain::first_in(pem.as_bytes()).ok()
+    chain_in(state, &name.key(CertificatePart::Certificate))
+}
+
+/// The first certificate in a key, with its chain.
+pub(crate) fn chain_in(state: &State, key: &Key) -> Option<CertificateChain> {
+    CertificateChain::first_in(text(state, key)?.as_bytes()).ok()
+}
+
+/// The certificates of all versions that are kept: the one in use, the next one and the previous ones.
+pub(crate) fn versions(state: &State, name: &CertificateName) -> Vec<(Key, CertificateChain)> {
+    let keys = state.range(&name.range()).map(|(key, _)| key);
+    let keys = keys.filter(|key| {
+        certificate::of_part(key).is_some() && key.as_bytes().ends_with(b"/certificate")
+    });
+    keys.filter_map(|key| Some((key.clone(), chain_in(state, key)?)))
+        .collect()
+}
+
+/// The key of another part of the same version.
+pub(crate) fn beside(key: &Key, part: &str) -> Key {
+    let text = key.to_string();
+    let folder = text.rsplit_once('/').map_or("", |(folder, _)| folder);
+    Key::new(format!("{folder}/{part}")).unwrap_or_else(|_| key.clone())
+}
+
+/// All certificates of a CA: its own, and the others that clients trust.
+pub(crate) fn trusted(state: &State, name: &CertificateName) -> Vec<CertificateDer<'static>> {
+    let pem = text(state, &name.key(CertificatePart::Certificate)).unwrap_or_default();
+    CertificateFile::read(pem.as_bytes(), None)
+        .map_or_else(|_| Vec::new(), |file| file.certificates)
+}
+
+/// The revocation lists of the service CA.
+pub(crate) fn revocations(state: &State) -> Result<Vec<RevocationList>, CertificateError> {
+    let pem = text(
+        state,
+        &certificate::service_ca().key(CertificatePart::Revocations),
+    );
+    RevocationList::all_in(pem.unwrap_or_default().as_bytes())
+}
+
+/// The revision that wrote a key; 0 if it does not exist.
+pub(crate) fn revision(state: &State, key: &Key) -> u64 {
+    state
+        .get(key.as_bytes())
+        .map_or(0, |entry| entry.meta.revision.get())
+}
+
+/// When a key was written.
+pub(crate) fn written_at(state: &State, key: &Key) -> Option<SystemTime> {
+    Some(
+        SystemTime::UNIX_EPOCH
+            + Duration::from_millis(state.get(key.as_bytes())?.meta.at.as_millis()),
+    )
 }
 
 /// The plaintext of a key.
@@ -53,11 +117,16 @@ pub(crate) fn private_key(
     state: &State,
     key: &Key,
 ) -> Result<Option<PrivateKey>, Status> {
-    let Some(pem) = secret(keys, state, key)? else {
-        return Ok(None);
-    };
-    let read = CertificateFile::read(pem.expose(), None).and_then(CertificateFile::into_key);
-    read.map(Some).map_err(invalid)
+    secret(keys, state, key)?
+        .as_ref()
+        .map(parse_key)
+        .transpose()
+}
+
+pub(crate) fn parse_key(pem: &SecretBytes) -> Result<PrivateKey, Status> {
+    CertificateFile::read(pem.expose(), None)
+        .and_then(CertificateFile::into_key)
+        .map_err(invalid)
 }
 
 /// The names of all certificates.

@@ -4,14 +4,20 @@ use std::time::{Duration, SystemTime};
 
 use holdfast_core::State;
 use holdfast_model::{
-    certificate::{CertificateName, CertificatePart, CertificatePurpose, CertificateSource},
+    certificate::{
+        CertificateName, CertificatePart, CertificatePurpose, CertificateSource, service_ca,
+    },
     finding::Severity,
 };
 use holdfast_pki::CertificateChain;
 use rustls_pki_types::CertificateDer;
 
 use crate::{
-    certificates::{renewal, stored},
+    certificates::{
+        activation,
+        renewal::{self, Renewal},
+        stored,
+    },
     context::{
         NodeContext,
         findings::{Finding, Visibility},
@@ -36,7 +42,10 @@ pub(super) fn findings(context: &NodeContext, state: &State) -> Vec<Finding> {
     let now = context.now();
     let expiring = expiring(state, &context.trust.own(), now);
     let expiring = expiring.iter().map(|one| one.finding(since_1970(now)));
-    expiring.chain(not_renewed(state)).collect()
+    expiring
+        .chain(not_renewed(state))
+        .chain(next_ca(state))
+        .collect()
 }
 
 impl Expiring {
@@ -151,36 +160,59 @@ fn identities(state: &State) -> Vec<Expiring> {
 fn service(state: &State, name: &CertificateName, now: SystemTime) -> Option<Expiring> {
     let settings = stored::settings(state, name)?;
     let chain = stored::chain(state, name)?;
-    let is_renewed_here = settings.source == CertificateSource::Issue || settings.issuer.is_some();
-    let info = chain.info();
     // It replaces this one in time.
-    if state
-        .get(name.next(CertificatePart::Key).as_bytes())
-        .is_some()
-    {
+    if stored::revision(state, &name.next(CertificatePart::Key)) != 0 {
         return None;
     }
-    if is_renewed_here
-        && settings.purpose != CertificatePurpose::Ca
-        && !renewal::is_overdue(name, info, settings.valid_seconds, now)
-    {
+    let first = chain.infos().min_by_key(|info| info.not_after)?;
+    let is_issuer = first.not_after < chain.info().not_after;
+    let renewal = renewal::of(state, name)?;
+    if !is_issuer && matches!(renewal, Renewal::Planned { overdue, .. } if now <= overdue) {
         return None;
     }
+    let import_ca = |name| format!("kvctl certificate import {name} --purpose ca --file FILE");
     Some(Expiring {
-        at: since_1970(info.not_after),
-        what: name.to_string(),
-        command: match (settings.source, settings.purpose) {
-            (_, CertificatePurpose::Ca) => {
-                format!("kvctl certificate import {name} --purpose ca --file FILE")
-            }
-            (CertificateSource::Import, _) => {
+        at: since_1970(first.not_after),
+        what: match is_issuer {
+            true => format!("{} in the chain of {name}", first.subject),
+            false => name.to_string(),
+        },
+        command: match (renewal, settings.source, settings.purpose) {
+            (Renewal::AfterCa, ..) => import_ca(&service_ca()),
+            (Renewal::Manual, _, CertificatePurpose::Ca) => import_ca(name),
+            (Renewal::Manual, CertificateSource::Import, _) => {
                 format!("kvctl certificate import {name} --file FILE")
             }
             _ => format!("kvctl certificate renew {name}"),
         },
-        notice: NOTICE,
+        notice: if *name == service_ca() {
+            CA_NOTICE
+        } else {
+            NOTICE
+        },
         visibility: Visibility::Prefix(name.prefix().into()),
     })
+}
+
+/// Clients that no agent supplies must get the next CA by hand.
+fn next_ca(state: &State) -> Option<Finding> {
+    let (name, at) = (
+        service_ca(),
+        jiff::Timestamp::try_from(activation::of_ca(state)?).ok()?,
+    );
+    let description = format!(
+        "a new service CA signs from {} on; clients that do not follow the cluster have to trust it by then",
+        at.strftime("%F")
+    );
+    let solution = format!("kvctl certificate export {name}");
+    let finding = Finding::new(
+        "service-ca-changing",
+        Severity::Notice,
+        name.as_str(),
+        description,
+        solution,
+    );
+    Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
 }
 
 fn since_1970(time: SystemTime) -> u64 {

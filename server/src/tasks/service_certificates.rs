@@ -1,7 +1,8 @@
 //! The leader renews the certificates of services: those of the service CA, and those that an issuer's command obtains.
 //!
 //! Each step is in the log before the next one begins, and applies only if the certificate has not changed since it was
-//! planned. A new leader therefore continues with the same signing request, and no certificate is replaced twice.
+//! planned. A new leader therefore continues with the same signing request, and no certificate is replaced twice. The
+//! steps of different certificates run independently. The leader also destroys the [copies] of destroyed keys.
 
 use std::{
     collections::HashMap,
@@ -9,12 +10,10 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use futures::future::join_all;
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_core::State;
-use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSource,
-};
-use holdfast_proto::{Backoff, Value};
+use holdfast_model::certificate::{CertificateName, CertificatePart as Part, service_ca};
+use holdfast_proto::{Backoff, Key, KeyRange, Value};
 use tonic::Status;
 
 use crate::{
@@ -22,7 +21,9 @@ use crate::{
     certificates::{
         activation, approval,
         change::{Change, Origin},
-        plan, renewal, stored,
+        copies, plan,
+        renewal::{self, Renewal},
+        stored,
     },
     context::NodeContext,
     dir::commands::Commands,
@@ -30,19 +31,42 @@ use crate::{
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, issuers: Commands) {
-    let mut renewals = Renewals::default();
+    let both = async { tokio::join!(renew(&context, &issuers), destroy_copies(&context)) };
+    context.closing.run_until_cancelled(both).await;
+}
+
+async fn renew(context: &Arc<NodeContext>, issuers: &Commands) {
+    let (mut renewals, mut running) = (Renewals::default(), FuturesUnordered::new());
     let mut ticks = super::ticks(POLL_INTERVAL);
     loop {
         tokio::select! {
-            _ = ticks.tick() => {}
-            () = context.closing.cancelled() => return,
+            _ = ticks.tick() => if context.leadership().is_self_ready {
+                let steps = renewals.begin(&context.replica.store().view(), context.now());
+                running.extend(steps.into_iter().map(|(name, step)| attempt(context, issuers, name, step)));
+            },
+            Some((name, has_succeeded)) = running.next() => renewals.end(&name, has_succeeded),
         }
+    }
+}
+
+async fn destroy_copies(context: &Arc<NodeContext>) {
+    let (all, mut searched) = (KeyRange::prefix(CertificateName::PREFIX), 0);
+    let mut ticks = super::ticks(COPIES_INTERVAL);
+    loop {
+        ticks.tick().await;
         if !context.leadership().is_self_ready {
+            searched = 0;
             continue;
         }
-        tokio::select! {
-            () = renewals.advance(&context, &issuers) => {}
-            () = context.closing.cancelled() => return,
+        let changed = context.replica.store().view().last_change(&all);
+        if changed != searched {
+            match copies::destroy(context, all.clone(), Instant::now() + TIMEOUT).await {
+                Ok(()) => searched = changed,
+                Err(status) => tracing::warn!(
+                    why = status.message(),
+                    "could not destroy the copies of destroyed keys yet"
+                ),
+            }
         }
     }
 }
@@ -54,93 +78,100 @@ enum Step {
     Renew,
     /// Let an issuer answer the signing request.
     Sign,
-    /// Use the next version of an encryption certificate.
+    /// Use the next version.
     Activate,
 }
 
 #[derive(Default)]
-struct Renewals {
-    /// When each certificate is due, by the revision of the certificate.
-    due: HashMap<CertificateName, (u64, Option<SystemTime>)>,
-    /// After failures: when to try again, and their number.
-    retries: HashMap<CertificateName, (Instant, u32)>,
+struct Renewals(HashMap<CertificateName, Progress>);
+
+#[derive(Default)]
+struct Progress {
+    /// The newest revision of the keys that decide about the renewal. The other fields begin anew when it changes.
+    revision: u64,
+    renewal: Option<Renewal>,
+    /// After failures: when to try again.
+    retry_at: Option<Instant>,
+    failures: u32,
+    is_running: bool,
 }
 
 impl Renewals {
-    async fn advance(&mut self, context: &Arc<NodeContext>, issuers: &Commands) {
-        let now = context.now();
-        let steps: Vec<(CertificateName, Step)> = {
-            let state = context.replica.store().view();
-            let names = stored::names(&state);
-            self.due.retain(|name, _| names.contains(name));
-            self.retries.retain(|name, _| names.contains(name));
-            let step = |name: CertificateName| Some((name.clone(), self.step(&state, &name, now)?));
-            names.into_iter().filter_map(step).collect()
+    /// The steps that are due and not running.
+    fn begin(&mut self, state: &State, now: SystemTime) -> Vec<(CertificateName, Step)> {
+        let names = stored::names(state);
+        self.0
+            .retain(|name, progress| progress.is_running || names.contains(name));
+        let begin = |name: CertificateName| {
+            let progress = self.0.entry(name.clone()).or_default();
+            let step = progress.step(state, &name, now)?;
+            progress.is_running = true;
+            Some((name, step))
         };
-        let steps = steps.into_iter().map(async |(name, step)| {
-            let outcome = take(context, issuers, &name, &step).await;
-            (name, step, outcome)
-        });
-        for (name, step, outcome) in join_all(steps).await {
-            match outcome {
-                Ok(()) => {
-                    tracing::info!(certificate = %name, ?step, "took a step of a renewal");
-                    self.retries.remove(&name);
-                }
-                Err(why) => {
-                    let earlier = self.retries.get(&name).map_or(0, |(_, failures)| *failures);
-                    let delay = BACKOFF.pause(earlier);
-                    tracing::warn!(certificate = %name, %why, ?delay, "could not renew a certificate");
-                    report(context, &name, why).await;
-                    self.retries
-                        .insert(name, (Instant::now() + delay, earlier + 1));
-                }
-            }
-        }
+        names.into_iter().filter_map(begin).collect()
     }
 
-    fn step(&mut self, state: &State, name: &CertificateName, now: SystemTime) -> Option<Step> {
-        if self
-            .retries
-            .get(name)
-            .is_some_and(|(at, _)| Instant::now() < *at)
-        {
-            return None;
-        }
-        if state.get(name.next(Part::Key).as_bytes()).is_some() {
-            return activation::is_due(state, name, now).then_some(Step::Activate);
-        }
-        let settings = stored::settings(state, name)?;
-        let request = name.key(Part::Request);
-        if settings.issuer.is_some() && state.get(request.as_bytes()).is_some() {
-            return Some(Step::Sign);
-        }
-        let key = name.key(Part::Certificate);
-        let revision = state
-            .get(key.as_bytes())
-            .map_or(0, |entry| entry.meta.revision.get());
-        let known = self.due.get(name).filter(|(of, _)| *of == revision);
-        let due = match known {
-            Some((_, due)) => *due,
-            None => {
-                let due = due_at(state, name);
-                self.due.insert(name.clone(), (revision, due));
-                due
+    fn end(&mut self, name: &CertificateName, has_succeeded: bool) {
+        if let Some(progress) = self.0.get_mut(name) {
+            progress.is_running = false;
+            if !has_succeeded {
+                progress.retry_at = Some(Instant::now() + BACKOFF.pause(progress.failures));
+                progress.failures += 1;
             }
-        };
-        due.is_some_and(|due| now >= due).then_some(Step::Renew)
+        }
     }
 }
 
-/// When the cluster itself renews a certificate.
-fn due_at(state: &State, name: &CertificateName) -> Option<SystemTime> {
-    let settings = stored::settings(state, name)?;
-    let is_renewed_here = match settings.source {
-        CertificateSource::Issue => settings.purpose != CertificatePurpose::Ca,
-        _ => settings.issuer.is_some(),
+impl Progress {
+    fn step(&mut self, state: &State, name: &CertificateName, now: SystemTime) -> Option<Step> {
+        if self.is_running {
+            return None;
+        }
+        let has = |key: Key| stored::revision(state, &key) != 0;
+        let deciding = [
+            name.key(Part::Certificate),
+            name.key(Part::Settings),
+            service_ca().key(Part::Certificate),
+        ];
+        let revision = deciding
+            .iter()
+            .map(|key| stored::revision(state, key))
+            .max()?;
+        if revision != self.revision {
+            *self = Self {
+                revision,
+                renewal: renewal::of(state, name),
+                ..Self::default()
+            };
+        }
+        if self.retry_at.is_some_and(|at| Instant::now() < at) {
+            return None;
+        }
+        if has(name.next(Part::Key)) {
+            return activation::is_due(state, name, now).then_some(Step::Activate);
+        }
+        if stored::settings(state, name)?.issuer.is_some() && has(name.key(Part::Request)) {
+            return Some(Step::Sign);
+        }
+        matches!(self.renewal, Some(Renewal::Planned { due, .. }) if now >= due)
+            .then_some(Step::Renew)
+    }
+}
+
+/// Takes a step, and returns whether it succeeded.
+async fn attempt(
+    context: &Arc<NodeContext>,
+    issuers: &Commands,
+    name: CertificateName,
+    step: Step,
+) -> (CertificateName, bool) {
+    let Err(why) = take(context, issuers, &name, &step).await else {
+        tracing::info!(certificate = %name, ?step, "took a step of a renewal");
+        return (name, true);
     };
-    let chain = stored::chain(state, name).filter(|_| is_renewed_here)?;
-    Some(renewal::due_at(name, chain.info(), settings.valid_seconds))
+    tracing::warn!(certificate = %name, %why, "could not renew a certificate");
+    report(context, &name, why).await;
+    (name, false)
 }
 
 async fn take(
@@ -165,11 +196,16 @@ async fn take(
     let (certificate, step) = (name.clone(), *step);
     let change = plan::plan(context, move |planner| match (step, answer) {
         (Step::Activate, _) => planner.activate(&certificate),
-        (_, Some(answer)) => planner.import(&certificate, None, &answer, None).map(Some),
+        (_, Some(answer)) => planner.import_answer(&certificate, &answer).map(Some),
         (_, None) => planner.renew(&certificate).map(Some),
     });
     match change.await.map_err(said)? {
-        Some(change) => commit(context, &change, "renewed").await.map_err(said),
+        Some(change) => {
+            for warning in &change.warnings {
+                tracing::warn!(certificate = %name, warning, "a renewed certificate differs from the previous one");
+            }
+            commit(context, &change, "renewed").await.map_err(said)
+        }
         None => Ok(()),
     }
 }
@@ -210,5 +246,6 @@ fn said(status: Status) -> String {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const COPIES_INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
 const BACKOFF: Backoff = Backoff::from_millis(5_000, 3_600_000);

@@ -7,11 +7,23 @@ use holdfast_proto::Key;
 
 pub use self::{
     name::{CertificateName, CertificatePart},
-    settings::{CertificatePurpose, CertificateSettings, CertificateSource, KeyAlgorithm},
+    settings::{
+        CertificateProfile, CertificatePurpose, CertificateSettings, CertificateSource,
+        KeyAlgorithm, Template,
+    },
 };
 
 /// The name of the CA that issues certificates of services.
 pub const SERVICE_CA: &str = "service-ca";
+
+/// [`SERVICE_CA`] as a name.
+pub fn service_ca() -> CertificateName {
+    CertificateName::known(SERVICE_CA)
+}
+
+/// The item in an agent's report whose digest is the fingerprint of the newest version of an encryption certificate that
+/// its service can decrypt with.
+pub const DECRYPTS_ITEM: &str = "decrypts";
 
 /// The key that records which settings of a certificate the cluster may renew.
 pub fn approval_key(name: &CertificateName) -> Key {
@@ -37,6 +49,12 @@ pub fn of_part(key: &Key) -> Option<(CertificateName, &str)> {
         _ => false,
     };
     is_part.then_some((name, version))
+}
+
+/// Whether a key is the place of a private key.
+pub fn is_private_key(key: &Key) -> bool {
+    of_part(key).is_some()
+        && (key.as_bytes().ends_with(b"/key") || key.as_bytes().ends_with(b"/request-key"))
 }
 
 const APPROVALS: &str = "certificates/service-ca/issued/";

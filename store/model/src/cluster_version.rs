@@ -8,3 +8,5 @@ pub const GUARDS: u32 = 2;
 pub const ETCD_COMPACTIONS: u32 = 2;
 /// Rollouts of proposals.
 pub const APPROVED_ROLLOUTS: u32 = 2;
+/// Subjects, usages and more key sizes of certificates, and the planned replacement of the service CA.
+pub const CERTIFICATE_OPTIONS: u32 = 2;

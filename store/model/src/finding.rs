@@ -73,6 +73,7 @@ pub const IDS: &[&str] = &[
     "certificate-expiring",
     "certificate-not-renewed",
     "certificate-not-served",
+    "service-ca-changing",
     "cluster-reverted",
     "client-silent",
     "client-stale",

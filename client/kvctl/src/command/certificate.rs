@@ -7,9 +7,11 @@ pub(crate) mod list;
 mod remove;
 mod show;
 pub(crate) mod status;
+mod versions;
 
 use clap::Subcommand;
 use holdfast_client::certificates::{CertificateChain, CertificateName, CertificateWritten};
+use holdfast_model::certificate::SERVICE_CA;
 use serde_json::json;
 
 use crate::{convert::time, error::CommandError, session::Session};
@@ -36,6 +38,9 @@ enum Action {
     Status(status::Status),
     Export(export::Export),
     Renew(issue::Renew),
+    Cancel(remove::Cancel),
+    Rollback(versions::Rollback),
+    Revoke(versions::Revoke),
     Retire(remove::Retire),
     Destroy(remove::Destroy),
 }
@@ -51,6 +56,9 @@ impl Certificate {
             Action::Status(command) => command.run(session).await,
             Action::Export(command) => command.run(session).await,
             Action::Renew(command) => command.run(session).await,
+            Action::Cancel(command) => command.run(session).await,
+            Action::Rollback(command) => command.run(session).await,
+            Action::Revoke(command) => command.run(session).await,
             Action::Retire(command) => command.run(session).await,
             Action::Destroy(command) => command.run(session).await,
         }
@@ -74,6 +82,9 @@ fn written(
         .map(|pem| CertificateChain::first_in(pem.as_bytes()));
     let chain = chain.transpose().map_err(failed)?;
     let expires = chain.map(|chain| time::from_system_time(chain.info().not_after));
+    for warning in &written.warnings {
+        session.output.warn(warning);
+    }
     if session.is_json() {
         return session.output.json(&json!({
             "name": name.as_str(),
@@ -81,6 +92,7 @@ fn written(
             "expires_at": expires.map(time::rfc3339),
             "signing_request": written.signing_request,
             "is_next": written.is_next,
+            "warnings": written.warnings,
         }));
     }
     if let Some(request) = &written.signing_request {
@@ -91,15 +103,18 @@ fn written(
         ));
         return Ok(());
     }
-    let expires = expires.map_or_else(String::new, time::short);
+    let expires = expires.map_or_else(String::new, |at| {
+        format!(", valid until {} UTC", time::short(at))
+    });
     session.output.info(format_args!(
-        "{name} written at revision {}, valid until {expires} UTC",
+        "{name} written at revision {}{expires}",
         written.revision
     ));
     if written.is_next {
-        session.output.info(
-            "the present certificate stays in use for encryption until every service has the new private key",
-        );
+        session.output.info(match name.as_str() {
+            SERVICE_CA => "clients get the new CA now, and it begins to sign later; `kvctl status` says when",
+            _ => "the present certificate stays in use for encryption until every service has the new private key",
+        });
     }
     Ok(())
 }

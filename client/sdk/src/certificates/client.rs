@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
+use holdfast_model::cluster_version::CERTIFICATE_OPTIONS;
 use holdfast_proto::{Key, KeyRange, Revision, Timestamp, Value, v1};
+use rustls_pki_types::CertificateDer;
 
 use super::{
     CertificateChain, CertificateError, CertificateName, CertificatePart as Part,
-    CertificatePurpose, CertificateSettings, KeyAlgorithm, KeyUri, KeyedCertificate,
+    CertificateProfile, CertificatePurpose, CertificateSettings, KeyAlgorithm, KeyUri,
+    KeyedCertificate,
 };
 use crate::{
-    Client, DeleteOptions, DestroyOptions, Entry, RangeOptions, ReadError, Reason, RevealOptions,
-    WriteError, kv::entry::InvalidResponse, transport::attempt::Attempt,
+    Client, Entry, RangeOptions, ReadError, Reason, RevealOptions, WriteError,
+    kv::entry::InvalidResponse, transport::attempt::Attempt,
 };
 
 /// Operations on certificates. Created by [`Client::certificates`].
@@ -76,7 +79,7 @@ pub struct IssueCertificate {
     pub valid: Option<Duration>,
     /// The algorithm of the private key.
     pub algorithm: Option<KeyAlgorithm>,
-    /// For signing requests: the command on the nodes that obtains the certificate.
+    /// For signing requests: the command on the nodes that obtains the certificate; empty: none.
     pub issuer: Option<String>,
     /// A comment for the history.
     pub note: String,
@@ -94,6 +97,8 @@ pub struct CertificateWritten {
     pub signing_request: Option<String>,
     /// Whether the previous certificate stays in use until every service has the new private key.
     pub is_next: bool,
+    /// What the caller should know, such as names that the previous version had.
+    pub warnings: Vec<String>,
 }
 
 impl Client {
@@ -149,6 +154,28 @@ impl CertificatesClient {
         self.send_import(request).await
     }
 
+    /// Stores CAs that services trust, without a private key. For a CA with a key, they replace the others that are
+    /// trusted besides it.
+    pub async fn import_trusted(
+        &self,
+        name: &CertificateName,
+        certificates: &[CertificateDer<'_>],
+        note: &str,
+    ) -> Result<CertificateWritten, WriteError> {
+        let pem: String = certificates
+            .iter()
+            .map(|one| holdfast_pki::pem("CERTIFICATE", one))
+            .collect();
+        let request = v1::CertificateImportRequest {
+            name: name.to_string(),
+            certificate: pem.into(),
+            note: note.to_owned(),
+            trust: true,
+            ..v1::CertificateImportRequest::default()
+        };
+        self.send_import(request).await
+    }
+
     async fn send_import(
         &self,
         mut request: v1::CertificateImportRequest,
@@ -167,26 +194,72 @@ impl CertificatesClient {
         name: &CertificateName,
         certificate: IssueCertificate,
     ) -> Result<CertificateWritten, WriteError> {
+        self.issue_with(name, certificate, CertificateProfile::default())
+            .await
+    }
+
+    /// Like [`issue`](Self::issue), with a subject and usages. Empty fields stay as they were.
+    pub async fn issue_with(
+        &self,
+        name: &CertificateName,
+        certificate: IssueCertificate,
+        profile: CertificateProfile,
+    ) -> Result<CertificateWritten, WriteError> {
+        self.check_support(&profile).await?;
         let write = self.client.begin_write();
-        let request = certificate.into_wire(name, write.id().into());
+        let request = certificate.into_wire(name, profile, write.id().into());
         self.write(request, async |attempt, request| {
             attempt.certificates().issue(request).await
         })
         .await
     }
 
-    /// Creates a private key and a signing request for another CA. [`complete`](Self::complete) stores the answer.
+    /// Creates a private key and a signing request for another CA. [`complete`](Self::complete) stores the answer. While a
+    /// request is pending, the new one is for the same key.
     pub async fn request(
         &self,
         name: &CertificateName,
         certificate: IssueCertificate,
     ) -> Result<CertificateWritten, WriteError> {
+        self.request_with(name, certificate, CertificateProfile::default())
+            .await
+    }
+
+    /// Like [`request`](Self::request), with a subject and usages. Empty fields stay as they were.
+    pub async fn request_with(
+        &self,
+        name: &CertificateName,
+        certificate: IssueCertificate,
+        profile: CertificateProfile,
+    ) -> Result<CertificateWritten, WriteError> {
+        self.check_support(&profile).await?;
         let write = self.client.begin_write();
-        let request = certificate.into_wire(name, write.id().into());
+        let request = certificate.into_wire(name, profile, write.id().into());
         self.write(request, async |attempt, request| {
             attempt.certificates().request(request).await
         })
         .await
+    }
+
+    /// An older node would ignore a profile.
+    async fn check_support(&self, profile: &CertificateProfile) -> Result<(), WriteError> {
+        if *profile == CertificateProfile::default() {
+            return Ok(());
+        }
+        let cluster = self
+            .client
+            .cluster()
+            .info()
+            .await
+            .map_err(WriteError::before_writing)?;
+        match cluster.version >= CERTIFICATE_OPTIONS {
+            true => Ok(()),
+            false => Err(WriteError::Invalid {
+                message: format!(
+                    "a subject or a usage needs cluster version {CERTIFICATE_OPTIONS}; update every node first"
+                ),
+            }),
+        }
     }
 
     /// Renews a certificate before it is due, or creates the next signing request.
@@ -207,7 +280,7 @@ impl CertificatesClient {
         .await
     }
 
-    async fn write<M: Clone>(
+    pub(super) async fn write<M: Clone>(
         &self,
         message: M,
         send: impl AsyncFn(
@@ -226,6 +299,7 @@ impl CertificatesClient {
             certificate: text(response.certificate),
             signing_request: text(response.signing_request),
             is_next: response.is_next,
+            warnings: response.warnings,
         })
     }
 
@@ -284,61 +358,13 @@ impl CertificatesClient {
                 message: error.to_string(),
             })
     }
-
-    /// Destroys the private key of an older version, by the certificate's fingerprint. What was encrypted for it can
-    /// never be decrypted again.
-    pub async fn retire(
-        &self,
-        name: &CertificateName,
-        fingerprint: &str,
-        note: &str,
-    ) -> Result<u64, WriteError> {
-        let options = DestroyOptions {
-            note: note.to_owned(),
-            ..DestroyOptions::default()
-        };
-        let key = name.previous(fingerprint, Part::Key);
-        let destroyed = self.client.secrets().destroy(key, options).await?;
-        self.client
-            .delete(name.previous(fingerprint, Part::Certificate))
-            .await?;
-        Ok(destroyed)
-    }
-
-    /// Destroys all private keys of a certificate irrevocably, and deletes it. Returns the number of keys deleted or
-    /// destroyed; 0 if it does not exist.
-    pub async fn destroy(&self, name: &CertificateName, note: &str) -> Result<u64, WriteError> {
-        let keys = RangeOptions {
-            keys_only: true,
-            ..RangeOptions::default()
-        };
-        let page = self.client.range_all(name.range(), keys).await;
-        let page = page.map_err(|error| WriteError::Invalid {
-            message: format!("the certificate could not be read: {error}"),
-        })?;
-        let mut destroyed = 0;
-        for entry in page.entries {
-            if CertificateName::of_key(&entry.key).is_some_and(|(_, part)| is_private_key(part)) {
-                let options = DestroyOptions {
-                    note: note.to_owned(),
-                    ..DestroyOptions::default()
-                };
-                destroyed += self.client.secrets().destroy(entry.key, options).await?;
-            }
-        }
-        let options = DeleteOptions {
-            note: note.to_owned(),
-            ..DeleteOptions::default()
-        };
-        let deleted = self.client.delete_range(name.range(), options).await?;
-        Ok(destroyed + deleted.deleted)
-    }
 }
 
 impl IssueCertificate {
     fn into_wire(
         self,
         name: &CertificateName,
+        profile: CertificateProfile,
         request: v1::RequestId,
     ) -> v1::CertificateIssueRequest {
         v1::CertificateIssueRequest {
@@ -352,7 +378,10 @@ impl IssueCertificate {
             valid_seconds: self.valid.map_or(0, |valid| valid.as_secs().max(1)),
             algorithm: self.algorithm.map_or("", KeyAlgorithm::as_str).to_owned(),
             note: self.note,
+            without_issuer: self.issuer.as_deref() == Some(""),
             issuer: self.issuer.unwrap_or_default(),
+            subject: profile.subject,
+            usages: profile.usages,
         }
     }
 }
@@ -411,11 +440,6 @@ impl StoredCertificate {
             name,
         })
     }
-}
-
-fn is_private_key(part: &str) -> bool {
-    let is_previous = part.starts_with("previous/") && part.ends_with("/key");
-    is_previous || ["key", "next/key", "request-key"].contains(&part)
 }
 
 fn name_of(key: &Key) -> Option<CertificateName> {

@@ -2,6 +2,8 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use holdfast_model::certificate::is_private_key;
+
 use super::{
     CertificateLoadError, CertificateLoader, CertificateName, CertificatesClient, KeyedCertificate,
     envelope::{self, Encryptor, EnvelopeError},
@@ -73,6 +75,7 @@ impl CertificatesClient {
     ) -> CertificateLoader<CertificateDecryptor> {
         let prefix = name.prefix();
         CertificateLoader::new(&self.client, name, prefix, Some(reason.to_owned()))
+            .revealing(|key| is_private_key(key) && key.as_bytes().ends_with(b"/key"))
     }
 }
 

@@ -16,6 +16,12 @@ pub struct CertificateLoader<T> {
 }
 
 impl<T> CertificateLoader<T> {
+    /// Reveals only the private keys that this selects.
+    pub(super) fn revealing(mut self, is_needed: fn(&holdfast_proto::Key) -> bool) -> Self {
+        self.source.client.needs_secret = is_needed;
+        self
+    }
+
     pub(super) fn new(
         client: &Client,
         name: CertificateName,

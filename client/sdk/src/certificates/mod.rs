@@ -11,6 +11,7 @@
 //! | `settings` | purpose, source and, for renewals, the names: [`CertificateSettings`] |
 //! | `request`, `request-key` | a signing request that waits for its certificate |
 //! | `previous/SHA-256/certificate`, `previous/SHA-256/key` | older encryption certificates, for decryption only |
+//! | `certificate-revocations` | the revocation lists of the service CA, PEM |
 //! | `problem` | why the last renewal failed |
 //!
 //! With the feature `envelopes`, data is encrypted with certificates: [`CertificatesClient::encryptor`].
@@ -32,10 +33,11 @@ mod loader;
 mod security_module;
 mod tls_certificate;
 mod trusted_roots;
+mod versions;
 
 pub use holdfast_model::certificate::{
-    CertificateName, CertificatePart, CertificatePurpose, CertificateSettings, CertificateSource,
-    KeyAlgorithm,
+    CertificateName, CertificatePart, CertificateProfile, CertificatePurpose, CertificateSettings,
+    CertificateSource, KeyAlgorithm,
 };
 #[cfg(feature = "keystore")]
 pub use holdfast_pki::keystore;
@@ -55,3 +57,4 @@ pub use loader::CertificateLoader;
 pub use security_module::SecurityModule;
 pub use tls_certificate::{TlsCertificate, TlsCertificateStatus};
 pub use trusted_roots::{TrustedRoots, TrustedRootsStatus};
+pub use versions::CertificateVersion;

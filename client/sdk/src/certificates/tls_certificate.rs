@@ -71,6 +71,7 @@ impl Client {
         let prefix = name.prefix();
         let reason = format!("TLS with the certificate {name}");
         CertificateLoader::new(self, name, prefix, Some(reason))
+            .revealing(|key| CertificateName::of_key(key).is_some_and(|(_, part)| part == "key"))
     }
 }
 

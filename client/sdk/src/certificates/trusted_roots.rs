@@ -2,6 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use holdfast_pki::RevocationList;
 use holdfast_proto::Revision;
 use rustls::{
     DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme,
@@ -70,6 +71,21 @@ pub struct TrustedRootsStatus {
 struct Verifiers {
     of_servers: Arc<WebPkiServerVerifier>,
     of_clients: Arc<dyn ClientCertVerifier>,
+    revocations: Vec<RevocationList>,
+}
+
+impl Verifiers {
+    /// rustls would take the first list with the issuer's name, which a renewed CA shares with its predecessor.
+    fn check_revocation(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
+        match self
+            .revocations
+            .iter()
+            .any(|list| list.contains(certificate))
+        {
+            true => Err(rustls::CertificateError::Revoked.into()),
+            false => Ok(()),
+        }
+    }
 }
 
 impl Client {
@@ -114,6 +130,7 @@ impl ServerCertVerifier for TrustedRoots {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        self.0.load().value.check_revocation(end_entity)?;
         let verifier = &self.0.load().value.of_servers;
         verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
     }
@@ -156,6 +173,7 @@ impl ClientCertVerifier for TrustedRoots {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        self.0.load().value.check_revocation(end_entity)?;
         let verifier = &self.0.load().value.of_clients;
         verifier.verify_client_cert(end_entity, intermediates, now)
     }
@@ -197,6 +215,11 @@ fn build(
     _: Option<&Version<Verifiers>>,
 ) -> Result<Version<Verifiers>, VersionError> {
     let (pem, revision) = certificate_text(name, state)?;
+    let lists = state
+        .view
+        .get(name.key(CertificatePart::Revocations).as_bytes());
+    let revision = lists.map_or(revision, |lists| revision.max(lists.modified));
+    let lists = lists.and_then(|lists| lists.value.as_ref()?.as_str());
     let mut roots = RootCertStore::empty();
     let mut certificates = Vec::new();
     for certificate in CertificateDer::pem_slice_iter(pem) {
@@ -222,6 +245,7 @@ fn build(
         value: Verifiers {
             of_servers: servers.build().map_err(damaged)?,
             of_clients: clients.build().map_err(damaged)?,
+            revocations: RevocationList::all_in(lists.unwrap_or_default().as_bytes())?,
         },
         certificates,
         revision,

@@ -11,9 +11,14 @@ impl State {
     /// Versions of secrets whose data key was destroyed, by key and revision, as far as the history reaches.
     /// O(n) in all versions.
     pub fn destroyed_secrets(&self) -> Vec<VersionId> {
+        self.destroyed_secrets_in(&KeyRange::all())
+    }
+
+    /// The same for a range.
+    pub fn destroyed_secrets_in(&self, range: &KeyRange) -> Vec<VersionId> {
         let is_open = |key: &[u8], revision: Revision| self.wrap(key, revision).is_some();
-        let older = self.keys.older_range(&KeyRange::all());
-        let current = self.keys.range(&KeyRange::all());
+        let older = self.keys.older_range(range);
+        let current = self.keys.range(range);
         let current = current.map(|(key, entry)| (key, &entry.meta));
         let destroyed = older.chain(current).filter_map(|(key, meta)| {
             let is_sealed = meta.kind == Some(ValueKind::Sealed);

@@ -27,10 +27,13 @@ pub enum CertificatePart {
     RequestKey,
     /// Why the last renewal failed.
     Problem,
+    /// The revocation lists of a CA and of those before it, PEM. Its key begins with that of the certificate, so the
+    /// same rules allow reading both.
+    Revocations,
 }
 
 impl CertificatePart {
-    pub(super) const ALL: [Self; 7] = [
+    pub(super) const ALL: [Self; 8] = [
         Self::Certificate,
         Self::Key,
         Self::KeyUri,
@@ -38,6 +41,7 @@ impl CertificatePart {
         Self::Request,
         Self::RequestKey,
         Self::Problem,
+        Self::Revocations,
     ];
 
     pub(super) fn name(self) -> &'static str {
@@ -49,6 +53,7 @@ impl CertificatePart {
             Self::Request => "request",
             Self::RequestKey => "request-key",
             Self::Problem => "problem",
+            Self::Revocations => "certificate-revocations",
         }
     }
 }
@@ -56,6 +61,11 @@ impl CertificatePart {
 impl CertificateName {
     /// Before the names of all certificates.
     pub const PREFIX: &str = "certificates/";
+
+    /// A name that is known to be valid.
+    pub(super) fn known(name: &str) -> Self {
+        Self(name.into())
+    }
 
     /// The key of a part.
     pub fn key(&self, part: CertificatePart) -> Key {

@@ -75,6 +75,12 @@ pub enum KeyAlgorithm {
     /// RSA with 3072 bits, for old clients and for the encryption of data.
     #[serde(rename = "rsa3072")]
     Rsa3072,
+    /// RSA with 2048 bits, which many corporate CAs expect.
+    #[serde(rename = "rsa2048")]
+    Rsa2048,
+    /// RSA with 4096 bits.
+    #[serde(rename = "rsa4096")]
+    Rsa4096,
 }
 
 impl CertificateSettings {
@@ -86,6 +92,70 @@ impl CertificateSettings {
     /// As JSON.
     pub fn to_json(&self) -> String {
         format::write(self)
+    }
+}
+
+/// What a CA may expect besides names. Stored with the settings.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct CertificateProfile {
+    /// The subject, as `OU=IT, O=Example Corp, C=DE` or `/C=DE/O=Example Corp/OU=IT`. Without a `CN`, the first DNS name
+    /// is added as one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub subject: String,
+    /// The extended key usages: `server`, `client`, `document-encryption`, `email`, `code-signing`, or an object
+    /// identifier. Empty: for TLS `server` and `client`, otherwise none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub usages: Vec<String>,
+}
+
+/// The whole value of the key `settings`. Released programs build [`CertificateSettings`] field by field, so later fields
+/// are beside it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Template {
+    /// The fields of the first format.
+    #[serde(flatten)]
+    pub settings: CertificateSettings,
+    /// The later ones.
+    #[serde(flatten)]
+    pub profile: CertificateProfile,
+}
+
+impl Template {
+    /// For a certificate without names or options.
+    pub fn new(purpose: CertificatePurpose, source: CertificateSource) -> Self {
+        let settings = CertificateSettings {
+            purpose,
+            source,
+            names: Vec::new(),
+            valid_seconds: 0,
+            algorithm: KeyAlgorithm::default(),
+            issuer: None,
+        };
+        Self {
+            settings,
+            profile: CertificateProfile::default(),
+        }
+    }
+
+    /// Parses the stored value.
+    pub fn from_json(json: &str) -> Result<Self, serde_json::Error> {
+        format::read(json)
+    }
+
+    /// The value to store.
+    pub fn to_json(&self) -> String {
+        format::write(self)
+    }
+
+    /// Whether nodes before [`CERTIFICATE_OPTIONS`](crate::cluster_version::CERTIFICATE_OPTIONS) would not renew it as
+    /// it says.
+    pub fn has_options(&self) -> bool {
+        self.profile != CertificateProfile::default()
+            || matches!(
+                self.settings.algorithm,
+                KeyAlgorithm::Rsa2048 | KeyAlgorithm::Rsa4096
+            )
     }
 }
 
@@ -115,4 +185,4 @@ macro_rules! text {
 
 text!(CertificatePurpose, "a purpose", Self::Tls => "tls", Self::Encryption => "encryption", Self::Signing => "signing", Self::Ca => "ca");
 text!(CertificateSource, "a source", Self::Import => "import", Self::Issue => "issue", Self::Request => "request");
-text!(KeyAlgorithm, "a key algorithm", Self::EcdsaP256 => "p256", Self::EcdsaP384 => "p384", Self::Rsa3072 => "rsa3072");
+text!(KeyAlgorithm, "a key algorithm", Self::EcdsaP256 => "p256", Self::EcdsaP384 => "p384", Self::Rsa2048 => "rsa2048", Self::Rsa3072 => "rsa3072", Self::Rsa4096 => "rsa4096");

@@ -174,6 +174,16 @@ pub(super) const METHODS: &[Method] = &[
         CERTIFICATES,
     ),
     row("holdfast.v1.Certificates/Renew", Route::Write, CERTIFICATES),
+    row(
+        "holdfast.v1.Certificates/Rollback",
+        Route::Write,
+        CERTIFICATES,
+    ),
+    row(
+        "holdfast.v1.Certificates/Revoke",
+        Route::Write,
+        CERTIFICATES,
+    ),
     row("holdfast.v1.Audit/Tail", Route::Stream, AUDIT),
     row("holdfast.v1.Audit/Verify", Route::WriteAndWait, AUDIT),
     row("holdfast.v1.Backup/Create", Route::WriteAndWait, BACKUPS),

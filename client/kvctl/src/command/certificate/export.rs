@@ -2,7 +2,10 @@
 
 use std::path::PathBuf;
 
-use holdfast_client::certificates::{CertificateName, keystore};
+use holdfast_client::certificates::{
+    CertificateName, CertificatePart,
+    keystore::{self, Encryption},
+};
 use zeroize::Zeroizing;
 
 use super::{failed, missing, parse_name};
@@ -27,6 +30,14 @@ pub(crate) struct Export {
     /// Write a PKCS#12 file, which Windows and Java read; needs --out
     #[arg(long, requires = "file")]
     pkcs12: bool,
+
+    /// Encrypt the PKCS#12 file with Triple DES instead of AES, for Windows Server 2016 and old Java
+    #[arg(long, requires = "pkcs12")]
+    legacy: bool,
+
+    /// Write the revocation lists of the service CA instead
+    #[arg(long, conflicts_with_all = ["key", "pkcs12"])]
+    crl: bool,
 
     /// File with the password for the PKCS#12 file; you are asked for it at a terminal
     #[arg(long, value_name = "FILE", requires = "pkcs12")]
@@ -54,6 +65,15 @@ impl Export {
         };
         let client = session.connect().await?;
         let certificates = client.certificates();
+        if self.crl {
+            let found = client
+                .get(self.name.key(CertificatePart::Revocations))
+                .await?;
+            let lists = found.as_ref().and_then(|found| found.value().as_str()).ok_or_else(|| {
+                CommandError::failed(format!("{} has no revocation list; service-ca gets one with the next certificate that it issues, if it may sign lists", self.name))
+            })?;
+            return self.write(lists.as_bytes());
+        }
         if !self.key && !self.pkcs12 {
             let found = certificates
                 .get(&self.name)
@@ -65,7 +85,13 @@ impl Export {
         let found = certificates.reveal(&self.name, &self.reason).await?;
         let found = found.ok_or_else(|| missing(&self.name))?;
         if let Some(password) = password {
-            let file = keystore::write(&found, self.name.as_str(), &password).map_err(failed)?;
+            let encryption = if self.legacy {
+                Encryption::Legacy
+            } else {
+                Encryption::Aes
+            };
+            let file = keystore::write_all(&[(self.name.as_str(), &found)], &password, encryption)
+                .map_err(failed)?;
             return self.write(&file);
         }
         let mut pem = Zeroizing::new(found.chain().to_pem().into_bytes());

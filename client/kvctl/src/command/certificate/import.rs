@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use holdfast_client::certificates::{
-    CertificateChain, CertificateFile, CertificateName, CertificatePurpose, KeyUri,
+    CertificateChain, CertificateError, CertificateFile, CertificateName, CertificatePurpose,
+    KeyUri,
 };
 use zeroize::Zeroizing;
 
@@ -17,8 +18,8 @@ use crate::{
 
 /// Store a certificate with its chain and private key
 ///
-/// Reads PEM, DER and PKCS#12 (.pfx, .p12). After `kvctl certificate request`, the CA's answer is enough: the private
-/// key is already in the cluster.
+/// Reads PEM, DER, PKCS#7 (.p7b) and PKCS#12 (.pfx, .p12). After `kvctl certificate request`, the CA's answer is enough:
+/// the private key is already in the cluster.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Import {
     /// Name of the certificate
@@ -41,6 +42,10 @@ pub(crate) struct Import {
     /// What it is for: tls, encryption, signing or ca [default: as before, or tls]
     #[arg(long, value_name = "PURPOSE")]
     purpose: Option<CertificatePurpose>,
+
+    /// The files contain CAs that services trust, and no private key
+    #[arg(long, conflicts_with_all = ["key_uri", "purpose"])]
+    trust: bool,
 
     /// Note that is stored in the certificate's history, not encrypted
     #[arg(
@@ -67,15 +72,30 @@ impl Import {
                 "the files contain a private key, but --key-uri names one in a security module; use one of them",
             ));
         }
+        if self.trust && file.key.is_some() {
+            return Err(CommandError::failed(
+                "the files contain a private key, but --trust stores only certificates; leave out one of them",
+            ));
+        }
         let client = session.connect().await?;
         let certificates = client.certificates();
-        let result = if file.key.is_some() {
+        let result = if self.trust {
+            certificates
+                .import_trusted(&self.name, &file.certificates, &self.note)
+                .await
+        } else if file.key.is_some() {
             let certificate = file.into_certificate().map_err(failed)?;
             certificates
                 .import(&self.name, &certificate, self.purpose, &self.note)
                 .await
         } else {
-            let chain = CertificateChain::new(file.certificates, None).map_err(failed)?;
+            let are_cas = file.certificates.iter().all(|one| {
+                CertificateChain::new(vec![one.clone()], None).is_ok_and(|one| one.info().is_ca)
+            });
+            let chain = CertificateChain::new(file.certificates, None).map_err(|error| match error {
+                CertificateError::Chain { .. } if are_cas => CommandError::failed("the files contain several CAs; add --trust to store them as CAs that services trust"),
+                error => failed(error),
+            })?;
             match &key_uri {
                 Some(key) => {
                     certificates
@@ -117,7 +137,8 @@ impl Import {
             let file =
                 file.map_err(|error| CommandError::failed(format!("{}: {error}", path.display())))?;
             all.certificates.extend(file.certificates);
-            if all.key.is_some() && file.key.is_some() {
+            let keys = all.key.as_ref().zip(file.key.as_ref());
+            if keys.is_some_and(|(one, other)| one.public_key() != other.public_key()) {
                 return Err(CommandError::failed(
                     "the files contain several private keys; nothing was imported, name the files of one \
                      certificate only",

@@ -3,7 +3,9 @@
 use std::{path::PathBuf, time::Duration};
 
 use holdfast_client::{
-    certificates::{CertificateName, CertificatePurpose, IssueCertificate, KeyAlgorithm},
+    certificates::{
+        CertificateName, CertificateProfile, CertificatePurpose, IssueCertificate, KeyAlgorithm,
+    },
     guarded_fs,
 };
 
@@ -23,7 +25,7 @@ pub(crate) struct Issue {
     #[command(flatten)]
     subject: Subject,
 
-    /// Validity of each certificate: 10s to 825d [default: 90d]
+    /// Validity of each certificate: 10s to 825d [default: as before, or 90d]
     #[arg(long = "ttl", value_name = "TIME", value_parser = parse_validity)]
     #[arg(visible_alias = "valid")]
     valid: Option<Duration>,
@@ -31,15 +33,21 @@ pub(crate) struct Issue {
 
 /// Create a private key and a signing request for another CA, and print the request
 ///
-/// Store the CA's answer with `kvctl certificate import`. Until then the present certificate stays in use.
+/// Store the CA's answer with `kvctl certificate import`. Until then the present certificate stays in use. While a
+/// request is pending, a new one is for the same key.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Request {
     #[command(flatten)]
     subject: Subject,
 
-    /// Let this command of the nodes obtain the certificate, now and for each renewal; see certificate-issuers.toml
+    /// Let this command of the nodes obtain the certificate, now and for each renewal; see certificate-issuers.toml [default:
+    /// as before]
     #[arg(long, value_name = "NAME")]
     issuer: Option<String>,
+
+    /// Let no command obtain it any longer
+    #[arg(long, conflicts_with = "issuer")]
+    no_issuer: bool,
 
     /// File to write the request to [default: standard output]
     #[arg(long, value_name = "FILE", conflicts_with = "issuer")]
@@ -47,6 +55,8 @@ pub(crate) struct Request {
 }
 
 /// Renew a certificate now, or create the next signing request
+///
+/// For a service CA that the cluster has created, this begins its replacement.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Renew {
     /// Name of the certificate
@@ -81,9 +91,20 @@ struct Subject {
     #[arg(long, value_name = "PURPOSE")]
     purpose: Option<CertificatePurpose>,
 
-    /// Algorithm of the private key: p256, p384 or rsa3072 [default: as before, or p256, for encryption rsa3072]
+    /// Algorithm of the private key: p256, p384, rsa2048, rsa3072 or rsa4096 [default: as before, or p256, for encryption
+    /// rsa3072]
     #[arg(long, value_name = "ALGORITHM")]
     algorithm: Option<KeyAlgorithm>,
+
+    /// Fields of the subject, such as "OU=IT, O=Example Corp, C=DE"; the first DNS name is added unless there is a CN
+    /// [default: as before]
+    #[arg(long = "subject", value_name = "FIELDS")]
+    fields: Option<String>,
+
+    /// Extended key usages: server, client, document-encryption, email, code-signing or object identifiers [default: as
+    /// before, or for tls server,client]
+    #[arg(long, value_name = "USAGE", value_delimiter = ',')]
+    usage: Vec<String>,
 
     /// Note that is stored in the certificate's history
     #[arg(
@@ -96,6 +117,13 @@ struct Subject {
 }
 
 impl Subject {
+    fn profile(&self) -> CertificateProfile {
+        let mut profile = CertificateProfile::default();
+        profile.subject = self.fields.clone().unwrap_or_default();
+        profile.usages.clone_from(&self.usage);
+        profile
+    }
+
     fn certificate(&self, valid: Option<Duration>) -> IssueCertificate {
         let addresses = self.ip.iter().map(ToString::to_string);
         IssueCertificate {
@@ -117,7 +145,10 @@ impl Issue {
         written(
             session,
             name,
-            &client.certificates().issue(name, certificate).await?,
+            &client
+                .certificates()
+                .issue_with(name, certificate, self.subject.profile())
+                .await?,
         )
     }
 }
@@ -127,10 +158,13 @@ impl Request {
         let client = session.connect().await?;
         let name = &self.subject.name;
         let certificate = IssueCertificate {
-            issuer: self.issuer,
+            issuer: self.issuer.or(self.no_issuer.then(String::new)),
             ..self.subject.certificate(None)
         };
-        let mut requested = client.certificates().request(name, certificate).await?;
+        let mut requested = client
+            .certificates()
+            .request_with(name, certificate, self.subject.profile())
+            .await?;
         if let Some((path, request)) =
             file_to_write(&self.out).zip(requested.signing_request.as_mut())
         {

@@ -1,10 +1,30 @@
-//! `certificate retire` and `destroy`: private keys that are no longer needed.
+//! `certificate cancel`, `retire` and `destroy`: private keys that are no longer needed.
 
-use holdfast_client::{Client, certificates::CertificateName};
+use holdfast_client::{
+    Client,
+    certificates::{CertificateChain, CertificateName},
+};
 use serde_json::json;
 
 use super::{missing, parse_name};
 use crate::{convert::text::hex, error::CommandError, prompt, session::Session};
+
+/// Discard a pending signing request and its private key; its answer can then not be imported
+#[derive(Debug, clap::Args)]
+pub(crate) struct Cancel {
+    /// Name of the certificate
+    #[arg(value_parser = parse_name)]
+    name: CertificateName,
+
+    /// Note that is stored in the history
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    note: String,
+}
 
 /// Destroy the private key of an older encryption certificate
 ///
@@ -53,6 +73,24 @@ pub(crate) struct Destroy {
     note: String,
 }
 
+impl Cancel {
+    pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let (name, client) = (&self.name, session.connect().await?);
+        if !client.certificates().cancel(name, &self.note).await? {
+            return Err(CommandError::failed(format!(
+                "{name} has no pending signing request; see `kvctl certificate show {name}`"
+            )));
+        }
+        if session.is_json() {
+            return session.output.json(&json!({ "name": name.as_str() }));
+        }
+        session
+            .output
+            .info(format_args!("the signing request of {name} is cancelled"));
+        Ok(())
+    }
+}
+
 impl Retire {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
@@ -85,6 +123,20 @@ impl Retire {
             let notice = format!("{service} decrypted data with it on {date}");
             session.output.info(notice);
         }
+        let in_use = found.chain.iter().flatten().chain(&found.next);
+        let (retired, others): (Vec<_>, Vec<_>) = in_use
+            .chain(&found.previous)
+            .map(CertificateChain::info)
+            .partition(|info| info.fingerprint == id);
+        let shared = others
+            .iter()
+            .find(|other| retired.iter().any(|info| info.key_id == other.key_id));
+        if let Some(other) = shared {
+            session.output.warn(format_args!(
+                "version {} has the same private key, which stays until that is retired too",
+                other.fingerprint
+            ));
+        }
         let question = format!(
             "Data that was encrypted for version {id} of {} can then never be decrypted again. Destroy its key?",
             self.name
@@ -100,10 +152,11 @@ impl Retire {
                 "uses": uses.collect::<Vec<_>>(),
             }));
         }
-        session.output.info(format_args!(
-            "the private key of {id}, an older {}, is destroyed",
-            self.name
-        ));
+        let name = &self.name;
+        session.output.info(match shared {
+            Some(_) => format!("{id}, an older {name}, is retired"),
+            None => format!("the private key of {id}, an older {name}, is destroyed"),
+        });
         Ok(())
     }
 }

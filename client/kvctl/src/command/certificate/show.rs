@@ -1,6 +1,8 @@
 //! `certificate show`: one certificate in detail.
 
-use holdfast_client::certificates::{CertificateChain, CertificateName, StoredCertificate};
+use holdfast_client::certificates::{
+    CertificateChain, CertificateName, CertificatePurpose, StoredCertificate,
+};
 use serde_json::{Value as Json, json};
 
 use super::{missing, parse_name};
@@ -69,12 +71,23 @@ impl Show {
             let until = time::short(time::from_system_time(info.not_after));
             format!("{} · valid until {until}", info.fingerprint)
         };
+        let is_ca = found
+            .settings
+            .as_ref()
+            .is_ok_and(|it| it.purpose == CertificatePurpose::Ca);
         if let Some(next) = &found.next {
-            let when = "in use once every service has its key";
+            let when = if is_ca {
+                "trusted, and signs later"
+            } else {
+                "in use once every service has its key"
+            };
             line("next", &format!("{} · {when}", version(next)))?;
         }
         for previous in &found.previous {
-            line("decrypts", &version(previous))?;
+            line(
+                if is_ca { "earlier" } else { "decrypts" },
+                &version(previous),
+            )?;
         }
         if let Some(problem) = &found.problem {
             line("problem", problem)?;

@@ -86,7 +86,7 @@ impl SecretFetcher {
         let revealed = self.shared.secrets.load_full();
         let missing: Vec<Arc<Entry>> = view
             .iter()
-            .filter(|entry| entry.is_secret() && !contains_version(&revealed, entry))
+            .filter(|entry| self.is_needed(entry) && !contains_version(&revealed, entry))
             .cloned()
             .collect();
         let mut opening = futures::stream::iter(missing)
@@ -105,6 +105,10 @@ impl SecretFetcher {
             }
         }
         failed
+    }
+
+    fn is_needed(&self, entry: &Entry) -> bool {
+        entry.is_secret() && (self.client.needs_secret)(&entry.key)
     }
 
     async fn open(&self, entry: Arc<Entry>) -> Result<RevealedSecret, ReadError> {
@@ -136,7 +140,7 @@ impl SecretFetcher {
         let deleted = |key: &&Key| {
             !view
                 .get(key.as_bytes())
-                .is_some_and(|entry| entry.is_secret())
+                .is_some_and(|entry| self.is_needed(entry))
         };
         let deleted: Vec<&Key> = revealed.keys().filter(deleted).collect();
         if deleted.is_empty() {

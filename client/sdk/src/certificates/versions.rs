@@ -1,0 +1,165 @@
+//! Returns to earlier versions of a certificate, revokes them, and destroys private keys.
+
+use holdfast_model::certificate::is_private_key;
+use holdfast_proto::{Key, KeyRange, Revision, v1};
+
+use super::{CertificateName, CertificatePart as Part, CertificateWritten, CertificatesClient};
+use crate::{DeleteOptions, DestroyOptions, RangeOptions, Reason, WriteError};
+
+/// A version of a certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CertificateVersion {
+    /// The one whose [fingerprint](super::CertificateInfo::fingerprint) begins like this.
+    Fingerprint(String),
+    /// The one that was in use at this revision.
+    At(Revision),
+}
+
+impl CertificatesClient {
+    /// Uses an earlier version again, by default the one before the present one. The keys of all versions of an encryption
+    /// certificate stay.
+    pub async fn rollback(
+        &self,
+        name: &CertificateName,
+        to: Option<CertificateVersion>,
+        note: &str,
+    ) -> Result<CertificateWritten, WriteError> {
+        let write = self.client.begin_write();
+        let request = version_request(name, to, note, write.id().into());
+        self.write(request, async |attempt, request| {
+            attempt.certificates().rollback(request).await
+        })
+        .await
+    }
+
+    /// Adds a version to the revocation list of the service CA, by default all that the history knows. If the one in use is
+    /// among them, a new one replaces it in the same revision.
+    pub async fn revoke(
+        &self,
+        name: &CertificateName,
+        version: Option<CertificateVersion>,
+        note: &str,
+    ) -> Result<CertificateWritten, WriteError> {
+        let write = self.client.begin_write();
+        let request = version_request(name, version, note, write.id().into());
+        self.write(request, async |attempt, request| {
+            attempt.certificates().revoke(request).await
+        })
+        .await
+    }
+
+    /// Discards a pending signing request and destroys its private key. Returns whether there was one.
+    pub async fn cancel(&self, name: &CertificateName, note: &str) -> Result<bool, WriteError> {
+        let found = self.get(name).await.map_err(WriteError::before_writing)?;
+        let Some(found) = found.filter(|found| found.signing_request.is_some()) else {
+            return Ok(false);
+        };
+        self.destroy_key(name.key(Part::RequestKey), note).await?;
+        let ranges = match found.pem {
+            Some(_) => vec![
+                KeyRange::single(&name.key(Part::Problem)),
+                KeyRange::single(&name.key(Part::Request)),
+            ],
+            // Settings cannot stay alone.
+            None => vec![name.range()],
+        };
+        for range in ranges {
+            self.delete(range, note).await?;
+        }
+        Ok(true)
+    }
+
+    /// Destroys the private key of an older version, by the certificate's fingerprint, with its copies in the history.
+    /// What was encrypted for it can never be decrypted again, unless another version has the same key.
+    pub async fn retire(
+        &self,
+        name: &CertificateName,
+        fingerprint: &str,
+        note: &str,
+    ) -> Result<u64, WriteError> {
+        let destroyed = self
+            .destroy_key(name.previous(fingerprint, Part::Key), note)
+            .await?;
+        let certificate = KeyRange::single(&name.previous(fingerprint, Part::Certificate));
+        match destroyed + self.delete(certificate, note).await? {
+            0 => Err(WriteError::Refused {
+                reason: Reason::KeyMissing,
+                message: format!(
+                    "{name} has no older version {fingerprint}; nothing was destroyed"
+                ),
+            }),
+            _ => Ok(destroyed),
+        }
+    }
+
+    /// Destroys all private keys of a certificate irrevocably, and deletes it. Returns the number of keys deleted or
+    /// destroyed; 0 if it does not exist.
+    pub async fn destroy(&self, name: &CertificateName, note: &str) -> Result<u64, WriteError> {
+        let keys = RangeOptions {
+            keys_only: true,
+            ..RangeOptions::default()
+        };
+        let page = self.client.range_all(name.range(), keys).await;
+        let page = page.map_err(|error| WriteError::Invalid {
+            message: format!("the certificate could not be read: {error}"),
+        })?;
+        let mut count = 0;
+        for entry in page
+            .entries
+            .into_iter()
+            .filter(|entry| is_private_key(&entry.key))
+        {
+            count += self.destroy_key(entry.key, note).await?;
+        }
+        count += self.delete(name.range(), note).await?;
+        // The certificate may have been deleted before. With this, the node destroys all that the history has of it.
+        for key in [name.key(Part::Key), name.key(Part::RequestKey)] {
+            count += self.destroy_key(key, note).await?;
+        }
+        Ok(count)
+    }
+
+    /// Returns the number of versions; 0 if none was left.
+    async fn destroy_key(&self, key: Key, note: &str) -> Result<u64, WriteError> {
+        let options = DestroyOptions {
+            note: note.to_owned(),
+            ..DestroyOptions::default()
+        };
+        match self.client.secrets().destroy(key, options).await {
+            Err(WriteError::Refused {
+                reason: Reason::KeyMissing,
+                ..
+            }) => Ok(0),
+            destroyed => destroyed,
+        }
+    }
+
+    async fn delete(&self, range: KeyRange, note: &str) -> Result<u64, WriteError> {
+        let options = DeleteOptions {
+            note: note.to_owned(),
+            ..DeleteOptions::default()
+        };
+        Ok(self.client.delete_range(range, options).await?.deleted)
+    }
+}
+
+fn version_request(
+    name: &CertificateName,
+    version: Option<CertificateVersion>,
+    note: &str,
+    id: v1::RequestId,
+) -> v1::CertificateVersionRequest {
+    let (fingerprint, revision) = match version {
+        Some(CertificateVersion::Fingerprint(start)) => (start, 0),
+        Some(CertificateVersion::At(revision)) => (String::new(), revision.get()),
+        None => (String::new(), 0),
+    };
+    v1::CertificateVersionRequest {
+        request: Some(id),
+        name: name.to_string(),
+        fingerprint,
+        revision,
+        note: note.to_owned(),
+    }
+}

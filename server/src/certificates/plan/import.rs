@@ -1,0 +1,254 @@
+//! Certificates that come from elsewhere.
+
+use holdfast_model::certificate::{
+    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, CertificateSettings,
+    CertificateSource as Source, Template,
+};
+use holdfast_pki::{
+    CertificateChain, CertificateError, CertificateFile, KeyUri, KeyedCertificate, PrivateKey,
+    Usage,
+};
+use holdfast_proto::Value;
+use holdfast_seal::SecretBytes;
+use tonic::Status;
+
+use super::{Change, Planner, fingerprint, put_pair, stored};
+use crate::status::invalid;
+
+impl Planner<'_> {
+    /// Stores a certificate with its chain. Without a key it belongs to the pending signing request, or to the key in use.
+    pub(crate) fn import(
+        &self,
+        name: &CertificateName,
+        purpose: Option<Purpose>,
+        certificate: &[u8],
+        key: Option<&SecretBytes>,
+    ) -> Result<Change, Status> {
+        let file = CertificateFile::read(certificate, None).map_err(invalid)?;
+        let has_key = key.is_some();
+        let key = key.map_or_else(|| self.known_key(name, &file), stored::parse_key)?;
+        let chain =
+            CertificateChain::new(file.certificates, Some(key.public_key())).map_err(invalid)?;
+        let mut template = stored::template(self.state, name)
+            .unwrap_or_else(|| Template::new(Purpose::Tls, Source::Import));
+        let settings = &mut template.settings;
+        let was_encryption = settings.purpose == Purpose::Encryption;
+        if has_key || settings.source != Source::Request {
+            // Another certificate may have been stored while the request was at the CA.
+            (settings.source, settings.names) = match self.is_requested(name, &key)? {
+                true => (Source::Request, chain.info().names.clone()),
+                false => (Source::Import, Vec::new()),
+            };
+            settings.issuer = None;
+        }
+        (settings.purpose, settings.valid_seconds) = (purpose.unwrap_or(settings.purpose), 0);
+        if settings.purpose == Purpose::Encryption && chain.info().not_after <= self.now {
+            let expired = KeyedCertificate::new(chain, key).map_err(invalid)?;
+            return self.import_expired(name, &expired, &template, was_encryption);
+        }
+        let (chain, warnings) = self.examine(name, chain, settings)?;
+        let mut change = self.replace(
+            name,
+            &KeyedCertificate::new(chain, key).map_err(invalid)?,
+            &template,
+        )?;
+        change.warnings.extend(warnings);
+        Ok(change)
+    }
+
+    /// Stores what an issuer's command has printed. It must end the request, or the command would run again and again.
+    pub(crate) fn import_answer(
+        &self,
+        name: &CertificateName,
+        answer: &[u8],
+    ) -> Result<Change, Status> {
+        let key = self
+            .request_key(name)?
+            .ok_or_else(|| invalid("the request was cancelled"))?;
+        let file = CertificateFile::read(answer, None).map_err(invalid)?;
+        let chain = CertificateChain::new(file.certificates, Some(key.public_key()));
+        chain
+            .and_then(|chain| chain.check(self.now))
+            .map_err(invalid)?;
+        self.import(name, None, answer, None)
+    }
+
+    /// Stores a certificate whose private key is in a security module.
+    pub(crate) fn import_external(
+        &self,
+        name: &CertificateName,
+        purpose: Option<Purpose>,
+        certificate: &[u8],
+        key: &KeyUri,
+    ) -> Result<Change, Status> {
+        let before = stored::settings(self.state, name).map(|it| it.purpose);
+        let template = Template::new(purpose.or(before).unwrap_or_default(), Source::Import);
+        if ![Purpose::Tls, Purpose::Signing].contains(&template.settings.purpose) {
+            return Err(invalid(
+                "keys in a security module are supported for tls and signing only; import the private key",
+            ));
+        }
+        let file = CertificateFile::read(certificate, None).map_err(invalid)?;
+        let chain = CertificateChain::new(file.certificates, None).map_err(invalid)?;
+        let (chain, warnings) = self.examine(name, chain, &template.settings)?;
+        let mut change = Change::new(self.state, name);
+        change.warnings = warnings;
+        change.put(name.key(Part::Certificate), Value::Text(chain.to_pem()));
+        change.put(name.key(Part::KeyUri), Value::Text(key.to_string()));
+        change.put(name.key(Part::Settings), Value::Json(template.to_json()));
+        change.delete(self.state, name.key(Part::Key));
+        change.delete(self.state, name.key(Part::Problem));
+        Ok(change)
+    }
+
+    /// An expired certificate only decrypts old data, so it replaces no other and may be weak.
+    fn import_expired(
+        &self,
+        name: &CertificateName,
+        expired: &KeyedCertificate,
+        template: &Template,
+        was_encryption: bool,
+    ) -> Result<Change, Status> {
+        let mut change = match stored::chain(self.state, name)
+            .filter(|chain| chain.info() != expired.chain().info())
+        {
+            None => self.replace(name, expired, template)?,
+            Some(_) if was_encryption => {
+                let mut change = Change::new(self.state, name);
+                put_pair(
+                    &mut change,
+                    name.previous(fingerprint(expired), Part::Certificate),
+                    expired,
+                );
+                change
+            }
+            Some(_) => {
+                return Err(invalid(format!(
+                    "this certificate has expired, and {name} is not for encryption; import it under another name"
+                )));
+            }
+        };
+        change.warnings.push(format!(
+            "the certificate {} has expired; it is kept only to decrypt old data",
+            fingerprint(expired)
+        ));
+        Ok(change)
+    }
+
+    /// The key of the pending signing request, or the one in use, whichever the certificate is for.
+    fn known_key(
+        &self,
+        name: &CertificateName,
+        file: &CertificateFile,
+    ) -> Result<PrivateKey, Status> {
+        let mut is_known = false;
+        for part in [Part::RequestKey, Part::Key] {
+            if let Some(key) = stored::private_key(self.keys, self.state, &name.key(part))? {
+                is_known = true;
+                let chain =
+                    CertificateChain::new(file.certificates.clone(), Some(key.public_key()));
+                if !matches!(chain, Err(CertificateError::Mismatch { .. })) {
+                    return Ok(key);
+                }
+            }
+        }
+        Err(match is_known {
+            true => invalid(format!(
+                "this certificate belongs neither to a pending signing request of {name} nor to its present key: the \
+                 request that it answers was cancelled or has been replaced; send the pending one to the CA (`kvctl \
+                 certificate show {name}`), or import the certificate together with its key"
+            )),
+            false => invalid(CertificateError::NoKey),
+        })
+    }
+
+    /// Refuses a chain that clients would refuse. Returns it with the intermediates that it lacks, and what it loses
+    /// against the version in use.
+    pub(super) fn examine(
+        &self,
+        name: &CertificateName,
+        mut chain: CertificateChain,
+        settings: &CertificateSettings,
+    ) -> Result<(CertificateChain, Vec<String>), Status> {
+        let mut warnings = Vec::new();
+        let present = stored::chain(self.state, name);
+        if let Some(present) = present
+            .as_ref()
+            .filter(|_| chain.certificates().len() == 1 && !chain.is_self_signed())
+        {
+            let mut issuers = self.valid(present.certificates()[1..].to_vec());
+            issuers.retain(|one| !one.is_self_signed());
+            let known: Vec<_> = issuers
+                .iter()
+                .map(|one| one.certificates()[0].clone())
+                .collect();
+            chain = chain.continued(&known);
+            match (present.certificates()[1..].is_empty(), chain.certificates().len()) {
+                (false, 1) if !issuers.is_empty() || present.check(self.now).is_err() => warnings.push(format!(
+                    "the previous version had intermediate certificates, and this one has none; unless clients trust \
+                     {} itself, import it again with its chain",
+                    chain.info().issuer
+                )),
+                (_, 1) => {}
+                _ => warnings.push("the files lack the intermediate certificates; those of the previous version were added".to_owned()),
+            }
+        }
+        chain.check(self.now).map_err(invalid)?;
+        let subject = chain.info().subject.clone();
+        match (settings.purpose, chain.info().is_ca) {
+            (Purpose::Ca, false) => return Err(invalid(CertificateError::NotCa { subject })),
+            (Purpose::Ca, true) => {}
+            // Many self-signed certificates of services are marked as a CA.
+            (_, true) if !chain.is_self_signed() => {
+                return Err(invalid(CertificateError::IsCa { subject }));
+            }
+            _ => {}
+        }
+        match chain.verify() {
+            // Its key may be needed for existing data.
+            Err(why) if settings.purpose == Purpose::Encryption => warnings.push(why.to_string()),
+            verified => verified.map_err(invalid)?,
+        }
+        chain
+            .check_names(settings.names.iter().map(String::as_str))
+            .map_err(invalid)?;
+        warnings.extend(losses(present.as_ref(), &chain, settings.purpose));
+        Ok((chain, warnings))
+    }
+}
+
+/// The names and usages that `next` lacks.
+pub(super) fn losses(
+    present: Option<&CertificateChain>,
+    next: &CertificateChain,
+    purpose: Purpose,
+) -> Vec<String> {
+    let wanted: &[Usage] = match purpose {
+        Purpose::Tls => &[Usage::Server, Usage::Client],
+        Purpose::Encryption => &[Usage::Encryption],
+        Purpose::Signing => &[Usage::Signing],
+        _ => return Vec::new(),
+    };
+    let (had, has) = (present.map(Usage::of).unwrap_or_default(), Usage::of(next));
+    let has_any = wanted.iter().any(|usage| has.contains(usage));
+    let lacking = wanted
+        .iter()
+        .filter(|usage| !has.contains(usage) && (had.contains(usage) || !has_any));
+    let mut warnings: Vec<_> = lacking
+        .map(|usage| format!("the key usages of the new version do not allow {usage}"))
+        .collect();
+    let names = present
+        .iter()
+        .flat_map(|present| &present.info().names)
+        .map(String::as_str);
+    let lost: Vec<_> = names
+        .filter(|name| next.check_names([*name]).is_err())
+        .collect();
+    if !lost.is_empty() {
+        warnings.push(format!(
+            "the new version is no longer valid for {}",
+            lost.join(", ")
+        ));
+    }
+    warnings
+}
