@@ -2,7 +2,10 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use holdfast_client::certificates::CertificateInfo;
+use holdfast_client::{
+    Value,
+    certificates::{CertificateInfo, CertificatePurpose, CertificateSettings},
+};
 use serde::{Deserialize, Serialize};
 
 /// A certificate that is installed, or that a service uses.
@@ -15,6 +18,12 @@ pub(crate) struct CertificateSummary {
     expires_at: u64,
     /// The first DNS name that is not a wildcard.
     pub(crate) dns_name: Option<String>,
+    /// The fingerprints of its installed intermediates.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) intermediates: Vec<String>,
+    /// The fingerprints of all installed versions of an encryption certificate. The last is the newest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) decrypts: Vec<String>,
 }
 
 impl CertificateSummary {
@@ -27,7 +36,16 @@ impl CertificateSummary {
             fingerprint: info.fingerprint.clone(),
             expires_at: expires_at.map_or(0, |since| since.as_secs()),
             dns_name: info.names.iter().find(is_dns_name).cloned(),
+            intermediates: Vec::new(),
+            decrypts: Vec::new(),
         }
+    }
+
+    /// Whether this has a private key that `next` lacks.
+    pub(crate) fn decrypts_more_than(&self, next: &Self) -> bool {
+        self.decrypts
+            .iter()
+            .any(|version| !next.decrypts.contains(version))
     }
 
     /// Negative after it has expired.
@@ -81,6 +99,14 @@ pub(crate) enum ExpiryNotice {
     WithinMonth,
 }
 
+/// Whether these are the settings of an encryption certificate.
+pub(crate) fn is_for_encryption(settings: &Value) -> bool {
+    let settings = CertificateSettings::from_json(settings.as_str().unwrap_or_default());
+    settings.is_ok_and(|settings| settings.purpose == CertificatePurpose::Encryption)
+}
+
+/// The folders of a certificate with the versions that are not in use.
+pub(crate) const OTHER_VERSIONS: [&str; 2] = ["previous/", "next/"];
 const DAY: i64 = 24 * 60 * 60;
 /// The days before the expiry from which a notice applies, the most urgent first.
 const NOTICES: [(i64, ExpiryNotice); 4] = [

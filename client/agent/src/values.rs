@@ -35,7 +35,7 @@ pub(crate) enum Item {
     Plaintext(Arc<Entry>),
     /// A secret with its plaintext.
     Revealed(MirroredSecret),
-    /// A secret without its plaintext, because the set does not use secrets.
+    /// A secret without its plaintext, because the set does not use secrets or can do without this one.
     Sealed,
 }
 

@@ -1,5 +1,6 @@
 //! Certificates of the cluster as files: installation, renewal, refusal and deletion.
 
+mod encryption;
 mod probe;
 mod renewals;
 
@@ -62,6 +63,16 @@ pub(crate) async fn cluster() -> (Cluster, Client) {
     (cluster, client)
 }
 
+/// The output of `kvctl`, which must succeed. Spaces separate the arguments.
+pub(crate) async fn kvctl(cluster: &Cluster, line: &str) -> String {
+    program::kvctl(
+        &cluster.context_file(),
+        &line.split(' ').collect::<Vec<_>>(),
+    )
+    .await
+    .success()
+}
+
 /// The files of a certificate with its CA, and of its key.
 pub(crate) struct Issued {
     certificate: PathBuf,
@@ -69,18 +80,24 @@ pub(crate) struct Issued {
 }
 
 impl Issued {
-    /// Issued by the cluster's CA.
+    /// Issued by the service CA, for the DNS name `name`.
     pub(crate) async fn new(cluster: &Cluster, name: &str, valid: &str) -> Self {
-        let folder = cluster.folder().join(format!("issued-{name}"));
-        let out = folder.to_str().unwrap();
-        let issue = ["identity", "issue", name, "--valid", valid, "--out", out];
-        program::kvctl(&cluster.context_file(), &issue)
-            .await
-            .success();
-        let read = |name: &str| fs::read_to_string(folder.join(name)).unwrap();
-        let certificate = folder.join("chain.pem");
-        fs::write(&certificate, read(&format!("{name}.crt")) + &read("ca.crt")).unwrap();
-        let key = folder.join(format!("{name}.key"));
+        let source = format!("source-{name}");
+        kvctl(
+            cluster,
+            &format!("certificate issue {source} --dns {name} --ttl {valid}"),
+        )
+        .await;
+        let pair = kvctl(cluster, &format!("certificate export {source} --key")).await;
+        let (leaf, private_key) = pair.split_at(pair.find("-----BEGIN PRIVATE").unwrap());
+        let [certificate, key] =
+            ["pem", "key"].map(|kind| cluster.folder().join(format!("{source}.{kind}")));
+        fs::write(
+            &certificate,
+            leaf.to_owned() + &kvctl(cluster, "certificate export service-ca").await,
+        )
+        .unwrap();
+        fs::write(&key, private_key).unwrap();
         Self { certificate, key }
     }
 

@@ -239,3 +239,75 @@ async fn nginx_uses_renewed_certificates() {
     }
     assert!(!agent.log().contains("restored"), "{}", agent.log());
 }
+
+const CLIENTS: &str = r#"
+[[certificate]]
+name = "web"
+folder = "web"
+[[certificate]]
+name = "service-ca"
+trust = true
+folder = "ca"
+settle = "10ms"
+[certificate.hook]
+signal = { pid_file = "@DIR@/nginx.pid", signal = "HUP", program = "nginx" }
+backoff = "100ms"
+longest_backoff = "100ms"
+"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs nginx"]
+async fn nginx_refuses_a_revoked_client() {
+    let (cluster, _) = certificates::cluster().await;
+    let (mut agent, _) = certificates::agent(&cluster, CLIENTS);
+    for name in ["web", "stolen", "other"] {
+        certificates::kvctl(
+            &cluster,
+            &format!("certificate issue {name} --dns {name}.example"),
+        )
+        .await;
+        agent
+            .write(
+                &format!("{name}.pem"),
+                &certificates::kvctl(&cluster, &format!("certificate export {name} --key")).await,
+            )
+            .unwrap();
+    }
+    agent.start().unwrap();
+    until("the files", || {
+        agent.join("ca/current/crl.pem").exists() && agent.join("web/current").exists()
+    })
+    .await;
+    let ([port], folder) = (ports::free(), agent.join(""));
+    let folder = folder.display();
+    let server = format!(
+        "server {{\nlisten 127.0.0.1:{port} ssl;\nssl_certificate {folder}web/current/fullchain.pem;\n\
+         ssl_certificate_key {folder}web/current/key.pem;\nssl_verify_client on;\n\
+         ssl_client_certificate {folder}ca/current/ca.pem;\nssl_crl {folder}ca/current/crl.pem;\nreturn 200;\n}}"
+    );
+    let _nginx = start_nginx(&agent, &server);
+    agent.write("request", "GET / HTTP/1.0\r\n\r\n").unwrap();
+    let answers = |client: &str, status: &str| {
+        let mut command = Command::new("openssl");
+        command
+            .args([
+                "s_client",
+                "-quiet",
+                "-connect",
+                &format!("127.0.0.1:{port}"),
+                "-cert",
+            ])
+            .arg(agent.join(format!("{client}.pem")));
+        let output = command
+            .stdin(std::fs::File::open(agent.join("request")).unwrap())
+            .output()
+            .unwrap();
+        output
+            .stdout
+            .starts_with(format!("HTTP/1.1 {status}").as_bytes())
+    };
+    until("an answer", || answers("stolen", "200")).await;
+    certificates::kvctl(&cluster, "certificate revoke stolen --yes").await;
+    until("the refusal", || answers("stolen", "400")).await;
+    assert!(answers("other", "200"));
+}

@@ -43,6 +43,8 @@ fn expiry_is_noticed_30_7_and_1_days_before() {
         fingerprint: "ab".to_owned(),
         expires_at: 100 * DAY as u64,
         dns_name: None,
+        intermediates: Vec::new(),
+        decrypts: Vec::new(),
     };
     let at = |seconds: i64| UNIX_EPOCH + Duration::from_secs((100 * DAY - seconds) as u64);
     for (seconds_left, notice, text) in [

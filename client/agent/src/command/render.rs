@@ -123,13 +123,17 @@ pub(super) async fn build(
     record: &Record,
 ) -> Result<DesiredSet, CommandError> {
     let supervisor = &agent.supervisor;
-    let feed = Feed::open(
+    let mut feed = Feed::open(
         &supervisor.mirrors,
         &set.prefixes,
         set.secrets,
         supervisor.place.clone(),
     )
     .await?;
+    if let Some(certificate) = set.certificate.as_ref().filter(|it| !it.trust) {
+        feed.follow_versions(&supervisor.mirrors, &certificate.name)
+            .await;
+    }
     let values = feed
         .values()
         .await

@@ -23,7 +23,8 @@ pub(crate) struct DesiredSet {
     pub(crate) digest: String,
     /// For a set with a certificate.
     pub(crate) certificate: Option<CertificateSummary>,
-    /// Files that cannot contain a key or a value, with the reason. They stay as they are installed.
+    /// Files that cannot contain a key or a value, with the reason. They stay as they are installed. Also what the
+    /// files of a certificate lack.
     pub(crate) held_back: Vec<String>,
 }
 
@@ -82,13 +83,20 @@ impl DesiredSet {
         installed: Option<&Installed>,
     ) -> Result<Self, BuildError> {
         check_guard(settings, values, installed.map(|installed| installed.keys))?;
-        let certificate = settings.certificate.as_ref();
-        let certificate = certificate
-            .map(|source| CertificateContent::read(source, values, SystemTime::now()))
+        let (source, present) = (
+            settings.certificate.as_ref(),
+            installed.and_then(|installed| installed.certificate.as_ref()),
+        );
+        let certificate = source
+            .map(|source| CertificateContent::read(source, values, present, SystemTime::now()))
             .transpose()?;
+        let further = certificate
+            .as_ref()
+            .zip(source)
+            .map_or_else(Vec::new, |(content, source)| content.further_files(source));
         let mut files = Vec::new();
         let mut held_back = Vec::new();
-        for file in &settings.files {
+        for file in settings.files.iter().chain(&further) {
             let render =
                 |secrets| render_file(settings, file, certificate.as_ref(), values, secrets);
             let content = match render(SecretMode::Reveal) {
@@ -149,8 +157,16 @@ impl DesiredSet {
         if files.is_empty() && !held_back.is_empty() {
             return Err(held_back.swap_remove(0));
         }
+        let shortcoming = certificate
+            .as_ref()
+            .and_then(CertificateContent::shortcoming)
+            .map(|why| why.to_string());
         Ok(Self {
-            held_back: held_back.iter().map(|why| chain(why)).collect(),
+            held_back: held_back
+                .iter()
+                .map(|why| chain(why))
+                .chain(shortcoming)
+                .collect(),
             digest: digest_of_all(&files),
             files,
             revision: values.revision,

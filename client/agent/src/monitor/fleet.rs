@@ -3,7 +3,10 @@
 use std::time::SystemTime;
 
 use holdfast_client::{Client, Place, Report, ReportItem, Rollout, Subject, default_instance};
-use holdfast_model::rollout::{HEALTH_ITEM, UNCHECKED};
+use holdfast_model::{
+    certificate::DECRYPTS_ITEM,
+    rollout::{HEALTH_ITEM, UNCHECKED},
+};
 use tokio::{sync::watch, task::JoinHandle};
 
 use super::status::{HookStatus, ServiceHealth, SetStatus, Sets};
@@ -61,6 +64,19 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     let certificate = status.certificate.as_ref();
     if let Some(installed) = certificate.and_then(|certificate| certificate.installed.as_ref()) {
         report.items.insert(0, certificate_item(installed));
+        if let Some(newest) = installed.decrypts.last() {
+            // A service may read its keys only when the hook tells it to.
+            let is_loaded = matches!(status.hook, HookStatus::None | HookStatus::Succeeded);
+            let item = ReportItem {
+                name: DECRYPTS_ITEM.to_owned(),
+                digest: hex::decode(newest)
+                    .ok()
+                    .filter(|_| is_loaded)
+                    .unwrap_or_default(),
+                ..ReportItem::default()
+            };
+            report.items.insert(0, item);
+        }
     }
     if let Some((address, served)) = certificate.and_then(|certificate| certificate.served.as_ref())
     {

@@ -23,7 +23,7 @@ use crate::{
 #[derive(Default)]
 struct Attempt {
     failure: Option<String>,
-    /// Whether the hook succeeded, but the service does not use the certificate.
+    /// Whether the hook succeeded, but the service does not use the certificate, or clients would refuse it.
     is_unused: bool,
     /// The certificate that the service uses.
     served: Option<CertificateSummary>,
@@ -102,10 +102,10 @@ impl Reconciler {
                 Ok(served) => attempt.served = Some(served),
                 Err(error) => {
                     attempt.failure = Some(chain(&error));
-                    attempt.is_unused = true;
+                    attempt.is_unused = !matches!(error, ProbeError::Setup(_));
                     attempt.served = match error {
                         ProbeError::OtherCertificate { served, .. } => Some(served),
-                        ProbeError::Handshake { .. } => None,
+                        _ => None,
                     };
                 }
             }

@@ -81,7 +81,16 @@ impl Reconciler {
         self.record.pending = Some(pending);
         self.save_record().await?;
         crate::fault::crash_at("intended");
-        let keep = self.settings.keep;
+        // The older folders contain a key that was retired.
+        let present = self
+            .record
+            .installed
+            .as_ref()
+            .and_then(|installed| installed.certificate.as_ref());
+        let has_retired = present
+            .zip(desired.certificate.as_ref())
+            .is_some_and(|(present, next)| present.decrypts_more_than(next));
+        let keep = if has_retired { 0 } else { self.settings.keep };
         let installed = blocking(move || Staged::install(staged, keep)).await;
         crate::fault::crash_at("installed");
         if let Err(why) = installed {

@@ -1,8 +1,16 @@
-//! Finds out with a TLS handshake whether a service uses the installed certificate.
+//! Finds out with a TLS handshake whether a service uses the installed certificate, and whether clients would accept it.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
-use holdfast_client::certificates::{CertificateChain, CertificateError};
+use holdfast_client::{
+    certificates::{CertificateChain, CertificateFile},
+    guarded_fs,
+};
+use holdfast_pki::Usage;
 use parking_lot::Mutex;
 use rustls::{
     ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
@@ -42,6 +50,11 @@ pub(super) enum ProbeError {
         waited: Duration,
         why: String,
     },
+    #[error("clients would refuse the certificate of {address}: {why}")]
+    Refused { address: String, why: String },
+    /// The previous certificate would not help.
+    #[error("{0}")]
+    Setup(String),
 }
 
 /// Waits until the service uses the certificate, and returns what it uses.
@@ -59,9 +72,10 @@ pub(super) async fn until_served(
         );
         let result = attempt.await.unwrap_or_else(|_| Err(TIMED_OUT.to_owned()));
         if let Ok(served) = &result
-            && served.fingerprint == installed.fingerprint
+            && served.info().fingerprint == installed.fingerprint
         {
-            return Ok(served.clone());
+            return verify(probe, installed, served)
+                .map(|()| CertificateSummary::of(served.info()));
         }
         if Instant::now() + POLL_INTERVAL >= deadline {
             let (address, waited) = (probe.address.clone(), limit);
@@ -69,7 +83,7 @@ pub(super) async fn until_served(
                 Ok(served) => ProbeError::OtherCertificate {
                     address,
                     waited,
-                    served,
+                    served: CertificateSummary::of(served.info()),
                 },
                 Err(why) => ProbeError::Handshake {
                     address,
@@ -82,11 +96,66 @@ pub(super) async fn until_served(
     }
 }
 
-/// The certificate for which the service has proven that it has the private key.
+/// The checks of a client.
+fn verify(
+    probe: &ProbeSettings,
+    installed: &CertificateSummary,
+    served: &CertificateChain,
+) -> Result<(), ProbeError> {
+    let address = &probe.address;
+    let refused = |why: String| ProbeError::Refused {
+        address: address.clone(),
+        why,
+    };
+    if !installed
+        .intermediates
+        .iter()
+        .all(|one| served.infos().any(|info| info.fingerprint == *one))
+    {
+        return Err(ProbeError::Setup(format!(
+            "{address} does not send the intermediate certificates; let the service read fullchain.pem"
+        )));
+    }
+    let mut chain = served.clone();
+    if let Some(path) = &probe.ca_file {
+        let read = guarded_fs::read(path).map_err(|error| error.to_string());
+        let trusted = read.and_then(|bytes| {
+            CertificateFile::read(&bytes, None).map_err(|error| error.to_string())
+        });
+        let trusted = trusted
+            .map_err(|why| {
+                ProbeError::Setup(format!("cannot read ca_file {}: {why}", path.display()))
+            })?
+            .certificates;
+        let mut single = served
+            .certificates()
+            .iter()
+            .flat_map(|one| CertificateChain::new(vec![one.clone()], None));
+        if !single.any(|one| trusted.iter().any(|ca| one.is_issued_by(ca))) {
+            return Err(refused(format!(
+                "no CA in {} has signed its chain",
+                path.display()
+            )));
+        }
+        chain = served.continued(&trusted);
+    }
+    let checked = chain.check(SystemTime::now()).and_then(|()| chain.verify());
+    checked
+        .and_then(|()| chain.check_names(probe.server_name.as_deref()))
+        .map_err(|error| refused(error.to_string()))?;
+    match Usage::of(&chain).contains(&Usage::Server) {
+        true => Ok(()),
+        false => Err(refused(
+            "its key usages do not allow TLS servers".to_owned(),
+        )),
+    }
+}
+
+/// The certificate for which the service has proven that it has the private key, with the issuers that it has sent.
 async fn served_certificate(
     probe: &ProbeSettings,
     installed: &CertificateSummary,
-) -> Result<CertificateSummary, String> {
+) -> Result<CertificateChain, String> {
     let name = probe.server_name.as_ref().or(installed.dns_name.as_ref());
     let name = name.and_then(|name| ServerName::try_from(name.clone()).ok());
     let name = match name {
@@ -96,6 +165,7 @@ async fn served_certificate(
     let verifier = Arc::new(RecordingVerifier {
         provider: Arc::new(aws_lc_rs::default_provider()),
         proven: Mutex::default(),
+        intermediates: Mutex::default(),
     });
     let mut config = ClientConfig::builder_with_provider(Arc::clone(&verifier.provider))
         .with_safe_default_protocol_versions()
@@ -116,22 +186,20 @@ async fn served_certificate(
     // After the proof, a handshake fails only if the service expects a certificate of the client.
     let proven = verifier.proven.lock().take();
     match (proven, connected) {
-        (Some(certificate), _) => summary(certificate).map_err(|error| error.to_string()),
+        (Some(certificate), _) => CertificateChain::new(vec![certificate], None)
+            .map(|leaf| leaf.continued(&verifier.intermediates.lock()))
+            .map_err(|error| error.to_string()),
         (None, Err(error)) => Err(error.to_string()),
         (None, Ok(())) => Err("it showed no certificate".to_owned()),
     }
 }
 
-fn summary(certificate: CertificateDer<'static>) -> Result<CertificateSummary, CertificateError> {
-    let chain = CertificateChain::new(vec![certificate], None)?;
-    Ok(CertificateSummary::of(chain.info()))
-}
-
-/// Accepts every certificate, because it is only compared, but verifies that the service has its private key.
+/// Accepts every certificate, because it is examined afterwards, but verifies that the service has its private key.
 #[derive(Debug)]
 struct RecordingVerifier {
     provider: Arc<CryptoProvider>,
     proven: Mutex<Option<CertificateDer<'static>>>,
+    intermediates: Mutex<Vec<CertificateDer<'static>>>,
 }
 
 impl RecordingVerifier {
@@ -151,11 +219,15 @@ impl ServerCertVerifier for RecordingVerifier {
     fn verify_server_cert(
         &self,
         _end_entity: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         _server_name: &ServerName<'_>,
         _ocsp_response: &[u8],
         _now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        *self.intermediates.lock() = intermediates
+            .iter()
+            .map(|one| one.clone().into_owned())
+            .collect();
         Ok(ServerCertVerified::assertion())
     }
 

@@ -103,7 +103,7 @@ impl Reconciler {
         self.takes_turns = true;
         let mut schedule = Schedule::new(&self.settings);
         loop {
-            self.reconcile(&feed).await;
+            self.reconcile(&mut feed).await;
             if *stop.borrow() {
                 return;
             }
@@ -136,8 +136,8 @@ impl Reconciler {
 
     /// Installs the current values once, and runs the hook if it is pending.
     pub(crate) async fn run_once(mut self) -> Result<(), ReconcileError> {
-        let feed = self.new_feed().await?;
-        self.reconcile(&feed).await;
+        let mut feed = self.new_feed().await?;
+        self.reconcile(&mut feed).await;
         if self.status.problem.is_none() {
             self.inspect_and_repair().await;
         }
@@ -180,7 +180,10 @@ impl Reconciler {
     }
 
     /// Installs the current values if they differ from the installed set.
-    async fn reconcile(&mut self, feed: &Feed) {
+    async fn reconcile(&mut self, feed: &mut Feed) {
+        if let Some(certificate) = self.settings.certificate.as_ref().filter(|it| !it.trust) {
+            feed.follow_versions(&self.mirrors, &certificate.name).await;
+        }
         let values = feed.values().await;
         self.status.confirmed = Instant::now().checked_sub(feed.age());
         self.status.is_offline = feed.is_offline();

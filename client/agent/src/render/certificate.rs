@@ -1,4 +1,7 @@
-//! The files of a certificate. Nothing is rendered unless the certificate is valid and its key belongs to it.
+//! The files of a certificate. Nothing is rendered unless the certificate is valid and its key belongs to it. An
+//! encryption certificate decrypts also after its end.
+
+mod versions;
 
 use std::{collections::BTreeSet, path::PathBuf, time::SystemTime};
 
@@ -12,10 +15,11 @@ use holdfast_client::{
 };
 use zeroize::Zeroizing;
 
+use self::versions::Versions;
 use super::{Content, SecretMode, placeholder};
 use crate::{
     certificate::CertificateSummary,
-    settings::{CertificateOutput, CertificateSource, PasswordSource},
+    settings::{CertificateOutput, CertificateSource, FileSettings, PasswordSource},
     values::{Item, Values},
 };
 
@@ -28,6 +32,10 @@ pub(crate) struct CertificateContent {
     password: Option<Zeroizing<String>>,
     /// The key of the password, if it is a secret of the cluster.
     password_key: Option<String>,
+    /// For an encryption certificate.
+    versions: Option<Versions>,
+    /// For certificates to trust, PEM.
+    revocations: Option<String>,
 }
 
 enum Material {
@@ -67,6 +75,11 @@ pub(crate) enum CertificateProblem {
         "the password for the PKCS#12 file is empty; use at least 6 characters, which Java requires"
     )]
     EmptyPassword,
+    #[error(
+        "not every version of the encryption certificate {0} can be read, so some data may not be decrypted; the agent \
+         needs a server and the rule read,reveal:certificates/{0}/"
+    )]
+    Incomplete(CertificateName),
     #[error("{key}: {source}")]
     Refused {
         key: String,
@@ -79,6 +92,7 @@ impl CertificateContent {
     pub(crate) fn read(
         source: &CertificateSource,
         values: &Values,
+        installed: Option<&CertificateSummary>,
         now: SystemTime,
     ) -> Result<Self, CertificateProblem> {
         let name = &source.name;
@@ -99,7 +113,15 @@ impl CertificateContent {
             });
         };
         if source.trust {
-            return Self::trusted(name, pem, now);
+            let lists = values
+                .plain(&key_of(CertificatePart::Revocations))
+                .ok()
+                .flatten();
+            let revocations = lists.and_then(Value::as_str).map(str::to_owned);
+            return Ok(Self {
+                revocations,
+                ..Self::trusted(name, pem, now)?
+            });
         }
         let private_key = match item(values, &key) {
             Some(Item::Revealed(secret)) => secret.secret().expose(),
@@ -111,7 +133,29 @@ impl CertificateContent {
                 });
             }
         };
-        let mut content = Self::keyed(name, pem, private_key, now)?;
+        let versions = Versions::read(name, values, installed);
+        let mut content = Self::keyed(name, pem, private_key, versions.is_none().then_some(now))?;
+        if let Some(versions) = versions {
+            let others = versions
+                .others
+                .iter()
+                .map(|(_, one)| one.chain().info().fingerprint.clone());
+            let mut decrypts: Vec<String> = others
+                .filter(|one| *one != content.summary.fingerprint)
+                .collect();
+            decrypts.insert(
+                decrypts.len().saturating_sub(versions.has_next.into()),
+                content.summary.fingerprint.clone(),
+            );
+            content.summary.decrypts = decrypts;
+            // Only a retirement removes a key from this node.
+            if versions.is_incomplete
+                && installed.is_some_and(|installed| installed.decrypts_more_than(&content.summary))
+            {
+                return Err(CertificateProblem::Incomplete(name.clone()));
+            }
+            content.versions = Some(versions);
+        }
         if let Some(source) = &source.password {
             content.password = Some(password(source, values)?);
             if let PasswordSource::Key(key) = source {
@@ -121,27 +165,72 @@ impl CertificateContent {
         Ok(content)
     }
 
-    /// Checks a certificate with its private key.
+    /// What is wrong although the files can be made.
+    pub(crate) fn shortcoming(&self) -> Option<CertificateProblem> {
+        let is_incomplete = self.versions.as_ref()?.is_incomplete;
+        is_incomplete.then(|| CertificateProblem::Incomplete(self.name.clone()))
+    }
+
+    /// The files that depend on what the cluster has, not on the settings.
+    pub(crate) fn further_files(&self, source: &CertificateSource) -> Vec<FileSettings> {
+        let file = |output| FileSettings::of_certificate(output, source.key_mode);
+        let versions = self
+            .summary
+            .decrypts
+            .iter()
+            .enumerate()
+            .filter(|_| source.has_pem)
+            .map(|(place, fingerprint)| {
+                let mut file = file(CertificateOutput::Version(place));
+                file.path.push(format!("{fingerprint}.pem"));
+                file
+            });
+        versions
+            .chain(
+                self.revocations
+                    .as_ref()
+                    .map(|_| file(CertificateOutput::Revocations)),
+            )
+            .collect()
+    }
+
+    /// The versions that are not in use, with the secrets that hold their keys.
+    fn others(&self) -> impl Iterator<Item = &(String, KeyedCertificate)> {
+        let all = self.versions.iter().flat_map(|versions| &versions.others);
+        all.filter(|(_, one)| one.chain().info().fingerprint != self.summary.fingerprint)
+    }
+
+    /// Checks a certificate with its private key, and that it is valid at `now`.
     fn keyed(
         name: &CertificateName,
         pem: &[u8],
         private_key: &[u8],
-        now: SystemTime,
+        now: Option<SystemTime>,
     ) -> Result<Self, CertificateProblem> {
         let chain = CertificateChain::from_pem(pem).and_then(|chain| {
-            chain.check(now)?;
+            now.map(|now| chain.check(now)).transpose()?;
             Ok(chain)
         });
         let chain = chain.map_err(refused(name, CertificatePart::Certificate))?;
         let private_key = CertificateFile::read(private_key, None).and_then(|file| file.into_key());
         let keyed = private_key.and_then(|key| KeyedCertificate::new(chain, key));
         let keyed = keyed.map_err(refused(name, CertificatePart::Key))?;
+        let issuers = keyed.chain().certificates()[1..]
+            .iter()
+            .flat_map(|one| CertificateChain::new(vec![one.clone()], None));
+        let mut summary = CertificateSummary::of(keyed.chain().info());
+        summary.intermediates = issuers
+            .filter(|one| !one.is_self_signed())
+            .map(|one| one.info().fingerprint.clone())
+            .collect();
         Ok(Self {
             name: name.clone(),
-            summary: CertificateSummary::of(keyed.chain().info()),
+            summary,
             material: Material::Keyed(keyed),
             password: None,
             password_key: None,
+            versions: None,
+            revocations: None,
         })
     }
 
@@ -172,6 +261,8 @@ impl CertificateContent {
             material: Material::Trusted(all),
             password: None,
             password_key: None,
+            versions: None,
+            revocations: None,
         })
     }
 
@@ -183,15 +274,24 @@ impl CertificateContent {
     ) -> Result<Content, CertificateProblem> {
         let keyed = match &self.material {
             Material::Keyed(keyed) => keyed,
+            Material::Trusted(_) if output == CertificateOutput::Revocations => {
+                return Ok(public(self.revocations.clone().unwrap_or_default()));
+            }
             Material::Trusted(all) => {
                 return Ok(public(all.iter().map(CertificateChain::to_pem).collect()));
             }
+        };
+        let other = self.others().find(|(_, one)| {
+            matches!(output, CertificateOutput::Version(place) if self.summary.decrypts[place] == one.chain().info().fingerprint)
+        });
+        let (private_key, keyed) = match other {
+            Some((secret, other)) => (secret.clone(), other),
+            None => (self.name.key(CertificatePart::Key).to_string(), keyed),
         };
         // The service's certificate first.
         let pem = keyed.chain().to_pem();
         let end = pem.find(END).map_or(pem.len(), |at| at + END.len());
         let (leaf, chain) = pem.split_at(end);
-        let private_key = self.name.key(CertificatePart::Key).to_string();
         let key = match mode {
             SecretMode::Reveal => Zeroizing::new(keyed.key().to_pem().expose().clone()),
             SecretMode::Redact => Zeroizing::new((placeholder(&private_key) + "\n").into_bytes()),
@@ -204,11 +304,18 @@ impl CertificateContent {
         match output {
             CertificateOutput::Leaf => return Ok(public(leaf.to_owned())),
             CertificateOutput::Chain => return Ok(public(chain.to_owned())),
-            CertificateOutput::FullChain | CertificateOutput::Trust => return Ok(public(pem)),
+            CertificateOutput::FullChain
+            | CertificateOutput::Trust
+            | CertificateOutput::Revocations => return Ok(public(pem)),
             CertificateOutput::Key => {}
-            CertificateOutput::Combined => content.bytes = joined(&content.bytes, pem.as_bytes()),
+            CertificateOutput::Combined | CertificateOutput::Version(_) => {
+                content.bytes = joined(&content.bytes, pem.as_bytes())
+            }
             CertificateOutput::Keystore => {
                 content.secrets.extend(self.password_key.clone());
+                content
+                    .secrets
+                    .extend(self.others().map(|(secret, _)| secret.clone()));
                 match mode {
                     SecretMode::Reveal => {
                         let (bytes, source) = self.keystore(keyed)?;
@@ -233,13 +340,22 @@ impl CertificateContent {
             .as_ref()
             .map_or("", |password| password.as_str());
         let alias = self.name.as_str();
-        let bytes = keystore::write(keyed, alias, password);
+        let others: Vec<_> = self
+            .others()
+            .map(|(_, one)| (format!("{alias}-{}", one.chain().info().fingerprint), one))
+            .collect();
+        let entries: Vec<_> = [(alias, keyed)]
+            .into_iter()
+            .chain(others.iter().map(|(alias, one)| (alias.as_str(), *one)))
+            .collect();
+        let bytes = keystore::write_all(&entries, password, keystore::Encryption::Aes);
         let bytes = bytes.map_err(refused(&self.name, CertificatePart::Certificate))?;
         let mut source = blake3::Hasher::new();
         let certificates = keyed.chain().certificates().iter();
         let certificates = certificates.map(|certificate| certificate.as_ref());
-        let others = [alias.as_bytes(), password.as_bytes(), keyed.key().pkcs8()];
-        for part in others.into_iter().chain(certificates) {
+        let own = [alias.as_bytes(), password.as_bytes(), keyed.key().pkcs8()];
+        let others = others.iter().map(|(alias, _)| alias.as_bytes());
+        for part in own.into_iter().chain(certificates).chain(others) {
             source.update(&(part.len() as u64).to_le_bytes());
             source.update(part);
         }

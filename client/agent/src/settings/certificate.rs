@@ -60,6 +60,9 @@ pub(crate) struct CertificateSource {
     /// Whether only certificates are installed, and no private key.
     pub(crate) trust: bool,
     pub(crate) password: Option<PasswordSource>,
+    /// Whether private keys are installed as PEM.
+    pub(crate) has_pem: bool,
+    pub(crate) key_mode: Option<FileMode>,
     pub(crate) probe: Option<ProbeSettings>,
 }
 
@@ -96,12 +99,17 @@ pub(crate) enum CertificateOutput {
     Keystore,
     /// Certificates to trust, PEM.
     Trust,
+    /// The revocation lists of their CAs, PEM.
+    Revocations,
+    /// Like `Combined`, for one of the versions of an encryption certificate.
+    Version(usize),
 }
 
 impl CertificateSettings {
     pub(super) fn rebase(&mut self, folder: &Path) {
         self.folder = folder.join(&self.folder);
-        if let Some(file) = &mut self.password_file {
+        let ca_file = self.probe.as_mut().and_then(|probe| probe.ca_file.as_mut());
+        for file in self.password_file.iter_mut().chain(ca_file) {
             *file = folder.join(&file);
         }
     }
@@ -198,7 +206,8 @@ impl CertificateSettings {
                 files.flat_map(|files| files.outputs()).copied().collect()
             }
         };
-        // Exactly the keys that are needed: the agent must not open those of requests and older versions.
+        let has_pem = self.files() != [CertificateFiles::Pkcs12];
+        // Only the keys that are needed. The feed adds the other versions of an encryption certificate.
         let mut prefixes = vec![self.name.key(CertificatePart::Certificate).to_string()];
         if !self.trust {
             prefixes.push(self.name.key(CertificatePart::Key).to_string());
@@ -245,6 +254,8 @@ impl CertificateSettings {
                 name: self.name,
                 trust: self.trust,
                 password: self.password_file.map(PasswordSource::File).or(password),
+                has_pem,
+                key_mode,
                 probe: self.probe,
             }),
         }
@@ -297,16 +308,21 @@ impl CertificateOutput {
             Self::Combined => "combined.pem",
             Self::Keystore => "keystore.p12",
             Self::Trust => "ca.pem",
+            Self::Revocations => "crl.pem",
+            Self::Version(_) => "keys",
         }
     }
 
     fn has_key(self) -> bool {
-        matches!(self, Self::Key | Self::Combined | Self::Keystore)
+        matches!(
+            self,
+            Self::Key | Self::Combined | Self::Keystore | Self::Version(_)
+        )
     }
 }
 
 impl FileSettings {
-    fn of_certificate(output: CertificateOutput, key_mode: Option<FileMode>) -> Self {
+    pub(crate) fn of_certificate(output: CertificateOutput, key_mode: Option<FileMode>) -> Self {
         Self {
             path: output.path().into(),
             format: Some(FileFormat::Certificate(output)),

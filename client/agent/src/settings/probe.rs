@@ -1,6 +1,6 @@
 //! The service that must use an installed certificate.
 
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use rustls::pki_types::ServerName;
 use serde::Deserialize;
@@ -15,6 +15,8 @@ pub(crate) struct ProbeSettings {
     pub(crate) address: String,
     /// Name for which the service is asked. Default: the first DNS name of the certificate.
     pub(crate) server_name: Option<String>,
+    /// The CAs that clients of the service trust. Default: the chain is verified as far as the service sends it.
+    pub(crate) ca_file: Option<PathBuf>,
     /// Time for the service to use the certificate after the hook. Default: 30s.
     #[serde(default = "default_timeout")]
     pub(crate) timeout: DurationSetting,

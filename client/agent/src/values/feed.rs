@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use futures::future;
-use holdfast_client::{Entry, Mirror, MirrorChanges, Origin, Place, ReadError};
+use holdfast_client::{
+    Entry, Mirror, MirrorChanges, Origin, Place, ReadError,
+    certificates::{CertificateName, CertificatePart},
+};
 
-use super::{Item, MirrorPool, Values};
+use super::{Item, MirrorPool, Values, mirrors::SERVER_TIMEOUT};
+use crate::certificate::{OTHER_VERSIONS, is_for_encryption};
 
 /// The mirrors of a set's prefixes.
 pub(crate) struct Feed {
@@ -15,6 +19,10 @@ pub(crate) struct Feed {
     reveals: bool,
     /// Whether cached values of different revisions may be used together.
     mixes_cached: bool,
+    /// The number of mirrors that [`Feed::open`] has opened. The set is built also without the secrets of later ones.
+    required: usize,
+    /// Whether the role does not allow reading the settings of the certificate.
+    are_settings_denied: bool,
 }
 
 /// Why no values are available yet.
@@ -52,6 +60,8 @@ impl Feed {
         let changes = mirrors.iter().map(|(_, mirror)| mirror.changes());
         Ok(Self {
             changes: changes.collect(),
+            required: mirrors.len(),
+            are_settings_denied: false,
             mirrors,
             place,
             reveals,
@@ -67,6 +77,47 @@ impl Feed {
             mixes_cached: true,
             ..self
         }
+    }
+
+    /// Also follows the settings of a certificate and, if it is for encryption, its other versions. What cannot be opened
+    /// now is missing in the values, and tried again by the next call.
+    pub(crate) async fn follow_versions(&mut self, pool: &MirrorPool, name: &CertificateName) {
+        if self.are_settings_denied {
+            return;
+        }
+        let key = name.key(CertificatePart::Settings);
+        let settings = self.add(pool, &key.to_string()).await;
+        self.are_settings_denied = matches!(settings, Some(Err(ReadError::Denied { .. })));
+        let view = settings.and_then(Result::ok).map(|mirror| mirror.view());
+        let value = view
+            .as_ref()
+            .and_then(|view| view.get(key.as_bytes())?.value.as_ref());
+        if value.is_some_and(is_for_encryption) {
+            for folder in OTHER_VERSIONS {
+                self.add(pool, &format!("{}{folder}", name.prefix())).await;
+            }
+        }
+    }
+
+    /// `None` if there is neither a cached copy nor a server.
+    async fn add(&mut self, pool: &MirrorPool, prefix: &str) -> Option<Result<Mirror, ReadError>> {
+        if let Some((_, mirror)) = self.mirrors.iter().find(|(known, _)| known == prefix) {
+            return Some(Ok(mirror.clone()));
+        }
+        let opened = match self.is_offline() {
+            true => tokio::time::timeout(
+                SERVER_TIMEOUT,
+                pool.mirror_within(prefix, self.reveals, Duration::ZERO),
+            )
+            .await
+            .ok()?,
+            false => pool.mirror(prefix, self.reveals).await,
+        };
+        if let Ok(mirror) = &opened {
+            self.changes.push(mirror.changes());
+            self.mirrors.push((prefix.to_owned(), mirror.clone()));
+        }
+        Some(opened)
     }
 
     /// Waits for a change. Returns `false` if the mirrors have stopped.
@@ -163,11 +214,14 @@ impl Feed {
         }
         let is_confirmed = self.is_confirmed() && self.age() < CONFIRMATION_MAX_AGE;
         let mut values = Values::new(self.place.clone(), revision, is_confirmed);
-        for ((prefix, mirror), view) in self.mirrors.iter().zip(&views) {
+        for (place, ((prefix, mirror), view)) in self.mirrors.iter().zip(&views).enumerate() {
             // The prefix may be a whole key, but overrides belong to a name.
             let folder = &prefix[..prefix.rfind('/').map_or(0, |slash| slash + 1)];
             let (chosen, invalid) = self.place.choose_valid(folder, view);
-            values.add(folder, chosen, |entry| self.secret(mirror, entry))?;
+            values.add(folder, chosen, |entry| match self.secret(mirror, entry) {
+                Err(_) if place >= self.required && mirror.problem().is_some() => Ok(Item::Sealed),
+                item => item,
+            })?;
             values.invalid.extend(invalid);
             values.prefixes.push(prefix.clone());
         }

@@ -69,12 +69,22 @@ impl MirrorPool {
     /// from a server or, if none responds quickly, from the cache. Fails if neither works; the next call tries
     /// again. Values that the cluster denies to this agent are not served from the cache.
     pub(crate) async fn mirror(&self, prefix: &str, reveals: bool) -> Result<Mirror, ReadError> {
+        self.mirror_within(prefix, reveals, SERVER_TIMEOUT).await
+    }
+
+    /// The same, with the time that a server has before the cache is used.
+    pub(super) async fn mirror_within(
+        &self,
+        prefix: &str,
+        reveals: bool,
+        wait: Duration,
+    ) -> Result<Mirror, ReadError> {
         let key = MirrorKey {
             prefix: prefix.to_owned(),
             reveals,
         };
         let cell = Arc::clone(self.mirrors.lock().entry(key.clone()).or_default());
-        let opened = cell.get_or_try_init(|| self.open(&key)).await?;
+        let opened = cell.get_or_try_init(|| self.open(&key, wait)).await?;
         Ok(opened.mirror().clone())
     }
 
@@ -124,13 +134,11 @@ impl MirrorPool {
         self.mirrors.lock().values().cloned().collect()
     }
 
-    async fn open(&self, key: &MirrorKey) -> Result<PooledMirror, ReadError> {
+    async fn open(&self, key: &MirrorKey, wait: Duration) -> Result<PooledMirror, ReadError> {
         let Some(state) = &self.state else {
             return self.open_in_memory(key).await;
         };
-        let start = StartPolicy::ServerThenCache {
-            wait: SERVER_TIMEOUT,
-        };
+        let start = StartPolicy::ServerThenCache { wait };
         let opened = match self.open_persistent(key, state, start).await {
             // Without a cached copy, wait as long as a large transfer takes.
             Err(
@@ -200,4 +208,4 @@ impl PooledMirror {
 /// Reason in the audit log.
 const REASON: &str = "kvagent provides it to services of this node";
 /// How long to wait for a server before using the cache.
-const SERVER_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const SERVER_TIMEOUT: Duration = Duration::from_secs(3);

@@ -86,3 +86,47 @@ async fn another_certificate_or_no_service_is_reported_after_the_timeout() {
     let error = error.unwrap_err().to_string();
     assert!(error.contains("no TLS handshake with"), "{error}");
 }
+
+#[tokio::test]
+async fn a_certificate_that_clients_would_refuse_is_reported() {
+    let server = serve(&SHOP, false).await;
+    let folder = tempfile::tempdir().unwrap();
+    let trusting = |name: &str, pem: &str| {
+        let file = folder.path().join(name);
+        std::fs::write(&file, pem).unwrap();
+        format!("ca_file = {file:?}")
+    };
+    let verdict = async |more: &str, installed: CertificateSummary| {
+        let served = until_served(&probe(server.address, more), &installed).await;
+        served
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default()
+    };
+    assert_eq!(
+        verdict(&trusting("own", SHOP.pem), SHOP.summary()).await,
+        ""
+    );
+    let leaf = OTHER
+        .pem
+        .split_inclusive("-----END CERTIFICATE-----\n")
+        .next()
+        .unwrap();
+    assert!(
+        verdict(&trusting("other", leaf), SHOP.summary())
+            .await
+            .contains("no CA in")
+    );
+    assert!(
+        verdict("server_name = 'bank.example'", SHOP.summary())
+            .await
+            .contains("not valid for bank.example")
+    );
+    let mut with_intermediate = SHOP.summary();
+    with_intermediate.intermediates.push("ab".to_owned());
+    assert!(
+        verdict("", with_intermediate)
+            .await
+            .contains("fullchain.pem")
+    );
+}

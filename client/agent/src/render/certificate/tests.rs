@@ -9,7 +9,7 @@ fn name() -> CertificateName {
 
 fn read(certificate: &str, key: &str) -> Result<CertificateContent, String> {
     let (certificate, key) = (certificate.as_bytes(), key.as_bytes());
-    CertificateContent::keyed(&name(), certificate, key, SystemTime::now())
+    CertificateContent::keyed(&name(), certificate, key, Some(SystemTime::now()))
         .map_err(|error| error.to_string())
 }
 

@@ -1,0 +1,62 @@
+//! The versions of an encryption certificate besides the one in use.
+
+use holdfast_client::certificates::{CertificateName, CertificatePart, KeyedCertificate};
+
+use super::{bytes, item};
+use crate::{
+    certificate::{CertificateSummary, OTHER_VERSIONS, is_for_encryption},
+    values::{Item, Values},
+};
+
+/// The previous versions, then the next one.
+#[derive(Default)]
+pub(super) struct Versions {
+    /// Each with the secret that holds its private key.
+    pub(super) others: Vec<(String, KeyedCertificate)>,
+    /// Whether the last of them is not in use yet.
+    pub(super) has_next: bool,
+    /// Whether the cluster may have more, which the agent cannot read.
+    pub(super) is_incomplete: bool,
+}
+
+impl Versions {
+    /// `None` if the certificate is not for encryption.
+    pub(super) fn read(
+        name: &CertificateName,
+        values: &Values,
+        installed: Option<&CertificateSummary>,
+    ) -> Option<Self> {
+        let is_encryption = match values.plain(&name.key(CertificatePart::Settings).to_string()) {
+            Ok(settings) => settings.is_some_and(is_for_encryption),
+            Err(_) => installed.is_some_and(|installed| !installed.decrypts.is_empty()),
+        };
+        let mut versions = is_encryption.then(Self::default)?;
+        for folder in OTHER_VERSIONS {
+            let prefix = format!("{}{folder}", name.prefix());
+            let Ok(keys) = values.under(&prefix) else {
+                versions.is_incomplete = true;
+                continue;
+            };
+            for (rest, key) in keys {
+                let certificate = rest
+                    .strip_suffix("key")
+                    .and_then(|version| item(values, &format!("{prefix}{version}certificate")));
+                let Some(Item::Plaintext(certificate)) = certificate else {
+                    continue;
+                };
+                let pair = match (certificate.value.as_ref().and_then(bytes), key) {
+                    (Some(pem), Item::Revealed(key)) => {
+                        KeyedCertificate::from_pem(pem, key.secret().expose()).ok()
+                    }
+                    _ => None,
+                };
+                versions.is_incomplete |= pair.is_none();
+                versions.has_next = pair.is_some() && rest == "key";
+                versions
+                    .others
+                    .extend(pair.map(|pair| (format!("{prefix}{rest}"), pair)));
+            }
+        }
+        Some(versions)
+    }
+}

@@ -1,0 +1,152 @@
+//! An agent installs every version of an encryption certificate before data is encrypted for it.
+
+use std::{fs, process::Command};
+
+use holdfast_client::{Client, certificates::StoredCertificate};
+use holdfast_tests::harness::{Agent, cluster::succeed, wait};
+
+use super::{agent, cluster, kvctl, page};
+use crate::{TIMEOUT, until};
+
+const SETTINGS: &str = r#"
+[http]
+listen = "LISTEN"
+[[certificate]]
+name = "data"
+folder = "data"
+files = ["pem", "pkcs12"]
+password_key = "keystore/password"
+settle = "10ms"
+"#;
+
+const ISSUE: &str = "certificate issue data --purpose encryption --algorithm p256";
+
+async fn stored(client: &Client) -> StoredCertificate {
+    client
+        .certificates()
+        .get(&"data".parse().unwrap())
+        .await
+        .unwrap()
+        .unwrap()
+}
+
+async fn until_reported(client: &Client) {
+    let reported = wait::until("the report", TIMEOUT, || async {
+        let fleet = client.fleet().list("certificates/data/").await.ok()?;
+        fleet
+            .entries
+            .iter()
+            .flat_map(|entry| &entry.report.items)
+            .any(|item| item.name == "decrypts")
+            .then_some(())
+    });
+    reported.await.unwrap();
+}
+
+async fn until_active(client: &Client) {
+    let active = wait::until("the activation", TIMEOUT, || async {
+        stored(client).await.next.is_none().then_some(())
+    });
+    active.await.unwrap();
+}
+
+/// Encrypts for the version in use. Returns the file that decrypts it.
+async fn encrypt(client: &Client, agent: &Agent, text: &str) -> String {
+    let encryptor = client
+        .certificates()
+        .encryptor(&"data".parse().unwrap())
+        .await
+        .unwrap();
+    fs::write(agent.join(text), encryptor.seal(text.as_bytes()).unwrap()).unwrap();
+    format!(
+        "data/current/keys/{}.pem",
+        encryptor.chain().info().fingerprint
+    )
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl and keytool"]
+async fn programs_decrypt_data_of_every_version_also_without_servers() {
+    let (mut cluster, client) = cluster().await;
+    kvctl(&cluster, ISSUE).await;
+    let (mut agent, _) = agent(&cluster, SETTINGS);
+    agent.start().unwrap();
+    until_reported(&client).await;
+    let first = encrypt(&client, &agent, "first").await;
+
+    agent.kill();
+    kvctl(&cluster, "certificate renew data").await;
+    assert!(
+        stored(&client).await.next.is_some(),
+        "it waits for the agent"
+    );
+    agent.start().unwrap();
+    until_active(&client).await;
+    let second = encrypt(&client, &agent, "second").await;
+    let pem = stored(&client).await.pem.unwrap();
+    until("the new version", || {
+        agent.read("data/current/certificate.pem") == pem
+    })
+    .await;
+    agent.process().signal(rustix::process::Signal::TERM);
+    agent.process().wait(TIMEOUT).unwrap();
+
+    cluster.kill_all();
+    fs::remove_dir_all(agent.join("data")).unwrap();
+    agent.start().unwrap();
+    until("the files from the cache", || agent.join(&second).exists()).await;
+    let run = |line: &str| {
+        let (program, arguments) = line.split_once(' ').unwrap();
+        succeed(
+            Command::new(program)
+                .args(arguments.split(' '))
+                .current_dir(agent.join("")),
+        )
+        .unwrap()
+    };
+    for (text, key) in [("first", &first), ("second", &second)] {
+        assert_eq!(
+            run(&format!(
+                "openssl cms -decrypt -binary -inform DER -in {text} -recip {key}"
+            )),
+            text
+        );
+    }
+    let listed = run("keytool -list -storepass changeit -keystore data/current/keystore.p12");
+    assert_eq!(listed.matches("PrivateKeyEntry").count(), 2, "{listed}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_that_may_not_read_the_next_key_delays_it_and_names_the_rule() {
+    let (cluster, client) = cluster().await;
+    kvctl(&cluster, ISSUE).await;
+    let role = "role set node --allow read:certificates/data/ --allow read,reveal:keystore/ --allow reveal:certificates/data/";
+    kvctl(&cluster, &format!("{role}key")).await;
+    let folder = cluster.folder().join("node");
+    kvctl(
+        &cluster,
+        &format!("identity issue node --role node --out {}", folder.display()),
+    )
+    .await;
+    let (mut agent, listen) = agent(&cluster, SETTINGS);
+    agent
+        .set(
+            &folder.join("node.toml"),
+            &SETTINGS.replace("LISTEN", &listen),
+        )
+        .unwrap();
+    agent.start().unwrap();
+    until_reported(&client).await;
+    kvctl(&cluster, "certificate renew data").await;
+    page(&listen, "/healthz", &["read,reveal:certificates/data/"]).await;
+    assert!(stored(&client).await.next.is_some());
+
+    kvctl(&cluster, role).await;
+    until_active(&client).await;
+    assert_eq!(
+        fs::read_dir(agent.join("data/current/keys"))
+            .unwrap()
+            .count(),
+        2
+    );
+}
