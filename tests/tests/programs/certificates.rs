@@ -2,8 +2,14 @@
 
 mod access;
 mod acme;
+mod authority;
+mod differential;
+mod dotnet;
 mod encryption;
+mod files;
+mod keys;
 mod leaks;
+mod model;
 mod renewal;
 mod year;
 
@@ -16,14 +22,17 @@ use std::{
 
 use holdfast_tests::{
     harness::{
-        Cluster, ClusterOptions,
-        program::{ProgramOutput, kvctl, kvctl_json},
+        Cluster, ClusterOptions, binaries,
+        program::{self, ProgramOutput, kvctl, kvctl_json},
+        wait,
     },
     recovery,
 };
 use serde_json::Value as Json;
 
 const TIMEOUT: Duration = Duration::from_secs(40);
+/// The extensions of a CA.
+const CA: &str = "basicConstraints=critical,CA:TRUE";
 
 /// A cluster that accepts secrets, and a folder for files.
 struct Subject {
@@ -61,11 +70,98 @@ impl Subject {
     #[track_caller]
     fn openssl(&self, arguments: &str) -> String {
         let mut command = Command::new("openssl");
-        command.args(arguments.split(' ')).current_dir(&self.files);
+        command
+            .args(
+                arguments
+                    .split(' ')
+                    .map(|argument| argument.replace('~', " ")),
+            )
+            .current_dir(&self.files);
         let output = command.output().expect("openssl is installed");
         let said = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "openssl {arguments}: {said}");
         String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Runs `kvctl` in the folder of the files. Spaces separate the arguments, and `~` is a space within one.
+    async fn run(&self, line: &str) -> ProgramOutput {
+        let mut command = tokio::process::Command::new(binaries::kvctl());
+        command
+            .env("HOLDFAST_CONTEXT", &self.context)
+            .current_dir(&self.files);
+        program::run(command.args(line.split(' ').map(|argument| argument.replace('~', " ")))).await
+    }
+
+    async fn ok(&self, line: &str) -> String {
+        eprintln!("kvctl {line}");
+        self.run(line).await.success()
+    }
+
+    /// Runs a command that must succeed with a warning.
+    async fn warns(&self, line: &str, words: &[&str]) {
+        self.run(line)
+            .await
+            .fails(0, &[&["warning"], words].concat());
+    }
+
+    /// Runs a command, and writes its output to a file.
+    async fn save(&self, line: &str, file: &str) {
+        self.write(file, self.ok(line).await);
+    }
+
+    fn write(&self, file: &str, content: impl AsRef<[u8]>) {
+        fs::write(self.files.join(file), content).unwrap();
+    }
+
+    fn read(&self, file: &str) -> Vec<u8> {
+        fs::read(self.files.join(file)).unwrap()
+    }
+
+    async fn sha256(&self, name: &str) -> String {
+        self.show(name).await["certificate"]["sha256"]
+            .as_str()
+            .unwrap()
+            .to_owned()
+    }
+
+    /// Creates `NAME.crt` for `NAME.key`, which is generated if it is missing. An issuer of the same name is itself.
+    /// Semicolons with a space separate the extensions.
+    fn create(&self, name: &str, subject: &str, issuer: &str, days: u32, extensions: &str) {
+        if !self.files.join(format!("{name}.key")).exists() {
+            self.openssl(&format!(
+                "ecparam -name prime256v1 -genkey -noout -out {name}.key"
+            ));
+        }
+        self.openssl(&format!(
+            "req -new -key {name}.key -subj {subject} -out {name}.csr"
+        ));
+        self.write("extensions", extensions.replace("; ", "\n"));
+        let signer = match issuer == name {
+            true => format!("-key {name}.key"),
+            false => format!("-CA {issuer}.crt -CAkey {issuer}.key"),
+        };
+        self.openssl(&format!(
+            "x509 -req -in {name}.csr {signer} -days {days} -extfile extensions -out {name}.crt"
+        ));
+    }
+
+    /// Lets `root` answer the signing request `NAME.csr` with `NAME.crt`.
+    fn answer(&self, name: &str) {
+        self.openssl(&format!("x509 -req -in {name}.csr -CA root.crt -CAkey root.key -days 90 -copy_extensions copy -out {name}.crt"));
+    }
+
+    /// Waits for a finding, and returns it as text.
+    async fn finding(&self, id: &str, subject: &str) -> String {
+        let found = wait::until(format!("{id} of {subject}"), TIMEOUT, || async {
+            let status: Json =
+                serde_json::from_str(&self.run("-o json status").await.stdout).ok()?;
+            let mut all = status["findings"].as_array()?.iter();
+            Some(
+                all.find(|finding| finding["id"] == id && finding["subject"] == subject)?
+                    .to_string(),
+            )
+        });
+        found.await.unwrap()
     }
 
     fn path(&self, file: &str) -> String {
@@ -326,13 +422,14 @@ async fn answer_to_a_signing_request_completes_it() {
         kvctl(&subject.context, &request).await.success(),
         "first.crt",
     );
+    subject.ok("certificate cancel shop").await;
     sign(
         kvctl(&subject.context, &request).await.success(),
         "second.crt",
     );
     let (first, second) = (subject.path("first.crt"), subject.path("second.crt"));
     let outdated = subject.import("shop", &["--file", &first]).await;
-    outdated.fails(1, &["has been replaced"]);
+    outdated.fails(1, &["was cancelled"]);
     subject.import("shop", &["--file", &second]).await.success();
     let shown = subject.show("shop").await;
     assert_eq!(shown["source"], "request");
