@@ -88,6 +88,11 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     // First in the list, because a long list of files is truncated.
     report.items.insert(0, rollout_item());
     if let Some(health) = &status.health {
+        if matches!(health, ServiceHealth::WasUnhealthy(_)) {
+            report
+                .items
+                .insert(0, health_item(&ServiceHealth::Unchecked));
+        }
         report.items.insert(0, health_item(health));
     }
     let (result, failed) = match &status.hook {
@@ -127,9 +132,14 @@ fn health_item(health: &ServiceHealth) -> ReportItem {
         result: match health {
             ServiceHealth::Unchecked => UNCHECKED.to_owned(),
             ServiceHealth::Healthy => "healthy".to_owned(),
-            ServiceHealth::Unhealthy(why) => format!("unhealthy: {why}"),
+            ServiceHealth::Unhealthy(why) | ServiceHealth::WasUnhealthy(why) => {
+                format!("unhealthy: {why}")
+            }
         },
-        failed: matches!(health, ServiceHealth::Unhealthy(_)),
+        failed: matches!(
+            health,
+            ServiceHealth::Unhealthy(_) | ServiceHealth::WasUnhealthy(_)
+        ),
         ..ReportItem::default()
     }
 }

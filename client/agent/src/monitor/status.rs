@@ -54,6 +54,18 @@ pub(crate) enum ServiceHealth {
     Unchecked,
     Healthy,
     Unhealthy(String),
+    /// Like `Unchecked`, and the last check before has failed.
+    WasUnhealthy(String),
+}
+
+impl ServiceHealth {
+    /// What is known after the service has got other files.
+    fn outdated(self) -> Self {
+        match self {
+            Self::Unchecked | Self::Healthy => Self::Unchecked,
+            Self::Unhealthy(why) | Self::WasUnhealthy(why) => Self::WasUnhealthy(why),
+        }
+    }
 }
 
 impl SetStatus {
@@ -123,9 +135,10 @@ impl Statuses {
                 return false;
             };
             let is_current = status.generation() == *checked && status.hook != HookStatus::Pending;
-            let health = match health {
-                ServiceHealth::Healthy if !is_current => ServiceHealth::Unchecked,
-                health => health,
+            let health = if is_current {
+                health
+            } else {
+                health.outdated()
             };
             let has_changed = status.health.as_ref() != Some(&health);
             status.health = Some(health);
@@ -136,12 +149,12 @@ impl Statuses {
     /// Updates the status of a set except for its health, and notifies subscribers if it has changed.
     pub(crate) fn publish(&self, set: &str, mut status: SetStatus) {
         self.0.send_if_modified(|sets| {
-            status.health = sets.get(set).and_then(|known| match &known.health {
-                Some(ServiceHealth::Healthy) if known.generation() != status.generation() => {
-                    Some(ServiceHealth::Unchecked)
-                }
-                health => health.clone(),
-            });
+            status.health =
+                sets.get(set)
+                    .and_then(|known| match known.generation() == status.generation() {
+                        true => known.health.clone(),
+                        false => known.health.clone().map(ServiceHealth::outdated),
+                    });
             let has_changed = sets.get(set) != Some(&status);
             if has_changed {
                 sets.insert(set.to_owned(), status);

@@ -269,9 +269,9 @@ impl<T> Config<T> {
     pub fn report_health<E: fmt::Display>(&self, health: Result<(), E>) {
         let result = health.map_err(|why| why.to_string());
         self.shared.health.send_if_modified(|health| {
-            let before = health.item();
+            let before = health.items();
             health.record(result);
-            health.item() != before
+            health.items() != before
         });
     }
 

@@ -96,11 +96,13 @@ impl Instance {
             return Self::Pending(report.detail().to_owned());
         }
         let mut items = report.items().iter();
-        match items.clone().find(|item| item.failed) {
+        let is_unchecked = items
+            .clone()
+            .any(|item| item.name == HEALTH_ITEM && item.result == UNCHECKED);
+        // A failed check beside that mark was of earlier values.
+        match items.find(|item| item.failed && !(is_unchecked && item.name == HEALTH_ITEM)) {
             Some(item) => Self::Fails(format!("{}: {}", item.name, item.result)),
-            None if items.any(|item| item.name == HEALTH_ITEM && item.result == UNCHECKED) => {
-                Self::Unchecked
-            }
+            None if is_unchecked => Self::Unchecked,
             None => Self::Works,
         }
     }

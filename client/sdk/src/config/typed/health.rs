@@ -15,10 +15,13 @@ pub(super) struct Health {
     is_regular: bool,
     /// Results that are still missing for the values of a rollout.
     missing: u32,
+    /// Whether the service has been unhealthy since before these values.
+    was_unhealthy: bool,
 }
 
 impl Health {
     pub(super) fn record(&mut self, result: Result<(), String>) {
+        self.was_unhealthy &= result.is_err();
         self.latest = Some(result);
         self.results = self.results.saturating_add(1);
         self.is_regular |= self.results > 1;
@@ -30,21 +33,27 @@ impl Health {
         self.results = 0;
         if by_rollout && self.latest.is_some() {
             self.missing = if self.is_regular { 2 } else { 1 };
+            self.was_unhealthy = matches!(self.latest, Some(Err(_)));
         }
     }
 
-    pub(super) fn item(&self) -> Option<ReportItem> {
-        let latest = self.latest.as_ref()?;
-        Some(ReportItem {
+    /// An earlier failure is still reported, together with the mark that makes a rollout wait.
+    pub(super) fn items(&self) -> Vec<ReportItem> {
+        let item = |result: String, failed| ReportItem {
             name: HEALTH_ITEM.to_owned(),
-            result: match latest {
-                Ok(()) if self.missing > 0 => UNCHECKED.to_owned(),
-                Ok(()) => "healthy".to_owned(),
-                Err(why) => format!("unhealthy: {why}"),
-            },
-            failed: latest.is_err(),
+            result,
+            failed,
             ..ReportItem::default()
-        })
+        };
+        let is_unchecked = self.missing > 0 && (self.was_unhealthy || self.latest == Some(Ok(())));
+        let latest = self.latest.as_ref().and_then(|latest| match latest {
+            Ok(()) => (!is_unchecked).then(|| item("healthy".to_owned(), false)),
+            Err(why) => Some(item(format!("unhealthy: {why}"), true)),
+        });
+        latest
+            .into_iter()
+            .chain(is_unchecked.then(|| item(UNCHECKED.to_owned(), false)))
+            .collect()
     }
 }
 
@@ -53,16 +62,33 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_failure_from_before_a_rollout_does_not_count_but_a_new_one_does() {
+        for (earlier, is_unchecked) in [(Err("old".to_owned()), true), (Ok(()), false)] {
+            let mut health = Health::default();
+            (0..2).for_each(|_| health.record(earlier.clone()));
+            health.values_changed(true);
+            health.record(Err("why".to_owned()));
+            assert!(health.items().iter().any(|item| item.failed));
+            assert_eq!(
+                health.items().iter().any(|item| item.result == UNCHECKED),
+                is_unchecked
+            );
+            health.record(Err("why".to_owned()));
+            assert!(health.items().iter().all(|item| item.failed));
+        }
+    }
+
+    #[test]
     fn a_check_that_may_have_begun_before_a_rollout_does_not_count() {
         for (earlier, needed) in [(1, 1), (2, 2)] {
             let mut health = Health::default();
             (0..earlier).for_each(|_| health.record(Ok(())));
             health.values_changed(true);
             for _ in 0..needed {
-                assert_eq!(health.item().unwrap().result, UNCHECKED);
+                assert_eq!(health.items().last().unwrap().result, UNCHECKED);
                 health.record(Ok(()));
             }
-            assert_eq!(health.item().unwrap().result, "healthy");
+            assert_eq!(health.items().last().unwrap().result, "healthy");
         }
     }
 }

@@ -107,7 +107,7 @@ impl<T> StatusReporter<T> {
             name: key.clone(),
             ..ReportItem::default()
         });
-        let health = self.shared.health.borrow().item();
+        let health = self.shared.health.borrow().items();
         let rollouts = ReportItem {
             name: Rollout::ITEM.to_owned(),
             ..ReportItem::default()
