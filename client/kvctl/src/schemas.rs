@@ -34,6 +34,30 @@ impl Schemas {
         Self::read(client, near).await.unwrap_or(Self(Vec::new()))
     }
 
+    /// Leaves out those that the cluster does not enforce, with a warning.
+    pub(crate) async fn in_force(mut self, client: &Client, output: &Output) -> Self {
+        let findings = client
+            .cluster()
+            .health()
+            .await
+            .map(|health| health.findings)
+            .unwrap_or_default();
+        self.0.retain(|checker| {
+            let key = checker
+                .schema()
+                .key()
+                .map(|key| key.to_string())
+                .unwrap_or_default();
+            let invalid = findings
+                .iter()
+                .find(|finding| finding.id == "record-invalid" && finding.subject == key);
+            invalid
+                .inspect(|finding| output.warn(&finding.description))
+                .is_none()
+        });
+        self
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &SchemaChecker> {
         self.0.iter()
     }

@@ -78,6 +78,17 @@ pub(super) fn kind(root: &Json, field: &str) -> Option<ValueKind> {
     })
 }
 
+fn type_of(value: &Json) -> &'static str {
+    match value {
+        Json::Null => "null",
+        Json::Bool(_) => "boolean",
+        Json::Number(number) if number.is_f64() => "number",
+        Json::Number(_) => "integer",
+        Json::String(_) => "string",
+        Json::Array(_) | Json::Object(_) => "object",
+    }
+}
+
 /// The one type besides null, with the schema that names it.
 fn only_type<'s>(root: &'s Json, schema: &'s Json, depth: usize) -> Option<(&'s str, &'s Json)> {
     let schema = resolve(root, schema);
@@ -87,6 +98,14 @@ fn only_type<'s>(root: &'s Json, schema: &'s Json, depth: usize) -> Option<(&'s 
             .iter()
             .filter_map(|kind| Some((kind.as_str()?, schema)))
             .collect(),
+        _ if schema.get("const").is_some() || schema["enum"].is_array() => {
+            let values = schema["enum"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .chain(schema.get("const"));
+            values.map(|value| (type_of(value), schema)).collect()
+        }
         _ => {
             let others = alternatives(schema).filter(|other| other["type"] != "null");
             others

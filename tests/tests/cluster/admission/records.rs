@@ -80,6 +80,13 @@ async fn a_schema_acts_only_within_the_prefix_of_its_key() {
 
     admin.ok("identity revoke sam --yes").await;
     admin.finding("record-invalid", "schemas/shop/web/1").await;
+    let values = file(&cluster, "values.toml", "a = 1");
+    admin
+        .refused(
+            &format!("schema check {values} --prefix shop"),
+            "no schema applies",
+        )
+        .await;
     admin.ok("put shop/a 1").await;
 
     // Records are no part of a configuration.
@@ -108,7 +115,7 @@ async fn a_schema_without_effect_replaces_no_other() {
 async fn schemas_give_types_and_are_checked_in_every_preview() {
     let (cluster, admin) = start(1).await;
     admin.ok("put app/t 900 --type integer").await;
-    let schema = r#"{"required":["t"],"properties":{"t":{"type":"integer","maximum":600},
+    let schema = r#"{"required":["t"],"properties":{"t":{"type":"integer","maximum":600},"level":{"enum":[1,2]},
         "db":{"anyOf":[{"type":"object","properties":{"pool":{"type":"integer","format":"uint8"}}},{"type":"null"}]}}}"#;
     let published = admin
         .run(&format!(
@@ -127,6 +134,8 @@ async fn schemas_give_types_and_are_checked_in_every_preview() {
     admin.refused("lock app/t -- true", "no key below t").await;
     admin.ok("lock app/other -- true").await;
     admin.ok("put app/db/pool 8").await;
+    admin.ok("put app/level 2").await;
+    assert_eq!(admin.json("get app/level").await["type"], "integer");
     assert_eq!(admin.json("get app/db/pool").await["type"], "integer");
     admin.refused("put app/db/pool 256", "from 0 to 255").await;
     let big = file(&cluster, "big.toml", "t = 900");

@@ -39,6 +39,17 @@ async fn ordinary_commands_end_a_rollout_or_leave_it_whole() {
         );
     }
     assert_eq!(sam.ok("list app --keys").await, "app/mode");
+    // An instance brings its node and roles, and no role selects the new values.
+    admin.ok("put app/mode@role:web own").await;
+    for (options, value) in [("--instance w1/kvagent", "own"), ("--role rollout", "old")] {
+        let explained = sam.json(&format!("explain app/mode {options}")).await;
+        let mut layers = explained["layers"].as_array().unwrap().iter();
+        assert_eq!(
+            layers.find(|layer| layer["counts"] == true).unwrap()["value"],
+            value
+        );
+    }
+    admin.ok("delete app/mode@role:web").await;
     admin
         .refused("put app/mode@role:rollout other", "reserved")
         .await;
@@ -105,6 +116,14 @@ async fn a_step_waits_for_a_health_check_that_began_with_the_new_values() {
         )
         .await;
     assert_eq!(admin.ok("get app/mode").await, "old");
+
+    // The agent's last check was still that of the bad value.
+    let good = file(&cluster, "good.toml", "mode = 'good'");
+    admin
+        .ok(&format!(
+            "rollout start app/ --file {good} --wait 1ms --follow"
+        ))
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

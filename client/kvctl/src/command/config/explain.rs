@@ -33,14 +33,23 @@ pub(crate) struct Explain {
     #[arg(long, value_name = "NAME")]
     role: Vec<String>,
 
-    /// Instance of the service, as `kvctl fleet` names it, for rollouts [default: any on the node]
+    /// Instance of the service, as `kvctl fleet` names it, with its node and roles [default: any on the node]
     #[arg(long, value_name = "NAME")]
     instance: Option<String>,
 }
 
 impl Explain {
-    pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
+    pub(crate) async fn run(mut self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
+        if let Some(instance) = &self.instance {
+            let mut reports = reports(&client, &self.key).await.into_iter();
+            if let Some(entry) = reports.find(|entry| entry.instance == *instance) {
+                self.node = self.node.or(entry.report.node);
+                if self.role.is_empty() {
+                    self.role = entry.report.roles;
+                }
+            }
+        }
         let mut place = Place::default();
         for role in &self.role {
             place = place.role(role);

@@ -29,10 +29,12 @@ pub struct Chosen {
 }
 
 impl Place {
-    /// Adds a role. A later one has priority over earlier ones.
+    /// Adds a role. A later one has priority over earlier ones. The reserved role `rollout` is ignored.
     #[must_use]
     pub fn role(mut self, name: impl Into<String>) -> Self {
-        self.selector.roles.push(name.into());
+        self.selector
+            .roles
+            .extend(Some(name.into()).filter(|name| name != holdfast_model::rollout::ROLE));
         self
     }
 

@@ -82,7 +82,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Adds a role of this service or node: keys with `@role:NAME` apply to it. A later role has
     /// priority over earlier ones.
     pub fn role(mut self, name: impl Into<String>) -> Self {
-        self.place.selector.roles.push(name.into());
+        self.place = self.place.role(name);
         self
     }
 

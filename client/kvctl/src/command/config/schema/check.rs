@@ -49,7 +49,10 @@ impl Check {
             keys.push(key.clone());
             entries.insert(key, parameter.value);
         }
-        let schemas = Schemas::read(&client, &prefix).await?;
+        let schemas = Schemas::read(&client, &prefix)
+            .await?
+            .in_force(&client, &session.output)
+            .await;
         schemas.warn_about_unknown(&session.output, &keys);
         let mut problems = Vec::new();
         let mut services = 0;

@@ -24,6 +24,7 @@ impl Show {
     pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
         let schemas = Schemas::read(&client, self.prefix.beginning()).await?;
+        let schemas = schemas.in_force(&client, &session.output).await;
         let chosen = schemas
             .iter()
             .filter(|one| one.schema().prefix.starts_with(self.prefix.beginning()));
