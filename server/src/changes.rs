@@ -21,11 +21,12 @@ pub(crate) fn findings(context: &NodeContext, state: &State, now: Timestamp) -> 
     let mut findings = schemas::findings(context);
     findings.extend(rollouts::findings(state, now));
     findings.extend(proposals::findings(state, now));
+    findings.extend(crate::alerts::rules::findings(&context.keys, state));
     findings
 }
 
 /// The finding for a record that an earlier release has stored, or whose author has lost a right.
-fn invalid_record(key: &Key, why: &Violation) -> Finding {
+pub(crate) fn invalid_record(key: &Key, why: &Violation) -> Finding {
     let description = format!("the record {key} has no effect: {why}");
     let solution = format!("kvctl delete {}", quoted(&key.to_string()));
     let finding = Finding::new(

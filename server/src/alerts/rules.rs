@@ -1,8 +1,9 @@
 //! Refuses writes of invalid receivers, rules and silences. Only nodes write ledgers.
 
 use holdfast_client::{AlertError, ReceiverName};
+use holdfast_core::State;
 use holdfast_model::record::{ALERTS, Record, Violation, require};
-use holdfast_proto::Key;
+use holdfast_proto::{Key, KeyRange};
 
 use super::stored;
 use crate::{
@@ -11,6 +12,9 @@ use crate::{
         review::{Review, broken},
     },
     certificates::stored::secret,
+    changes::invalid_record,
+    context::findings::Finding,
+    keyring::Keys,
 };
 
 pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
@@ -20,20 +24,33 @@ pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
     written.try_for_each(|key| {
         // A node that cannot decrypt yet asks to try again.
         secret(review.keys, review.after, key)?;
-        check(review, key).map_err(broken(key))
+        let is_node = matches!(review.actor, Actor::Node(_));
+        check(review.keys, review.after, key, is_node).map_err(broken(key))
     })
 }
 
-fn check(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
-    let state = review.after;
+/// What an earlier release has stored.
+pub(crate) fn findings(keys: &Keys, state: &State) -> Vec<Finding> {
+    let all = state
+        .range(&KeyRange::prefix(ALERTS))
+        .filter(|(key, _)| secret(keys, state, key).is_ok());
+    let invalid = all.filter_map(|(key, entry)| {
+        let why = check(keys, state, key, entry.meta.author.starts_with("node/")).err()?;
+        Some(invalid_record(key, &why))
+    });
+    invalid.collect()
+}
+
+fn check(keys: &Keys, state: &State, key: &Key, is_node: bool) -> Result<(), Violation> {
     let path = key
         .as_str()
         .and_then(|key| key.strip_prefix(ALERTS)?.split_once('/'));
-    let (folder, name) = path.unwrap_or_default();
+    let no_setting = || "this is no setting of alerts; use `kvctl alert`".to_owned();
+    let (folder, name) = path.ok_or_else(|| Violation(no_setting()))?;
     let violation = |error: AlertError| Violation(error.to_string());
     let name: ReceiverName = name.parse().map_err(violation)?;
     match folder {
-        "receivers" => stored::receiver(review.keys, state, &name)
+        "receivers" => stored::receiver(keys, state, &name)
             .map(drop)
             .map_err(Violation),
         "rules" if stored::text(state, key).is_some() => {
@@ -47,8 +64,6 @@ fn check(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
                 "a silence is a number of milliseconds; use `kvctl alert silence`".to_owned()
             })
         }
-        _ => require(matches!(review.actor, Actor::Node(_)), || {
-            "this is no setting of alerts; use `kvctl alert`".to_owned()
-        }),
+        _ => require(is_node, no_setting),
     }
 }

@@ -119,6 +119,7 @@ fn check_transition(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
             },
         )?;
         let change = stored(review.after, key, entry)?;
+        change.check_applicable()?;
         return require(
             is_open(&change) && change.proposer.is_empty() && change.approver.is_empty(),
             || "a new proposal must be open".to_owned(),

@@ -181,7 +181,9 @@ pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
         let checked = prepared
             .clone()
             .and_then(|checker| check_author(&state, key, checker.schema()));
-        Some(invalid_record(key, &checked.err()?))
+        let mut finding = invalid_record(key, &checked.err()?);
+        finding.solution.push_str(" # or publish it again");
+        Some(finding)
     });
     invalid.collect()
 }

@@ -4,15 +4,16 @@
 //! keys or `approvals/` followed by them, approves exactly the revision that it has seen. Together with a role that denies
 //! direct writes, this is the rule that no one changes a prefix alone.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use holdfast_proto::{Key, KeyError, Revision, Value};
+use holdfast_proto::{Key, KeyError, Revision, Value, limits};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     format,
     record::{Violation, require},
+    rollout,
     transaction::{Condition, Operation, Transaction},
 };
 
@@ -134,6 +135,21 @@ impl ProposedChange {
         Ok(change)
     }
 
+    /// Checks that one transaction can write its keys together with the decision.
+    pub fn check_applicable(&self) -> Result<(), Violation> {
+        let (count, max) = (self.keys.len(), limits::TRANSACTION_OPERATIONS - 1);
+        require(count <= max, || {
+            format!("a proposal changes at most {max} keys, and this one has {count}; split it")
+        })?;
+        let mut seen = BTreeSet::new();
+        self.keys.iter().try_for_each(|ProposedKey { key, .. }| {
+            require(seen.insert(key), || format!("it names {key} twice"))?;
+            require(rollout::unstaged(key.as_bytes()).is_none(), || {
+                format!("{key} is reserved for rollouts")
+            })
+        })
+    }
+
     /// This proposal of `proposer` after a decision.
     pub fn decided(&self, proposer: &str, state: ChangeState, reason: String) -> Self {
         Self {
@@ -240,5 +256,25 @@ mod stored_value {
             })
         });
         value.transpose()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proposal_that_no_approval_could_apply_is_refused() {
+        let check = |keys: Vec<String>| {
+            let keys = keys
+                .into_iter()
+                .map(|key| (Key::new(key).unwrap(), 0, None));
+            ProposedChange::new(keys.collect(), String::new()).check_applicable()
+        };
+        let numbered = |count: usize| (0..count).map(|number| number.to_string()).collect();
+        check(numbered(511)).unwrap();
+        check(numbered(512)).unwrap_err();
+        check(vec!["a".to_owned(); 2]).unwrap_err();
+        check(vec!["a@role:rollout".to_owned()]).unwrap_err();
     }
 }

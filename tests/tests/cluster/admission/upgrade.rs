@@ -71,6 +71,9 @@ async fn an_open_proposal_and_a_running_rollout_survive_an_upgrade() {
     raised.await.unwrap();
 
     admin.finding("record-invalid", "schemas/shop/web/1").await;
+    admin
+        .finding("record-invalid", "holdfast/alerts/rules/pager")
+        .await;
     admin.ok("put bank/limit 1").await;
     let receivers = admin.ok("-o json alert list").await;
     assert!(
