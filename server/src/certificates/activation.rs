@@ -20,7 +20,7 @@ pub(crate) fn is_awaited(state: &State, name: &CertificateName, now: SystemTime)
     let has_time = stored::chain(state, name).is_some_and(|chain| {
         chain.check(now).is_ok() && now < renewal::latest_activation(chain.info())
     });
-    has_time && holders(state, name).next().is_some()
+    has_time && holders(state, name).next().is_some() && !stored::is_revoked(state, name)
 }
 
 /// Whether every service has the next version, or the one in use expires soon.

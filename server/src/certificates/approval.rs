@@ -32,7 +32,7 @@ pub(crate) fn check(state: &State, name: &CertificateName, part: Part) -> Result
         return Ok(());
     }
     Err(Reason::NotPossible.status(format!(
-        "{} was changed since {name} was issued, so it is not renewed; repeat `kvctl certificate issue {name}` or \
+        "{} was changed since {name} was issued, or the service CA was destroyed, so it is not renewed; repeat `kvctl certificate issue {name}` or \
          `kvctl certificate request {name} --issuer ISSUER` with the names that it needs",
         name.key(part)
     )))

@@ -90,7 +90,8 @@ fn check_place(review: &Review<'_>, name: &CertificateName) -> Result<(), Violat
     own.map_or(Ok(()), |key| Err(Violation(format!("{key} exists and belongs to no certificate; choose another name, or move or delete that key"))))
 }
 
-/// Data may be encrypted for a key, so it ends only when someone destroys it, which is not reviewed.
+/// Data may be encrypted for a key, so it ends only when someone destroys it, which is not reviewed. The same holds for
+/// the service CA and for a pending request.
 fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Violation> {
     let [before, after] = [review.before, review.after]
         .map(|state| stored::settings(state, name).map(|it| it.purpose));
@@ -99,32 +100,54 @@ fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Vi
         private_keys(review.after, name),
     );
     let is_encryption = before == Some(Purpose::Encryption);
-    // The only key may get another purpose, to correct a mistake.
-    let is_correction = has.len() < 2
-        && has
-            .iter()
-            .map(|(_, id)| id)
-            .eq(had.iter().map(|(_, id)| id));
     require(
-        !is_encryption || after.is_none() || after == before || is_correction,
+        !is_encryption || had.is_empty() || after.is_none() || after == before,
         || {
             format!(
                 "{name} is for encryption, and its keys are needed to decrypt; use another name for another purpose"
             )
         },
     )?;
-    let lost = had.iter().find(|(key, id)| {
+    for (key, _) in had
+        .iter()
+        .filter(|(_, id)| !has.iter().any(|(_, kept)| kept == id))
+    {
         let is_previous =
             certificate::of_part(key).is_some_and(|(_, version)| version.starts_with("previous/"));
-        (is_encryption || (is_previous && before != Some(Purpose::Ca)))
-            && !has.iter().any(|(_, kept)| kept == id)
-    });
-    lost.map_or(Ok(()), |(key, _)| {
-        Err(Violation(format!(
-            "data may be encrypted for {key}, which only `kvctl certificate retire` and `destroy` remove; `kvctl \
-             certificate rollback` returns to an earlier version and keeps it"
-        )))
-    })
+        require(
+            *name != certificate::service_ca() || after.is_some(),
+            || format!("services depend on {name}, which only `kvctl certificate destroy` removes"),
+        )?;
+        require(
+            !is_encryption && (!is_previous || before == Some(Purpose::Ca)),
+            || {
+                format!(
+                    "data may be encrypted for {key}, which only `kvctl certificate retire` and `destroy` remove; `kvctl \
+                 certificate rollback` returns to an earlier version and keeps it"
+                )
+            },
+        )?;
+    }
+    let request_key = name.key(Part::RequestKey);
+    let is_pending = review
+        .before
+        .get(request_key.as_bytes())
+        .is_some_and(|entry| {
+            review
+                .before
+                .wrap(request_key.as_bytes(), entry.meta.revision)
+                .is_some()
+        });
+    require(
+        !is_pending
+            || !review.changed.contains(&request_key)
+            || !matches!(review.actor, Actor::Client(_) | Actor::Approver { .. }),
+        || {
+            format!(
+                "a signing request of {name} is pending; import its answer, or discard it with `kvctl certificate cancel {name}`"
+            )
+        },
+    )
 }
 
 /// The readable private keys of all versions. Each is identified by the certificate beside it, or else by its version.
@@ -148,9 +171,9 @@ fn private_keys(state: &State, name: &CertificateName) -> Vec<(Key, String)> {
 /// A revocation lasts as long as the service CA, and no revoked certificate is put to use.
 fn check_revocations(review: &Review<'_>, name: &CertificateName) -> Result<(), Violation> {
     let is_changed = |part| review.changed.contains(&name.key(part));
-    let Some(settings) = stored::settings(review.after, name) else {
+    if stored::settings(review.after, name).is_none() {
         return Ok(());
-    };
+    }
     let lists = stored::revocations(review.after);
     if *name == certificate::service_ca() && is_changed(Part::Revocations) {
         let lists = lists.map_err(|error| Violation(error.to_string()))?;
@@ -161,17 +184,10 @@ fn check_revocations(review: &Review<'_>, name: &CertificateName) -> Result<(), 
             || "a revocation cannot be undone; issue a new certificate".to_owned(),
         );
     }
-    let is_new = is_changed(Part::Certificate) && settings.purpose != Purpose::Encryption;
-    let chain = stored::chain(review.after, name).filter(|_| is_new);
-    let is_revoked = chain.is_some_and(|chain| {
-        lists
-            .iter()
-            .flatten()
-            .any(|list| list.contains(&chain.certificates()[0]))
-    });
-    require(!is_revoked, || {
-        format!("this version of {name} is revoked; issue a new one")
-    })
+    require(
+        !is_changed(Part::Certificate) || !stored::is_revoked(review.after, name),
+        || format!("this version of {name} is revoked; issue a new one"),
+    )
 }
 
 /// Checks the settings and one version. The outer error says that this node cannot decrypt now.

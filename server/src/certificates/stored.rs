@@ -73,6 +73,16 @@ pub(crate) fn revocations(state: &State) -> Result<Vec<RevocationList>, Certific
     RevocationList::all_in(pem.unwrap_or_default().as_bytes())
 }
 
+/// Whether the service CA has revoked the version in use.
+pub(crate) fn is_revoked(state: &State, name: &CertificateName) -> bool {
+    let lists = revocations(state).unwrap_or_default();
+    chain(state, name).is_some_and(|chain| {
+        lists
+            .iter()
+            .any(|list| list.contains(&chain.certificates()[0]))
+    })
+}
+
 /// The revision that wrote a key; 0 if it does not exist.
 pub(crate) fn revision(state: &State, key: &Key) -> u64 {
     state

@@ -34,19 +34,17 @@ impl CertificateFile {
     /// Reads PEM, DER and PKCS#7, and with the feature `keystore` PKCS#12 and encrypted private keys.
     pub fn read(bytes: &[u8], password: Option<&str>) -> Result<Self, CertificateError> {
         let mut found = Found::default();
-        let text = pem::ascii(bytes);
-        // DER begins with a sequence, which text hardly does: `0` and a length.
-        let sections = match bytes {
-            [SEQUENCE, 0x80..=0xFF, ..] => Vec::new(),
-            _ => pem::sections(&text)?,
-        };
-        if sections.is_empty() {
-            // Windows also writes base64 without the lines around it.
-            let decoded = pem::base64(&text);
-            found.add(decoded.as_ref().map_or(bytes, |decoded| decoded), password)?;
-        }
-        for section in &sections {
-            found.add_section(section, password)?;
+        let (mut rest, mut is_first) = (bytes, true);
+        // Joined files may be partly text and partly binary.
+        while !rest.is_empty() {
+            let binary = (0..rest.len()).find(|&at| match rest[at..] {
+                [SEQUENCE, 0x80..=0xFF, ..] if is_first && at == 0 => true,
+                [SEQUENCE, 0x82, _, _, SEQUENCE | 2 | 6, ..] => true,
+                _ => false,
+            });
+            let (text, binary) = rest.split_at(binary.unwrap_or(rest.len()));
+            found.add_text(text, password)?;
+            (rest, is_first) = (found.add(binary, password)?, false);
         }
         let Found {
             certificates,
@@ -55,7 +53,7 @@ impl CertificateFile {
         keys.sort_by(|one, other| one.public_key().cmp(other.public_key()));
         keys.dedup_by(|one, other| one.public_key() == other.public_key());
         match keys.len() {
-            0 if certificates.is_empty() => Err(nothing_in(&sections)),
+            0 if certificates.is_empty() => Err(nothing_in(&pem::ascii(bytes))),
             0 | 1 => Ok(Self {
                 certificates,
                 key: keys.pop(),
@@ -88,6 +86,19 @@ pub(crate) struct Found {
 }
 
 impl Found {
+    fn add_text(&mut self, bytes: &[u8], password: Option<&str>) -> Result<(), CertificateError> {
+        let text = pem::ascii(bytes);
+        let sections = pem::sections(&text)?;
+        if sections.is_empty() {
+            // Windows also writes base64 without the lines around it, and short keys in DER look like text.
+            let decoded = pem::base64(&text);
+            self.add(decoded.as_ref().map_or(bytes, |decoded| decoded), password)?;
+        }
+        sections
+            .iter()
+            .try_for_each(|section| self.add_section(section, password))
+    }
+
     fn add_section(
         &mut self,
         section: &Section<'_>,
@@ -114,7 +125,9 @@ impl Found {
                     None => self.certificates.push(first.to_vec().into()),
                 }
             }
-            "ENCRYPTED PRIVATE KEY" | "PKCS12" => self.add(&section.decode()?, password)?,
+            "ENCRYPTED PRIVATE KEY" | "PKCS12" => {
+                self.add(&section.decode()?, password)?;
+            }
             label if label.ends_with("PRIVATE KEY") => {
                 self.keys.push(PrivateKey::from_der(&section.decode()?)?)
             }
@@ -123,8 +136,12 @@ impl Found {
         Ok(())
     }
 
-    /// Adds the binary values that follow each other in `bytes`. Ignores what is none.
-    fn add(&mut self, mut bytes: &[u8], password: Option<&str>) -> Result<(), CertificateError> {
+    /// Adds the binary values that follow each other in `bytes`, and returns the rest.
+    fn add<'a>(
+        &mut self,
+        mut bytes: &'a [u8],
+        password: Option<&str>,
+    ) -> Result<&'a [u8], CertificateError> {
         while bytes.first() == Some(&SEQUENCE) {
             let Some((element, rest)) = Element::first(bytes) else {
                 return match bytes {
@@ -132,13 +149,13 @@ impl Found {
                         what: "file",
                         why: "it is incomplete, or was copied as text; copy it again".to_owned(),
                     }),
-                    _ => Ok(()),
+                    _ => Ok(bytes),
                 };
             };
             bytes = rest;
             self.add_element(element, password)?;
         }
-        Ok(())
+        Ok(bytes)
     }
 
     #[cfg_attr(not(feature = "keystore"), allow(unused_variables))]
@@ -181,11 +198,8 @@ fn signed_data(bytes: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     Some(certificates.map(|one| one.raw.to_vec().into()).collect())
 }
 
-fn nothing_in(sections: &[Section<'_>]) -> CertificateError {
-    match sections
-        .iter()
-        .any(|one| one.label.ends_with("CERTIFICATE REQUEST"))
-    {
+fn nothing_in(text: &str) -> CertificateError {
+    match text.contains("CERTIFICATE REQUEST-----") {
         true => CertificateError::IsRequest,
         false => CertificateError::Unknown,
     }

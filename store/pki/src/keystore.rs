@@ -7,7 +7,7 @@ use p12_keystore::{
 
 use super::{CertificateError, KeyedCertificate};
 
-/// How a file is encrypted.
+/// How [`write_all`] encrypts a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Encryption {
@@ -41,6 +41,14 @@ pub fn write(
 }
 
 /// Like [`write()`], for several certificates with different aliases.
+///
+/// ```
+/// use holdfast_client::certificates::{CertificateError, KeyedCertificate, keystore::{self, Encryption}};
+///
+/// fn for_old_windows(web: &KeyedCertificate, password: &str) -> Result<Vec<u8>, CertificateError> {
+///     keystore::write_all(&[("web", web)], password, Encryption::Legacy)
+/// }
+/// ```
 pub fn write_all(
     entries: &[(&str, &KeyedCertificate)],
     password: &str,

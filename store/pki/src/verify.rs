@@ -32,14 +32,16 @@ pub enum Usage {
 impl CertificateChain {
     /// Refuses a chain that clients refuse whatever they trust: an issuer is no CA, or may not sign these names or so
     /// many CAs, or a certificate has an unknown critical extension. [`check`](Self::check) does the times.
+    /// The chain of a CA must allow it to issue certificates.
     pub fn verify(&self) -> Result<(), CertificateError> {
         let all: Vec<_> = self
             .certificates()
             .iter()
             .map(|one| parse(one))
             .collect::<Result<_, _>>()?;
+        let is_ca = self.info().is_ca && !self.is_self_signed();
         for (place, one) in all.iter().enumerate() {
-            let why = unknown_extension(one).or_else(|| issuer_problem(one, &all[..place]));
+            let why = unknown_extension(one).or_else(|| issuer_problem(one, &all[..place], is_ca));
             if let Some(why) = why {
                 return Err(CertificateError::Invalid {
                     subject: self.info().subject.clone(),
@@ -64,6 +66,7 @@ impl Usage {
             .and_then(|leaf| leaf.key_usage().ok()?)
             .map(|usage| usage.value);
         let signs = key.is_none_or(|key| key.digital_signature() || key.non_repudiation());
+        let authenticates = key.is_none_or(|key| key.digital_signature());
         let encrypts = key.is_none_or(|key| key.key_encipherment() || key.key_agreement());
         let extended = || {
             all.iter()
@@ -72,11 +75,11 @@ impl Usage {
         [
             (
                 Self::Server,
-                (signs || encrypts) && extended().all(|one| one.any || one.server_auth),
+                (authenticates || encrypts) && extended().all(|one| one.any || one.server_auth),
             ),
             (
                 Self::Client,
-                signs && extended().all(|one| one.any || one.client_auth),
+                authenticates && extended().all(|one| one.any || one.client_auth),
             ),
             (Self::Encryption, encrypts),
             (Self::Signing, signs),
@@ -113,8 +116,12 @@ fn unknown_extension(certificate: &X509Certificate<'_>) -> Option<String> {
 }
 
 /// Why `issuer` may not sign the certificates below it.
-fn issuer_problem(issuer: &X509Certificate<'_>, below: &[X509Certificate<'_>]) -> Option<String> {
-    let (_, cas) = below.split_first()?;
+fn issuer_problem(
+    issuer: &X509Certificate<'_>,
+    below: &[X509Certificate<'_>],
+    is_first_a_ca: bool,
+) -> Option<String> {
+    let cas = below.get(usize::from(!is_first_a_ca)..)?;
     let may_sign = issuer
         .key_usage()
         .ok()
@@ -160,7 +167,9 @@ fn issuer_problem(issuer: &X509Certificate<'_>, below: &[X509Certificate<'_>]) -
             || !(permitted.is_empty() || permitted.contains(&true))
     })?;
     let name = match outside {
-        GeneralName::DNSName(name) => name.to_owned(),
+        GeneralName::DNSName(name) | GeneralName::RFC822Name(name) | GeneralName::URI(name) => {
+            name.to_owned()
+        }
         GeneralName::DirectoryName(name) => format!("the subject {name}"),
         _ => "its IP address".to_owned(),
     };
@@ -186,6 +195,13 @@ fn names<'a>(certificate: &'a X509Certificate<'a>, is_leaf: bool) -> Vec<General
                 .map(GeneralName::DNSName),
         );
     }
+    names.extend(
+        certificate
+            .subject()
+            .iter_email()
+            .flat_map(|name| name.as_str())
+            .map(GeneralName::RFC822Name),
+    );
     if certificate.subject().iter().next().is_some() {
         names.push(GeneralName::DirectoryName(certificate.subject().clone()));
     }
@@ -205,6 +221,18 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
                         || base.starts_with('.')
                 })
         }
+        (GeneralName::RFC822Name(address), GeneralName::RFC822Name(base)) => {
+            address.eq_ignore_ascii_case(base)
+                || address
+                    .rsplit_once('@')
+                    .is_some_and(|(_, host)| is_host(host, base))
+        }
+        (GeneralName::URI(uri), GeneralName::URI(base)) => {
+            let host = uri
+                .split_once("://")
+                .and_then(|(_, rest)| rest.split([':', '/']).next());
+            host.is_some_and(|host| is_host(host, base))
+        }
         (GeneralName::IPAddress(address), GeneralName::IPAddress(base)) => {
             let (network, mask) = base.split_at(base.len() / 2);
             network.len() == address.len()
@@ -215,6 +243,12 @@ fn is_within(name: &GeneralName<'_>, base: &GeneralName<'_>) -> Option<bool> {
         }
         _ => return None,
     })
+}
+
+/// A constraint with a leading dot means the hosts in that domain, another one this host.
+fn is_host(host: &str, base: &str) -> bool {
+    let (host, base) = (host.to_ascii_lowercase(), base.to_ascii_lowercase());
+    host == base || (base.starts_with('.') && host.ends_with(&base))
 }
 
 fn fields(name: &X509Name<'_>) -> Vec<(String, Vec<u8>)> {

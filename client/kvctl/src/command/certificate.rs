@@ -99,7 +99,7 @@ fn written(
         session.output.bytes(request.as_bytes())?;
         session.output.info(format_args!(
             "send the request to the CA, then store its answer with `kvctl certificate import {name} --file \
-             FILE`; the private key stays in the cluster"
+             FILE`, unless a command of the nodes (--issuer) does that; the private key stays in the cluster"
         ));
         return Ok(());
     }

@@ -179,17 +179,29 @@ impl Planner<'_> {
     /// Clients that check revocations need a list of each CA, also an empty one.
     fn add_list(&self, change: &mut Change, ca: &KeyedCertificate) -> Result<(), Status> {
         let mut lists = stored::revocations(self.state).map_err(invalid)?;
-        if signing::may_revoke(ca)
-            && !lists
-                .iter()
-                .any(|list| list.is_of(&ca.chain().certificates()[0]))
-        {
-            lists.push(
-                signing::revocation_list(ca, &[], self.state.revision(), self.now)
-                    .map_err(invalid)?,
-            );
-            put_lists(change, &lists);
+        let is_its = |list: &RevocationList| list.is_of(&ca.chain().certificates()[0]);
+        if !signing::may_revoke(ca) || lists.iter().any(is_its) {
+            return Ok(());
         }
+        // The CA may be back after it was destroyed.
+        let (key, mut earlier) = (service_ca().key(Part::Revocations), None);
+        for version in self.state.history(key.as_bytes()).iter().rev() {
+            let pem = self
+                .history()
+                .text(&key, version.revision)?
+                .unwrap_or_default();
+            earlier = RevocationList::all_in(pem.as_bytes())
+                .into_iter()
+                .flatten()
+                .find(is_its)
+                .or(earlier);
+        }
+        let revoked = earlier.as_ref().map_or(&[][..], RevocationList::revoked);
+        lists.push(
+            signing::revocation_list(ca, revoked, self.state.revision(), self.now)
+                .map_err(invalid)?,
+        );
+        put_lists(change, &lists);
         Ok(())
     }
 

@@ -62,7 +62,9 @@ impl Planner<'_> {
         };
         let template =
             then(name.key(Part::Settings))?.and_then(|json| Template::from_json(&json).ok());
-        let template = template.filter(|it| it.settings.purpose == present.settings.purpose);
+        let template = template.filter(|it| {
+            [present.settings.purpose, Purpose::Encryption].contains(&it.settings.purpose)
+        });
         let was_approved = template.is_some() && then(approval_key(name))?.is_some();
         let template = template.unwrap_or(present);
         chain.check(self.now).map_err(invalid)?;
@@ -129,7 +131,12 @@ impl Planner<'_> {
             )));
         }
         let mut change = Change::new(self.state, name);
-        if stored::chain(self.state, name).is_some_and(|chain| is_revoked(&chain)) {
+        let places = [name.key(Part::Certificate), name.next(Part::Certificate)];
+        if places
+            .iter()
+            .filter_map(|place| stored::chain_in(self.state, place))
+            .any(|chain| is_revoked(&chain))
+        {
             let template = approval::template(self.state, name).filter(|it| {
                 it.settings.source == Source::Issue && it.settings.purpose != Purpose::Ca
             });

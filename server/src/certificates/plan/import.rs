@@ -8,7 +8,7 @@ use holdfast_pki::{
     CertificateChain, CertificateError, CertificateFile, KeyUri, KeyedCertificate, PrivateKey,
     Usage,
 };
-use holdfast_proto::Value;
+use holdfast_proto::{Revision, Value};
 use holdfast_seal::SecretBytes;
 use tonic::Status;
 
@@ -31,16 +31,21 @@ impl Planner<'_> {
             CertificateChain::new(file.certificates, Some(key.public_key())).map_err(invalid)?;
         let mut template = stored::template(self.state, name)
             .unwrap_or_else(|| Template::new(Purpose::Tls, Source::Import));
-        let settings = &mut template.settings;
-        let was_encryption = settings.purpose == Purpose::Encryption;
-        if has_key || settings.source != Source::Request {
+        let was_encryption = template.settings.purpose == Purpose::Encryption;
+        if has_key || template.settings.source != Source::Request {
             // Another certificate may have been stored while the request was at the CA.
-            (settings.source, settings.names) = match self.is_requested(name, &key)? {
+            let is_answer = self.is_requested(name, &key)?;
+            let requested = self
+                .requested(name)?
+                .filter(|it| is_answer && it.settings.purpose == template.settings.purpose);
+            template = requested.unwrap_or(template);
+            (template.settings.source, template.settings.names) = match is_answer {
                 true => (Source::Request, chain.info().names.clone()),
                 false => (Source::Import, Vec::new()),
             };
-            settings.issuer = None;
+            template.settings.issuer = None;
         }
+        let settings = &mut template.settings;
         (settings.purpose, settings.valid_seconds) = (purpose.unwrap_or(settings.purpose), 0);
         if settings.purpose == Purpose::Encryption && chain.info().not_after <= self.now {
             let expired = KeyedCertificate::new(chain, key).map_err(invalid)?;
@@ -56,6 +61,17 @@ impl Planner<'_> {
         Ok(change)
     }
 
+    /// The settings with which the pending request was made.
+    fn requested(&self, name: &CertificateName) -> Result<Option<Template>, Status> {
+        let Some(written) =
+            Revision::new(stored::revision(self.state, &name.key(Part::RequestKey)))
+        else {
+            return Ok(None);
+        };
+        let json = self.history().text(&name.key(Part::Settings), written)?;
+        Ok(json.and_then(|json| Template::from_json(&json).ok()))
+    }
+
     /// Stores what an issuer's command has printed. It must end the request, or the command would run again and again.
     pub(crate) fn import_answer(
         &self,
@@ -66,10 +82,30 @@ impl Planner<'_> {
             .request_key(name)?
             .ok_or_else(|| invalid("the request was cancelled"))?;
         let file = CertificateFile::read(answer, None).map_err(invalid)?;
-        let chain = CertificateChain::new(file.certificates, Some(key.public_key()));
-        chain
-            .and_then(|chain| chain.check(self.now))
-            .map_err(invalid)?;
+        let chain =
+            CertificateChain::new(file.certificates, Some(key.public_key())).map_err(invalid)?;
+        chain.check(self.now).map_err(invalid)?;
+        // Nobody would read a warning. Public CAs no longer allow TLS clients.
+        let (had, has) = (
+            stored::chain(self.state, name)
+                .as_ref()
+                .map(Usage::of)
+                .unwrap_or_default(),
+            Usage::of(&chain),
+        );
+        let wanted = wanted(
+            stored::settings(self.state, name)
+                .map(|it| it.purpose)
+                .unwrap_or_default(),
+        );
+        if let Some(usage) = wanted.first().filter(|usage| {
+            !has.contains(usage)
+                && (had.contains(usage) || !wanted.iter().any(|other| has.contains(other)))
+        }) {
+            return Err(invalid(format!(
+                "the key usages of the CA's answer do not allow {usage}; correct its template"
+            )));
+        }
         self.import(name, None, answer, None)
     }
 
@@ -212,6 +248,19 @@ impl Planner<'_> {
         chain
             .check_names(settings.names.iter().map(String::as_str))
             .map_err(invalid)?;
+        let is_usable = |chain: &CertificateChain| {
+            Usage::of(chain)
+                .iter()
+                .any(|usage| wanted(Purpose::Tls).contains(usage))
+        };
+        if settings.purpose == Purpose::Tls
+            && present.as_ref().is_some_and(is_usable)
+            && !is_usable(&chain)
+        {
+            return Err(invalid(
+                "the key usages of this certificate do not allow TLS; request another one, or give its --purpose",
+            ));
+        }
         warnings.extend(losses(present.as_ref(), &chain, settings.purpose));
         Ok((chain, warnings))
     }
@@ -223,12 +272,10 @@ pub(super) fn losses(
     next: &CertificateChain,
     purpose: Purpose,
 ) -> Vec<String> {
-    let wanted: &[Usage] = match purpose {
-        Purpose::Tls => &[Usage::Server, Usage::Client],
-        Purpose::Encryption => &[Usage::Encryption],
-        Purpose::Signing => &[Usage::Signing],
-        _ => return Vec::new(),
-    };
+    let wanted = wanted(purpose);
+    if wanted.is_empty() {
+        return Vec::new();
+    }
     let (had, has) = (present.map(Usage::of).unwrap_or_default(), Usage::of(next));
     let has_any = wanted.iter().any(|usage| has.contains(usage));
     let lacking = wanted
@@ -251,4 +298,14 @@ pub(super) fn losses(
         ));
     }
     warnings
+}
+
+/// The usages of a purpose, the most important first.
+fn wanted(purpose: Purpose) -> &'static [Usage] {
+    match purpose {
+        Purpose::Tls => &[Usage::Server, Usage::Client],
+        Purpose::Encryption => &[Usage::Encryption],
+        Purpose::Signing => &[Usage::Signing],
+        _ => &[],
+    }
 }

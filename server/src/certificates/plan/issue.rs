@@ -97,6 +97,13 @@ impl Planner<'_> {
         name: &CertificateName,
         template: &Template,
     ) -> Result<Change, Status> {
+        let present = stored::chain(self.state, name).and(stored::settings(self.state, name));
+        if let Some(present) = present.filter(|it| it.purpose != template.settings.purpose) {
+            return Err(invalid(format!(
+                "{name} is for {}; use another name for another purpose",
+                present.purpose.as_str()
+            )));
+        }
         let (request_key, algorithm) = (name.key(Part::RequestKey), template.settings.algorithm);
         // A key that someone has put there is not sent to a CA.
         let is_pending = stored::revision(self.state, &request_key)

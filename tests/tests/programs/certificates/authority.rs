@@ -81,6 +81,10 @@ async fn certificates_of_corporate_cas_verify() {
         .ok("certificate issue web --dns shop.corp.example")
         .await;
     subject.assert_valid("web").await;
+    subject.create("last", "/CN=Last", "last", 999, &format!("{CA},pathlen:0"));
+    subject.create("below", "/CN=Below", "last", 999, CA);
+    let below = "certificate import service-ca --file below.crt --file below.key --file last.crt";
+    subject.run(below).await.fails(1, &["so many CAs"]);
     subject.create(
         "users",
         "/CN=Users",
@@ -334,6 +338,18 @@ async fn revoked_certificates_are_refused_also_after_a_change_of_the_ca() {
         .fails(1, &["is revoked"]);
     let undo = format!("rollback certificates/service-ca/certificate-revocations --to {revision}");
     subject.run(&undo).await.fails(1, &["cannot be undone"]);
+    subject
+        .run("delete --prefix certificates/service-ca/")
+        .await
+        .fails(1, &["certificate destroy"]);
+    subject.ok("certificate destroy service-ca --yes").await;
+    subject.use_ca("next").await;
+    assert!(
+        subject
+            .verdict("second.pem")
+            .await
+            .contains("certificate revoked")
+    );
     subject.create("foreign", "/CN=foreign", "foreign", 9, "");
     subject
         .ok("certificate import foreign --file foreign.crt --file foreign.key")

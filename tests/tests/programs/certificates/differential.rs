@@ -126,7 +126,7 @@ fn pack(subject: &Subject, random: &mut StdRng) -> Vec<&'static str> {
     let mut certificates = ["leaf.crt", "middle.crt", "root.crt"];
     certificates.shuffle(random);
     joined(&subject.files, &certificates, "all.pem");
-    let mut files = match random.random_range(0..7) {
+    let mut files = match random.random_range(0..8) {
         0 => return vec![pkcs12(subject, random)],
         1 => certificates.to_vec(),
         2 => {
@@ -156,6 +156,15 @@ fn pack(subject: &Subject, random: &mut StdRng) -> Vec<&'static str> {
                     .collect::<String>(),
             );
             vec!["leaf.der", "trusted.pem", "bare.cer"]
+        }
+        5 => {
+            let parts = certificates.map(|file| {
+                let format = ["PEM", "DER"].choose(random).unwrap();
+                subject.openssl(&format!("x509 -in {file} -outform {format} -out part"));
+                subject.read("part")
+            });
+            subject.write("mixed.cer", parts.concat());
+            vec!["mixed.cer"]
         }
         _ => {
             let texts =
@@ -237,7 +246,7 @@ const RSA_SIGNATURES: [&str; 6] = [
     " -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:max",
     " -sha384 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:20",
 ];
-const CA_EXTENSIONS: [&str; 12] = [
+const CA_EXTENSIONS: [&str; 13] = [
     "",
     "",
     "",
@@ -249,11 +258,14 @@ const CA_EXTENSIONS: [&str; 12] = [
     "nameConstraints=permitted;dirName:base\n[base]\n0.DC=example\n1.DC=corp",
     "basicConstraints=critical,CA:TRUE,pathlen:0",
     "basicConstraints=critical,CA:TRUE,pathlen:1",
+    "nameConstraints=permitted;URI:.corp.example,permitted;email:other.example",
     "keyUsage=digitalSignature",
 ];
-const LEAF_EXTENSIONS: [&str; 7] = [
+const LEAF_EXTENSIONS: [&str; 9] = [
     "",
     "subjectAltName=DNS:shop.corp.example",
+    "subjectAltName=URI:spiffe://shop.corp.example/web,email:admin@other.example",
+    "subjectAltName=URI:spiffe://other.example/web",
     "subjectAltName=DNS:*.Corp.Example,IP:10.1.2.3\nextendedKeyUsage=serverAuth",
     "subjectAltName=DNS:shop.other.example,email:admin@corp.example",
     "subjectAltName=DNS:shop.corp.example,IP:192.0.2.1",

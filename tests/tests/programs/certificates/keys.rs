@@ -19,6 +19,8 @@ async fn no_command_loses_an_encryption_key() {
         subject.sha256("data").await,
         subject.show("data").await["revision"].clone(),
     );
+    let settings = r#"put certificates/data/settings {"purpose":"tls","source":"import"}"#;
+    subject.run(settings).await.fails(1, &["is for encryption"]);
     subject.ok("certificate renew data").await;
     let second = subject.sha256("data").await;
     for line in [
@@ -62,6 +64,11 @@ async fn no_command_loses_an_encryption_key() {
         .await
         .fails(1, &["was destroyed"]);
     assert_eq!(subject.sha256("data").await, second);
+    subject.ok("certificate revoke data --yes").await;
+    subject
+        .run("certificate rollback data")
+        .await
+        .fails(1, &["is revoked"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -156,7 +163,10 @@ async fn a_pending_request_survives_until_it_is_answered() {
     let subject = Subject::start(1).await;
     subject.create("root", "/CN=Root", "root", 99, CA);
     subject
-        .save("certificate request web --dns shop.example", "web.csr")
+        .save(
+            "certificate request web --dns shop.example --subject O=Shop",
+            "web.csr",
+        )
         .await;
     subject.answer("web");
     subject.ok("certificate renew web").await;
@@ -165,6 +175,10 @@ async fn a_pending_request_survives_until_it_is_answered() {
         .run("certificate request web --algorithm p384")
         .await
         .fails(1, &["certificate cancel web"]);
+    subject
+        .run("delete --prefix certificates/web/")
+        .await
+        .fails(1, &["is pending"]);
     let stopgap = subject.ok("certificate issue web --dns shop.example").await;
     assert!(!stopgap.contains("REQUEST"), "{stopgap}");
     subject.ok("certificate import web --file web.crt").await;
@@ -173,11 +187,11 @@ async fn a_pending_request_survives_until_it_is_answered() {
         shown["source"] == "request" && shown["signing_request"].is_null(),
         "{shown}"
     );
+    subject.save("certificate renew web", "web.csr").await;
     assert!(
         subject
-            .ok("certificate renew web")
-            .await
-            .contains("REQUEST")
+            .openssl("req -noout -subject -in web.csr")
+            .contains("Shop")
     );
 }
 
@@ -276,6 +290,8 @@ async fn what_the_second_release_has_left_is_repaired_after_an_upgrade() {
     destroyed.await.unwrap();
     // The history has the only copy of a key that nobody has retired.
     subject.ok(&reveals[1]).await;
+    subject.ok("certificate rollback dropped").await;
+    assert_eq!(subject.show("dropped").await["purpose"], "encryption");
     let issued = wait::until("a valid certificate", 3 * TIMEOUT, || async {
         subject.show("web").await["certificate"]["issuer"]
             .to_string()

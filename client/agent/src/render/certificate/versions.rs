@@ -2,7 +2,7 @@
 
 use holdfast_client::certificates::{CertificateName, CertificatePart, KeyedCertificate};
 
-use super::{bytes, item};
+use super::{END, bytes, item};
 use crate::{
     certificate::{CertificateSummary, OTHER_VERSIONS, is_for_encryption},
     values::{Item, Values},
@@ -46,7 +46,7 @@ impl Versions {
                 };
                 let pair = match (certificate.value.as_ref().and_then(bytes), key) {
                     (Some(pem), Item::Revealed(key)) => {
-                        KeyedCertificate::from_pem(pem, key.secret().expose()).ok()
+                        KeyedCertificate::from_pem(leaf(pem), key.secret().expose()).ok()
                     }
                     _ => None,
                 };
@@ -59,4 +59,12 @@ impl Versions {
         }
         Some(versions)
     }
+}
+
+/// Decryption needs no chain, and .NET refuses a PKCS#12 file with more than 200 certificates.
+fn leaf(pem: &[u8]) -> &[u8] {
+    let end = pem
+        .windows(END.len())
+        .position(|part| part == END.as_bytes());
+    &pem[..end.map_or(pem.len(), |at| at + END.len())]
 }

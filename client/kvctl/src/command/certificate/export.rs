@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use holdfast_client::certificates::{
-    CertificateName, CertificatePart,
+    CertificateName, CertificatePart, CertificatePurpose, StoredCertificate,
     keystore::{self, Encryption},
 };
 use zeroize::Zeroizing;
@@ -84,6 +84,18 @@ impl Export {
         }
         let found = certificates.reveal(&self.name, &self.reason).await?;
         let found = found.ok_or_else(|| missing(&self.name))?;
+        let stored = certificates.get(&self.name).await.ok().flatten();
+        let is_encryption = |stored: &StoredCertificate| {
+            stored
+                .settings
+                .as_ref()
+                .is_ok_and(|it| it.purpose == CertificatePurpose::Encryption)
+        };
+        if stored.is_some_and(|stored| is_encryption(&stored) && !stored.previous.is_empty()) {
+            session
+                .output
+                .warn("this is only the version in use; kvagent installs the older ones, too");
+        }
         if let Some(password) = password {
             let encryption = if self.legacy {
                 Encryption::Legacy

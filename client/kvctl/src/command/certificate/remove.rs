@@ -108,7 +108,7 @@ impl Retire {
             [id] if !self.fingerprint.is_empty() => id,
             [] => {
                 return Err(CommandError::failed(format!(
-                    "{} has no older version with the fingerprint {}; `kvctl certificate show {}` lists them",
+                    "{} has no older version with the fingerprint {}; `kvctl certificate show {}` lists them, and the one in use must be renewed first",
                     self.name, self.fingerprint, self.name
                 )));
             }
