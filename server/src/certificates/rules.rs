@@ -87,7 +87,12 @@ fn check_place(review: &Review<'_>, name: &CertificateName) -> Result<(), Violat
     let mut keys = state.range(&name.range()).map(|(key, _)| key);
     let own =
         keys.find(|key| certificate::of_part(key).is_some() && records::kind(state, key).is_none());
-    own.map_or(Ok(()), |key| Err(Violation(format!("{key} exists and belongs to no certificate; choose another name, or move or delete that key"))))
+    match own {
+        Some(key) => Err(Violation(format!(
+            "{key} exists and belongs to no certificate; choose another name, or move or delete that key"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Data may be encrypted for a key, so it ends only when someone destroys it, which is not reviewed. The same holds for

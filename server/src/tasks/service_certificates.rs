@@ -197,7 +197,7 @@ async fn take(
     let change = plan::plan(context, move |planner| match (step, answer) {
         (Step::Activate, _) => planner.activate(&certificate),
         (_, Some(answer)) => planner.import_answer(&certificate, &answer).map(Some),
-        (_, None) => planner.renew(&certificate).map(Some),
+        (_, None) => planner.renew_in_time(&certificate).map(Some),
     });
     match change.await.map_err(said)? {
         Some(change) => {

@@ -85,23 +85,14 @@ impl Planner<'_> {
         let chain =
             CertificateChain::new(file.certificates, Some(key.public_key())).map_err(invalid)?;
         chain.check(self.now).map_err(invalid)?;
-        // Nobody would read a warning. Public CAs no longer allow TLS clients.
-        let (had, has) = (
-            stored::chain(self.state, name)
-                .as_ref()
-                .map(Usage::of)
-                .unwrap_or_default(),
-            Usage::of(&chain),
-        );
-        let wanted = wanted(
-            stored::settings(self.state, name)
-                .map(|it| it.purpose)
-                .unwrap_or_default(),
-        );
-        if let Some(usage) = wanted.first().filter(|usage| {
-            !has.contains(usage)
-                && (had.contains(usage) || !wanted.iter().any(|other| has.contains(other)))
-        }) {
+        // Nobody would read a warning. Only the main usage counts, because public CAs no longer allow TLS clients.
+        let (present, has) = (stored::chain(self.state, name), Usage::of(&chain));
+        let purpose = stored::settings(self.state, name).map(|it| it.purpose);
+        let wanted = wanted(purpose.unwrap_or_default());
+        let has_any = wanted.iter().any(|usage| has.contains(usage));
+        let had = present.as_ref().map(Usage::of).unwrap_or_default();
+        let is_lacking = |usage: &&Usage| !has.contains(usage) && (had.contains(usage) || !has_any);
+        if let Some(usage) = wanted.first().filter(is_lacking) {
             return Err(invalid(format!(
                 "the key usages of the CA's answer do not allow {usage}; correct its template"
             )));

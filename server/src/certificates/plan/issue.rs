@@ -131,6 +131,14 @@ impl Planner<'_> {
         Ok(change)
     }
 
+    /// Like [`Self::renew`], for the leader. The cluster's own CA does not wait for the answer to a request.
+    pub(crate) fn renew_in_time(&self, name: &CertificateName) -> Result<Change, Status> {
+        match renewal::is_own_ca(self.state, name) {
+            true => self.announce_next_ca(),
+            false => self.renew(name),
+        }
+    }
+
     /// Renews a certificate of the service CA or that CA itself, or creates the next signing request.
     pub(crate) fn renew(&self, name: &CertificateName) -> Result<Change, Status> {
         let template = stored::template(self.state, name).ok_or_else(|| missing(name))?;

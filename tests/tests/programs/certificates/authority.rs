@@ -225,6 +225,8 @@ async fn the_own_ca_is_replaced_in_time_and_trusted_before_it_signs() {
         .strftime("%Y%m%d%H%M%SZ")
         .to_string();
     subject.openssl(&format!("ca -batch -selfsign -notext -config ca.cnf -keyfile own.key -in own.csr -extfile extensions -enddate {end} -out own.crt"));
+    // A request that nobody answers does not delay it.
+    subject.ok("certificate request service-ca").await;
     subject.use_ca("own").await;
     let first = subject.sha256("service-ca").await;
     subject.ok("certificate issue web --dns shop.example").await;
