@@ -82,6 +82,8 @@ async fn a_node_behind_the_truncated_log_gets_a_snapshot() {
         ..ClusterOptions::default()
     };
     scenario::run(options, LoadOptions::default(), async |scene| {
+        // A second round would overwrite the ballast, and the history would exceed its limit.
+        scene.is_repeatable = false;
         let follower = scene.cluster.follower(&scene.client).await?;
         let was = scene
             .client
