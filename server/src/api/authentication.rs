@@ -1,7 +1,7 @@
 //! Authentication by the certificate of the connection.
 //!
 //! Joining, health and reflection need no certificate. Peer methods are only for nodes. Removed nodes are
-//! refused everywhere. What clients may do is decided by the policy ([`crate::api::access`]).
+//! refused. What clients may do is decided by the policy ([`crate::api::access`]).
 
 use tonic::Status;
 

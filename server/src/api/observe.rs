@@ -46,7 +46,9 @@ impl Observe {
         method: &Method,
     ) -> Option<Status> {
         let (path, cluster) = (request.uri().path(), &*self.context.cluster);
-        let is_removed = |key: &[u8]| self.context.is_removed(key);
+        let is_removed = |key: &[u8]| {
+            self.context.is_removed(key) && !(is_consensus(path) && self.context.is_voter(key))
+        };
         if let Err(refusal) = authentication::admit(method.required, caller, cluster, is_removed) {
             return Some(refusal);
         }
@@ -217,6 +219,13 @@ where
     }
 }
 
+/// Whether a method only elects or follows a leader. A removed voter may use these until the quorum no longer
+/// counts it: it may have the longest log, and then nobody else can be elected to complete its removal.
+fn is_consensus(path: &str) -> bool {
+    path.strip_prefix(RAFT)
+        .is_some_and(|method| !["Forward", "ReadIndex"].contains(&method))
+}
+
 fn count(method: &'static str, code: tonic::Code) {
     let code = code_name(code);
     metrics::counter!("holdfast_requests_total", "method" => method, "code" => code).increment(1);
@@ -269,7 +278,7 @@ impl Method {
                 counted: true,
                 served_when_fenced: name.ends_with("/Status") || name.ends_with("/Health"),
             },
-            None if path.starts_with("/holdfast.peer.v1.Raft/") => Self {
+            None if path.starts_with(RAFT) => Self {
                 name: "holdfast.peer.v1.Raft",
                 required: Required::Node,
                 counted: false,
@@ -294,5 +303,6 @@ impl Method {
     }
 }
 
+const RAFT: &str = "/holdfast.peer.v1.Raft/";
 /// Limits how long a node confirms that it has the newest policy before it refuses a request.
 const POLICY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -141,6 +141,15 @@ impl NodeContext {
         })
     }
 
+    /// Returns whether a public key belongs to a member whose vote counts, also during its removal.
+    pub(crate) fn is_voter(&self, public_key: &[u8]) -> bool {
+        let voters = self.replica.status().voters;
+        self.read(|state| {
+            let mut members = voters.iter().filter_map(|id| state.member(*id));
+            members.any(|member| member.public_key[..] == *public_key)
+        })
+    }
+
     /// Returns the role of this node if it is a member.
     pub(crate) fn own_role(&self) -> Option<Role> {
         self.read(|state| {

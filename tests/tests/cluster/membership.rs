@@ -323,6 +323,52 @@ async fn a_removal_interrupted_by_a_failover_is_completed() {
     panic!("{ATTEMPTS} leaders ended a removal before they were killed");
 }
 
+/// The leader of four voters dies between the two steps of a removal. The other two need the vote of the removed
+/// node, which only votes for a log as long as its own.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_voter_with_the_longest_log_completes_its_removal() {
+    let options = ClusterOptions {
+        nodes: 4,
+        slow_syncs: true,
+        ..ClusterOptions::proxied()
+    };
+    let mut cluster = Cluster::start_with(options).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let leader = cluster.leader(&client).await.unwrap();
+    let [slow, behind, removed] = [1, 2, 3].map(|step| (leader + step) % 4);
+    let id = cluster.id(&client, removed).await.unwrap();
+    let [at_leader, at_slow] = [leader, slow].map(|node| cluster.client_of(node).unwrap());
+
+    // Each step of the change now waits for the slow disk.
+    cluster.fabric().isolate(behind, [leader]);
+    cluster.syncs().delay(slow, Duration::from_secs(1)).unwrap();
+    let removing = tokio::spawn({
+        let at_leader = at_leader.clone();
+        async move { at_leader.cluster().remove(id).await }
+    });
+    wait::until("the removal to be recorded", TIMEOUT, || async {
+        let members = at_slow.cluster().status().await.ok()?.members;
+        members.iter().all(|one| one.member.id != id).then_some(())
+    })
+    .await
+    .unwrap();
+    cluster.fabric().isolate(slow, [leader]);
+    let only_on_the_removed = at_leader.put("unknown", "outcome");
+    drop(tokio::time::timeout(Duration::from_millis(300), only_on_the_removed).await);
+    cluster.kill(leader);
+    removing.abort();
+    cluster.syncs().heal(slow).unwrap();
+
+    wait::until("a write", TIMEOUT, || async {
+        at_slow.put("after", "the removal").await.ok()
+    })
+    .await
+    .unwrap();
+    at_slow.cluster().remove(id).await.unwrap();
+    cluster.kill(removed);
+    at_slow.put("without", "its vote").await.unwrap();
+}
+
 /// Makes one of the first three nodes the leader that is not `goes`.
 async fn lead_other_than(cluster: &Cluster, client: &Client, goes: usize) -> usize {
     let leader = cluster.leader(client).await.unwrap();

@@ -1,7 +1,7 @@
 //! `Cluster.Remove`: removes a member and reports what it could read.
 //!
-//! 1. The removal is recorded. From now on the member's certificate is refused, and `apply` refuses what
-//!    it encrypts.
+//! 1. The removal is recorded. From now on the member may only take part in elections and replication, and
+//!    `apply` refuses what it encrypts.
 //! 2. The leader removes it from Raft's configuration and starts a new keyring epoch without it, whether
 //!    or not the caller still waits.
 //!
@@ -49,7 +49,7 @@ pub(super) async fn remove(
     if !context.read(is_removed) {
         check_others(context, id)?;
         check_majority(context, id).await?;
-        // The others refuse a removed leader at once, and writes would wait for the next election.
+        // A removed leader serves no requests, and writes would wait for its successor.
         if context.leadership().leader == Some(id) {
             let until = deadline.min(Instant::now() + TRANSFER_TIMEOUT);
             if let Err(status) = transfer(context, NodeId(0), until).await {
