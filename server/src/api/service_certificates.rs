@@ -189,6 +189,9 @@ impl Certificates for CertificatesService {
         let key = (!key.is_empty()).then_some(key);
         let purpose = parse(&request.purpose)?
             .or((write.name == service_ca()).then_some(CertificatePurpose::Ca));
+        if write.name == service_ca() && purpose != Some(CertificatePurpose::Ca) {
+            return Err(template::reserved_for_ca(&write.name));
+        }
         let key_uri: Option<KeyUri> = parse(&request.key_uri)?;
         write.origin.request = request.request.take();
         write.origin.note = std::mem::take(&mut request.note);

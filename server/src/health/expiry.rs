@@ -73,13 +73,19 @@ impl Expiring {
 
 fn not_renewed(state: &State) -> impl Iterator<Item = Finding> {
     stored::names(state).into_iter().filter_map(|name| {
-        let why = stored::text(state, &name.key(CertificatePart::Problem))?;
+        let (why, command) = match stored::text(state, &name.key(CertificatePart::Problem)) {
+            _ if stored::is_revoked(state, &name) => (
+                "the version in use is revoked".to_owned(),
+                format!("kvctl certificate issue {name} --dns HOST"),
+            ),
+            why => (why?, format!("kvctl certificate renew {name}")),
+        };
         let finding = Finding::new(
             "certificate-not-renewed",
             Severity::Warning,
             name.as_str(),
             format!("the certificate {name} could not be renewed: {why}"),
-            format!("kvctl certificate renew {name}"),
+            command,
         );
         Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
     })
@@ -170,6 +176,7 @@ fn service(state: &State, name: &CertificateName, now: SystemTime) -> Option<Exp
     if !is_issuer && matches!(renewal, Renewal::Planned { overdue, .. } if now <= overdue) {
         return None;
     }
+    let has_key = stored::revision(state, &name.key(CertificatePart::Key)) != 0;
     let import_ca = |name| format!("kvctl certificate import {name} --purpose ca --file FILE");
     Some(Expiring {
         at: since_1970(first.not_after),
@@ -179,6 +186,9 @@ fn service(state: &State, name: &CertificateName, now: SystemTime) -> Option<Exp
         },
         command: match (renewal, settings.source, settings.purpose) {
             (Renewal::AfterCa, ..) => import_ca(&service_ca()),
+            (Renewal::Manual, _, CertificatePurpose::Ca) if !has_key => {
+                format!("kvctl certificate import {name} --trust --file FILE")
+            }
             (Renewal::Manual, _, CertificatePurpose::Ca) => import_ca(name),
             (Renewal::Manual, CertificateSource::Import, _) => {
                 format!("kvctl certificate import {name} --file FILE")

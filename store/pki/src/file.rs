@@ -33,6 +33,9 @@ pub struct CertificateFile {
 impl CertificateFile {
     /// Reads PEM, DER and PKCS#7, and with the feature `keystore` PKCS#12 and encrypted private keys.
     pub fn read(bytes: &[u8], password: Option<&str>) -> Result<Self, CertificateError> {
+        if JAVA_KEYSTORES.iter().any(|start| bytes.starts_with(start)) {
+            return Err(CertificateError::Unknown);
+        }
         let mut found = Found::default();
         let (mut rest, mut is_first) = (bytes, true);
         // Joined files may be partly text and partly binary.
@@ -205,5 +208,7 @@ fn nothing_in(text: &str) -> CertificateError {
     }
 }
 
+/// JKS and JCEKS, whose certificates would be found without their keys.
+const JAVA_KEYSTORES: [[u8; 4]; 2] = [[0xFE, 0xED, 0xFE, 0xED], [0xCE; 4]];
 /// 1.2.840.113549.1.7.2
 const SIGNED_DATA: &[u8] = &[0x2A, 0x86, 0x48, 0x86, 0xF7, 0x0D, 1, 7, 2];

@@ -50,7 +50,7 @@ pub(crate) struct DesiredFile {
 pub(crate) enum BuildError {
     #[error("{}", path.display())]
     Render { path: PathBuf, source: RenderError },
-    #[error("{0}; the installed files are kept")]
+    #[error("{0}; nothing new is installed")]
     Certificate(#[from] CertificateProblem),
     #[error("{} {why}", path.display())]
     Owner { path: PathBuf, why: &'static str },

@@ -18,7 +18,9 @@ use rustls::{
         Resumption,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
     },
-    crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature},
+    crypto::{
+        CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature_with_raw_key,
+    },
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
 use tokio::{
@@ -249,7 +251,11 @@ impl ServerCertVerifier for RecordingVerifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         let algorithms = &self.provider.signature_verification_algorithms;
-        let verified = verify_tls13_signature(message, certificate, signature, algorithms);
+        // rustls reads no certificates of version 1, which OpenSSL and most clients accept.
+        let read = CertificateChain::new(vec![certificate.clone().into_owned()], None);
+        let read = read.map_err(|error| Error::General(error.to_string()))?;
+        let key = read.info().public_key.as_slice().into();
+        let verified = verify_tls13_signature_with_raw_key(message, &key, signature, algorithms);
         self.record(certificate, verified)
     }
 

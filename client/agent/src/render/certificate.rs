@@ -48,9 +48,9 @@ enum Material {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CertificateProblem {
     #[error(
-        "the certificate {name} is not in the cluster; store it with `kvctl put {key} --file FILE`"
+        "the certificate {name} is not in the cluster; create it with `kvctl certificate issue {name}` or `import`"
     )]
-    Missing { name: CertificateName, key: String },
+    Missing { name: CertificateName },
     #[error(
         "the certificate {name} has no private key in the cluster; store it with `kvctl secret put {key} \
          --file FILE`"
@@ -107,10 +107,7 @@ impl CertificateContent {
             None => None,
         };
         let Some(pem) = pem else {
-            return Err(CertificateProblem::Missing {
-                name: name.clone(),
-                key: certificate,
-            });
+            return Err(CertificateProblem::Missing { name: name.clone() });
         };
         if source.trust {
             let lists = values

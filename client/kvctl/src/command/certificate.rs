@@ -70,6 +70,16 @@ pub(crate) fn parse_name(name: &str) -> Result<CertificateName, String> {
         .map_err(|error: holdfast_client::certificates::CertificateError| error.to_string())
 }
 
+/// Also as OpenSSL and browsers print it: in capitals, with colons.
+fn parse_fingerprint(text: &str) -> Result<String, &'static str> {
+    match text.replace(':', "").to_ascii_lowercase() {
+        digits if digits.is_empty() => {
+            Err("write the SHA-256 that `kvctl certificate show` prints")
+        }
+        digits => Ok(digits),
+    }
+}
+
 /// Reports a new certificate, or prints a signing request.
 fn written(
     session: &Session,

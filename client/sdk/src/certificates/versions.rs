@@ -1,6 +1,6 @@
 //! Returns to earlier versions of a certificate, revokes them, and destroys private keys.
 
-use holdfast_model::certificate::is_private_key;
+use holdfast_model::certificate::{CertificatePurpose, CertificateSettings, is_private_key};
 use holdfast_proto::{Key, KeyRange, Revision, v1};
 
 use super::{CertificateName, CertificatePart as Part, CertificateWritten, CertificatesClient};
@@ -67,6 +67,17 @@ impl CertificatesClient {
         for range in ranges {
             self.delete(range, note).await?;
         }
+        let is_manual = |settings: CertificateSettings| {
+            settings.issuer.is_none() && settings.purpose != CertificatePurpose::Ca
+        };
+        if let Some(Ok(chain)) = found.chain
+            && found.next.is_none()
+            && found.settings.is_ok_and(is_manual)
+        {
+            // The settings from before the request return, and with them automatic renewals. This needs more rights.
+            let present = CertificateVersion::Fingerprint(chain.info().fingerprint.clone());
+            drop(self.rollback(name, Some(present), note).await);
+        }
         Ok(true)
     }
 
@@ -82,7 +93,21 @@ impl CertificatesClient {
             .destroy_key(name.previous(fingerprint, Part::Key), note)
             .await?;
         let certificate = KeyRange::single(&name.previous(fingerprint, Part::Certificate));
-        match destroyed + self.delete(certificate, note).await? {
+        let deleted = self.delete(certificate, note).await?;
+        // A rollback may have copied the key meanwhile.
+        let after = self.get(name).await.map_err(WriteError::before_writing)?;
+        let used = after.into_iter();
+        let mut used = used.flat_map(|it| it.chain.into_iter().flatten().chain(it.next));
+        if used.any(|chain| chain.info().fingerprint == fingerprint) {
+            return Err(WriteError::Refused {
+                reason: Reason::NotPossible,
+                message: format!(
+                    "version {fingerprint} of {name} is in use, so its private key still exists; renew {name}, then \
+                     retire it again"
+                ),
+            });
+        }
+        match destroyed + deleted {
             0 => Err(WriteError::Refused {
                 reason: Reason::KeyMissing,
                 message: format!(

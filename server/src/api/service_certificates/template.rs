@@ -32,11 +32,7 @@ pub(super) fn requested(
     let purpose = parse(&request.purpose)?;
     let purpose = match purpose.or(present.as_ref().map(|it| it.settings.purpose)) {
         _ if *name == service_ca() && purpose.is_none_or(|it| it == Purpose::Ca) => Purpose::Ca,
-        _ if *name == service_ca() => {
-            return Err(invalid(format!(
-                "{name} is the CA that issues the other certificates; choose another name"
-            )));
-        }
+        _ if *name == service_ca() => return Err(reserved_for_ca(name)),
         Some(Purpose::Ca) => {
             return Err(invalid(
                 "the service CA issues no other CAs; import one with its certificate and key",
@@ -80,6 +76,10 @@ pub(super) fn requested(
             kept.clone_from(given);
         }
     }
+    // In a certificate, a name with the dot of the DNS root matches nothing.
+    for name in &mut settings.names {
+        name.truncate(name.strip_suffix('.').unwrap_or(name).len());
+    }
     if !request.subject.is_empty() {
         profile.subject.clone_from(&request.subject);
     }
@@ -89,6 +89,12 @@ pub(super) fn requested(
         ));
     }
     Ok(template)
+}
+
+pub(super) fn reserved_for_ca(name: &CertificateName) -> Status {
+    invalid(format!(
+        "{name} is the CA that issues the other certificates; choose another name"
+    ))
 }
 
 /// A word of a request. Empty means that the caller did not choose.

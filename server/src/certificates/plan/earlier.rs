@@ -34,13 +34,22 @@ impl Planner<'_> {
         selection: Option<&Selection>,
     ) -> Result<Change, Status> {
         let present = stored::template(self.state, name).ok_or_else(|| missing(name))?;
-        let in_use = stored::chain(self.state, name);
-        let mut versions = self.versions(name, selection)?.into_iter();
-        let found = versions.find(|(written, chain)| {
-            selection.is_some()
-                || (written.is_some()
-                    && in_use.as_ref().map(CertificateChain::info) != Some(chain.info()))
-        });
+        if present.settings.purpose == Purpose::Ca
+            && let Some(trusted) = self.earlier_trust(name, selection)?
+        {
+            return self.import_trusted(name, trusted.as_bytes());
+        }
+        let found = match selection {
+            Some(_) => self.versions(name, selection)?.into_iter().next(),
+            None => {
+                let in_use = stored::chain(self.state, name).map(|chain| chain.to_pem());
+                let used = self.history().chains(&name.key(Part::Certificate))?;
+                let mut used = used
+                    .into_iter()
+                    .map(|(written, chain)| (Some(written), chain));
+                used.find(|(_, chain)| Some(chain.to_pem()) != in_use)
+            }
+        };
         let (written, chain) = found.ok_or_else(|| unknown(name))?;
         let then = |key| written.map_or(Ok(None), |written| self.history().text(&key, written));
         if let Some(uri) = then(name.key(Part::KeyUri))? {
@@ -76,6 +85,33 @@ impl Planner<'_> {
             change.approves = true;
         }
         Ok(change)
+    }
+
+    /// The selected version of a CA, if it differs from the present one only in whom clients trust.
+    fn earlier_trust(
+        &self,
+        name: &CertificateName,
+        selection: Option<&Selection>,
+    ) -> Result<Option<String>, Status> {
+        let place = name.key(Part::Certificate);
+        let (present, in_use) = (
+            stored::text(self.state, &place),
+            stored::chain(self.state, name),
+        );
+        let has_key = stored::revision(self.state, &name.key(Part::Key)) != 0;
+        for (written, chain) in self.history().chains(&place)? {
+            let pem = self.history().text(&place, written)?;
+            let is_selected = match selection {
+                None => pem != present,
+                Some(Selection::At(at)) => written <= *at && at.get() <= self.state.revision(),
+                Some(Selection::Fingerprint(_)) => false,
+            };
+            if is_selected {
+                let is_same = in_use.is_some_and(|in_use| in_use.info() == chain.info());
+                return Ok(pem.filter(|_| is_same || !has_key));
+            }
+        }
+        Ok(None)
     }
 
     /// Revokes versions that the service CA has issued, by default all that are valid. Replaces the one in use.
@@ -142,7 +178,7 @@ impl Planner<'_> {
             });
             match template.map(|template| self.issue(name, &template)) {
                 Some(Ok(replacement)) => change = replacement,
-                _ => change.warnings.push(format!("the revoked version stays in use; replace it with `kvctl certificate issue {name}`")),
+                _ => change.warnings.push(format!("the revoked version stays in use; replace it with `kvctl certificate issue {name} --dns HOST`")),
             }
         }
         let others = others.iter().map(|chain| {

@@ -231,6 +231,11 @@ impl Planner<'_> {
             }
             _ => {}
         }
+        if settings.purpose == Purpose::Encryption && chain.info().public_key.starts_with(ED25519) {
+            return Err(invalid(
+                "an Ed25519 key can only sign; for encryption, use RSA or an elliptic curve such as P-256",
+            ));
+        }
         match chain.verify() {
             // Its key may be needed for existing data.
             Err(why) if settings.purpose == Purpose::Encryption => warnings.push(why.to_string()),
@@ -300,3 +305,6 @@ fn wanted(purpose: Purpose) -> &'static [Usage] {
         _ => &[],
     }
 }
+
+/// The start of such a public key, with the algorithm 1.3.101.112.
+const ED25519: &[u8] = &[0x30, 0x2A, 0x30, 5, 6, 3, 0x2B, 0x65, 0x70];

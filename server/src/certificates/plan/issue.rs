@@ -98,6 +98,9 @@ impl Planner<'_> {
         template: &Template,
     ) -> Result<Change, Status> {
         let present = stored::chain(self.state, name).and(stored::settings(self.state, name));
+        let was_issued = present
+            .as_ref()
+            .is_some_and(|it| it.source == Source::Issue && it.purpose != Purpose::Ca);
         if let Some(present) = present.filter(|it| it.purpose != template.settings.purpose) {
             return Err(invalid(format!(
                 "{name} is for {}; use another name for another purpose",
@@ -127,6 +130,10 @@ impl Planner<'_> {
         change.put(name.key(Part::Settings), Value::Json(template.to_json()));
         if template.settings.issuer.is_some() {
             approval::grant(&mut change, name, template);
+        } else if was_issued {
+            change.warnings.push(format!(
+                "the cluster no longer renews {name}; `kvctl certificate cancel {name}` returns to that"
+            ));
         }
         Ok(change)
     }

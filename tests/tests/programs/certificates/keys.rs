@@ -300,3 +300,112 @@ async fn what_the_second_release_has_left_is_repaired_after_an_upgrade() {
     });
     issued.await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_that_a_rollback_has_put_to_use_is_not_reported_as_destroyed() {
+    let subject = Subject::start(1).await;
+    subject
+        .ok("certificate issue data --purpose encryption --algorithm p256")
+        .await;
+    let first = subject.sha256("data").await;
+    subject.ok("certificate renew data").await;
+    let second = subject.sha256("data").await;
+    subject.ok("certificate rollback data").await;
+    let certificates = subject.cluster.client().await.unwrap().certificates();
+    let refused = certificates
+        .retire(&"data".parse().unwrap(), &first, "")
+        .await;
+    assert!(refused.unwrap_err().to_string().contains("is in use"));
+    subject.ok("secret get certificates/data/key").await;
+    let printed = format!("{}:{}", &second[..2], &second[2..8]).to_uppercase();
+    subject
+        .ok(&format!("certificate retire data {printed} --yes"))
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_is_cancelled_or_outlives_a_revocation_hides_nothing() {
+    let subject = Subject::start(1).await;
+    subject
+        .ok("certificate issue web --dns shop.example.")
+        .await;
+    let issued = subject.show("web").await;
+    assert_eq!(issued["certificate"]["names"][0], "shop.example");
+    subject
+        .warns("certificate request web", &["no longer renews"])
+        .await;
+    subject.ok("certificate cancel web").await;
+    let cancelled = subject.show("web").await;
+    for field in ["source", "certificate"] {
+        assert!(!issued[field].is_null(), "{issued}");
+        assert_eq!(cancelled[field], issued[field]);
+    }
+    subject.ok("certificate renew web").await;
+    assert_ne!(subject.sha256("web").await, issued["certificate"]["sha256"]);
+
+    subject.ok("certificate request web").await;
+    subject
+        .warns("certificate revoke web --yes", &["stays in use"])
+        .await;
+    let finding = subject.finding("certificate-not-renewed", "web").await;
+    assert!(finding.contains("is revoked"), "{finding}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rollback_restores_chains_and_trusted_cas() {
+    let subject = Subject::start(1).await;
+    for name in ["a", "b"] {
+        subject.create(name, &format!("/CN={name}"), name, 99, CA);
+    }
+    subject
+        .ok("certificate issue other --dns other.example")
+        .await;
+    subject.create("web", "/CN=web", "a", 90, "subjectAltName=DNS:web");
+    for (name, first, second) in [
+        ("partners", "--trust --file a.crt", "--trust --file b.crt"),
+        ("service-ca", "--trust --file a.crt", "--trust --file b.crt"),
+        (
+            "web",
+            "--file web.crt --file web.key",
+            "--file web.crt --file web.key --file a.crt",
+        ),
+    ] {
+        let get = format!("get certificates/{name}/certificate");
+        subject
+            .ok(&format!("certificate import {name} {first}"))
+            .await;
+        let before = subject.ok(&get).await;
+        subject
+            .ok(&format!("certificate import {name} {second}"))
+            .await;
+        assert_ne!(subject.ok(&get).await, before);
+        subject.ok(&format!("certificate rollback {name}")).await;
+        assert_eq!(subject.ok(&get).await, before);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_that_cannot_serve_their_purpose_are_refused() {
+    let subject = Subject::start(1).await;
+    subject.openssl("genpkey -algorithm ed25519 -out ed.key");
+    subject.create("ed", "/CN=ed", "ed", 90, "subjectAltName=DNS:ed");
+    let jks = [
+        &[0xFE, 0xED, 0xFE, 0xED, 0, 0, 0, 2][..],
+        &subject.read("ed.crt"),
+    ];
+    subject.write("ed.jks", jks.concat());
+    for (line, words) in [
+        (
+            "data --purpose encryption --file ed.crt --file ed.key",
+            "can only sign",
+        ),
+        (
+            "service-ca --purpose tls --file ed.crt --file ed.key",
+            "choose another name",
+        ),
+        ("web --file ed.jks", "keytool"),
+    ] {
+        let refused = subject.run(&format!("certificate import {line}")).await;
+        refused.fails(1, &[words]);
+    }
+}

@@ -2,11 +2,11 @@
 
 use holdfast_client::{
     Client,
-    certificates::{CertificateChain, CertificateName},
+    certificates::{CertificateChain, CertificateInfo, CertificateName, StoredCertificate},
 };
 use serde_json::json;
 
-use super::{missing, parse_name};
+use super::{missing, parse_fingerprint, parse_name};
 use crate::{convert::text::hex, error::CommandError, prompt, session::Session};
 
 /// Discard a pending signing request and its private key; its answer can then not be imported
@@ -36,6 +36,7 @@ pub(crate) struct Retire {
     name: CertificateName,
 
     /// SHA-256 of the older certificate, or its first characters
+    #[arg(value_parser = parse_fingerprint)]
     fingerprint: String,
 
     /// Do not ask for confirmation
@@ -99,13 +100,10 @@ impl Retire {
             .get(&self.name)
             .await?
             .ok_or_else(|| missing(&self.name))?;
-        let ids = found
-            .previous
-            .iter()
-            .map(|chain| chain.info().fingerprint.as_str());
-        let matching: Vec<&str> = ids.filter(|id| id.starts_with(&self.fingerprint)).collect();
-        let id = match matching[..] {
-            [id] if !self.fingerprint.is_empty() => id,
+        let older = found.previous.iter().map(CertificateChain::info);
+        let matching = older.filter(|info| info.fingerprint.starts_with(&self.fingerprint));
+        let retired = match matching.collect::<Vec<_>>()[..] {
+            [retired] => retired,
             [] => {
                 return Err(CommandError::failed(format!(
                     "{} has no older version with the fingerprint {}; `kvctl certificate show {}` lists them, and the one in use must be renewed first",
@@ -118,23 +116,15 @@ impl Retire {
                 ));
             }
         };
+        let id = &retired.fingerprint;
         let uses = uses(&client, &self.name, id).await?;
         for (service, date) in &uses {
             let notice = format!("{service} decrypted data with it on {date}");
             session.output.info(notice);
         }
-        let in_use = found.chain.iter().flatten().chain(&found.next);
-        let (retired, others): (Vec<_>, Vec<_>) = in_use
-            .chain(&found.previous)
-            .map(CertificateChain::info)
-            .partition(|info| info.fingerprint == id);
-        let shared = others
-            .iter()
-            .find(|other| retired.iter().any(|info| info.key_id == other.key_id));
-        if let Some(other) = shared {
+        if let Some(other) = with_same_key(&found, retired) {
             session.output.warn(format_args!(
-                "version {} has the same private key, which stays until that is retired too",
-                other.fingerprint
+                "version {other} has the same private key, which stays until that is retired too"
             ));
         }
         let question = format!(
@@ -153,12 +143,24 @@ impl Retire {
             }));
         }
         let name = &self.name;
+        // The question may have been open for a long time.
+        let after = certificates.get(name).await?;
+        let shared = after.as_ref().and_then(|it| with_same_key(it, retired));
         session.output.info(match shared {
             Some(_) => format!("{id}, an older {name}, is retired"),
             None => format!("the private key of {id}, an older {name}, is destroyed"),
         });
         Ok(())
     }
+}
+
+/// The fingerprint of another version with the private key of `retired`.
+fn with_same_key<'a>(all: &'a StoredCertificate, retired: &CertificateInfo) -> Option<&'a str> {
+    let versions = all.chain.iter().flatten().chain(&all.next);
+    let mut versions = versions.chain(&all.previous).map(CertificateChain::info);
+    versions
+        .find(|other| other.key_id == retired.key_id && other.fingerprint != retired.fingerprint)
+        .map(|other| other.fingerprint.as_str())
 }
 
 /// Services that have decrypted data with a version since they started, and when they last did.

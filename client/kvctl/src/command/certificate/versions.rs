@@ -5,7 +5,7 @@ use holdfast_client::{
     certificates::{CertificateName, CertificateVersion},
 };
 
-use super::{parse_name, written};
+use super::{parse_fingerprint, parse_name, written};
 use crate::{error::CommandError, prompt, session::Session};
 
 /// Use an earlier version of a certificate again, with its key and settings
@@ -18,7 +18,7 @@ pub(crate) struct Rollback {
     name: CertificateName,
 
     /// SHA-256 of the version, or its first characters [default: the version before the present one]
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(value_parser = parse_fingerprint)]
     fingerprint: Option<String>,
 
     /// Use the version of this revision
@@ -46,7 +46,7 @@ pub(crate) struct Revoke {
     name: CertificateName,
 
     /// SHA-256 of one version, or its first characters [default: all versions that the history has]
-    #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    #[arg(value_parser = parse_fingerprint)]
     fingerprint: Option<String>,
 
     /// Do not ask for confirmation
