@@ -3,6 +3,8 @@
 //! `app` selects the key `app` and the folder `app/`. That is no single range: `app-2` lies between them, and a role
 //! with `read:app/` may read only the folder.
 
+use std::time::Duration;
+
 use holdfast_client::{
     Capability, Client, Consistency, Diff, KeyRange, Origin, Page, RangeOptions, ReadError,
     Revision,
@@ -45,19 +47,25 @@ impl<'a> Selection<'a> {
         if !is_offline {
             options.revision = Revision::new(page.revision);
         }
-        match self.read_if_allowed(KeyRange::single(key), &options).await {
+        let hurried = self.client.with_timeout(OFFLINE_TIMEOUT);
+        let client = if is_offline { &hurried } else { self.client };
+        let own = Selection::new(client, self.output, self.prefix);
+        match own.read_if_allowed(KeyRange::single(key), &options).await {
             Ok(Some(own)) => {
                 page.count += own.count;
                 page.entries.splice(..0, own.entries);
             }
+            Ok(None) => {}
             Err(error) if !is_offline => return Err(error),
-            Ok(None) | Err(_) => {}
+            Err(_) => self.output.warn(format_args!(
+                "without a server, the agent knows only the keys below {key}/, not the key {key} itself"
+            )),
         }
         if options.limit > 0 && page.entries.len() as u64 > options.limit {
             page.next = page.entries.pop().map(|entry| entry.key);
             page.more = true;
         }
-        if page.count == 0 {
+        if page.count == 0 && !is_offline {
             self.suggest_asterisk(options).await;
         }
         Ok(page)
@@ -217,3 +225,6 @@ fn counting() -> RangeOptions {
         ..RangeOptions::default()
     }
 }
+
+/// An agent answers from its cache at once, and otherwise waits for a server.
+const OFFLINE_TIMEOUT: Duration = Duration::from_secs(1);

@@ -39,6 +39,12 @@ impl Session {
         Ok(client)
     }
 
+    /// For commands that do not [`connect`](Self::connect), after they have seen a quorum.
+    pub(crate) async fn renew_if_due(&self, client: &Client) -> Result<(), CommandError> {
+        renewal::renew_if_due(&self.output, &self.context()?, client).await;
+        Ok(())
+    }
+
     /// Connects to write. With `force`, no schema applies.
     pub(crate) async fn connect_to_write(&self, force: bool) -> Result<Client, CommandError> {
         let client = self.connect().await?;

@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use holdfast_client::guarded_fs;
 use serde::Serialize;
 use tempfile::TempDir;
 
@@ -125,7 +126,13 @@ pub(crate) enum Home {
 impl Home {
     pub(crate) fn open(dir: Option<&Path>) -> io::Result<Self> {
         match dir {
-            Some(dir) => Ok(Self::Kept(std::path::absolute(dir)?)),
+            Some(dir) => {
+                // Refuses root's way through a link of another user.
+                if guarded_fs::is_shared(dir) {
+                    guarded_fs::create_dir_all(dir, 0o700)?;
+                }
+                Ok(Self::Kept(std::path::absolute(dir)?))
+            }
             None => Ok(Self::Temporary(
                 tempfile::Builder::new().prefix("holdfast-dev-").tempdir()?,
             )),

@@ -52,6 +52,13 @@ async fn a_certificate_in_use_is_renewed_in_time() {
     let again = kvctl(&context, &["list"]).await;
     assert!(!again.stderr.contains("renewed"), "{again:?}");
     again.success();
+
+    // Monitoring may use its context for nothing else.
+    for command in ["status", "check"] {
+        let context = age_certificate(&cluster, 350 * DAY);
+        kvctl(&context, &[command]).await;
+        assert!(days_left(&context) > 360, "{command}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

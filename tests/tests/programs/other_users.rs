@@ -197,6 +197,10 @@ async fn kvd_works_with_the_rights_of_the_folders_owner() {
         .await
         .fails(1, &["permission denied"]);
     setup
+        .run("kvd dev --dir node/context/dev --nodes 1 --base-port 0")
+        .await
+        .fails(1, &["root does not"]);
+    setup
         .run("kvd init --dir node/context/new")
         .await
         .fails(1, &["root does not write"]);

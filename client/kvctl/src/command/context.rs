@@ -45,7 +45,17 @@ impl ContextCommand {
                     true => session.connect().await?,
                     false => session.connect_to(endpoints).await?,
                 };
-                let endpoints = with_all_members(&context, &client).await?;
+                let members = with_all_members(&context, &client).await?;
+                // An address that answers and that no member has is a proxy or a tunnel, and may be the only way.
+                let answers = client.cluster().status_each().await.into_iter();
+                let proxies = answers.filter(|(address, status)| {
+                    let mut rows = status.iter().flat_map(|status| &status.members);
+                    status.is_ok()
+                        && rows.all(|row| row.member.address != *address)
+                        && !members.contains(address)
+                });
+                let mut endpoints: Vec<_> = proxies.map(|(address, _)| address).collect();
+                endpoints.extend(members);
                 Context::set_endpoints(&file, &endpoints)?;
                 endpoints
             }

@@ -143,8 +143,15 @@ impl Client {
         };
         let response = self
             .call(self.read_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().diff(request).await }
+                let mut request = request.clone();
+                async move {
+                    let answer = attempt.kv().diff(attempt.request(request.clone())).await;
+                    if !super::read::is_too_new(&answer, request.without_records) {
+                        return answer;
+                    }
+                    request.without_records = false;
+                    attempt.kv().diff(attempt.request(request)).await
+                }
             })
             .await?
             .message;

@@ -77,8 +77,15 @@ impl Client {
         };
         let response = self
             .call(call, |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().range(request).await }
+                let mut request = request.clone();
+                async move {
+                    let answer = attempt.kv().range(attempt.request(request.clone())).await;
+                    if !is_too_new(&answer, request.without_records) {
+                        return answer;
+                    }
+                    request.without_records = false;
+                    attempt.kv().range(attempt.request(request)).await
+                }
             })
             .await?;
         Ok(page(response)?)
@@ -106,6 +113,12 @@ impl Client {
         }
         Ok(all)
     }
+}
+
+/// Agents of earlier releases refuse fields that they do not know. Through them, ranges include the records.
+pub(super) fn is_too_new<T>(answer: &Result<T, tonic::Status>, without_records: bool) -> bool {
+    without_records
+        && matches!(answer, Err(status) if status.code() == tonic::Code::InvalidArgument)
 }
 
 fn page(response: CallResponse<v1::RangeResponse>) -> Result<Page, InvalidResponse> {

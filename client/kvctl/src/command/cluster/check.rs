@@ -83,7 +83,12 @@ async fn health(session: &Session) -> Result<ClusterHealth, (State, String)> {
             "this identity has no role and sees no findings; give it one with `kvctl grant add`"
                 .to_owned(),
         )),
-        Ok(health) => Ok(health),
+        Ok(health) => {
+            if health.status.has_quorum() {
+                drop(session.renew_if_due(&client).await);
+            }
+            Ok(health)
+        }
         Err(error @ ReadError::Unreachable { .. }) => Err((State::Critical, error.to_string())),
         Err(error) => Err((State::Unknown, error.to_string())),
     }

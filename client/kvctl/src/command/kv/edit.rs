@@ -61,7 +61,10 @@ impl Edit {
         for expectation in schemas.expectations(&self.key) {
             session.output.info(expectation.describe());
         }
-        let folder = tempfile::Builder::new().prefix("kvctl-edit-").tempdir();
+        let mut folder = tempfile::Builder::new();
+        #[cfg(unix)]
+        folder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        let folder = folder.prefix("kvctl-edit-").tempdir();
         let folder = folder.map_err(|error| file_error(&std::env::temp_dir(), &error))?;
         let file = folder.path().join("value");
         fs::write(&file, before.to_canonical()).map_err(|error| file_error(&file, &error))?;

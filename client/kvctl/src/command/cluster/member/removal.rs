@@ -34,8 +34,11 @@ pub(super) async fn remove(
     if session.is_json() {
         return session.output.json(&removal_json(&removal));
     }
+    let advice = "It has the key of the cluster CA, so its owner could issue certificates in any name. If its disk may be \
+                  in the wrong hands, repeat the command with --compromised.";
     lines(&removal)
         .into_iter()
+        .chain(removal.held_authority.then(|| advice.to_owned()))
         .try_for_each(|line| session.output.line(line))
 }
 
@@ -66,13 +69,6 @@ pub(super) fn lines(removal: &Removal) -> Vec<String> {
         "Anyone with its data folder can read all plaintext values stored there before the removal.".into(),
     );
     lines.extend(secret_lines(removal));
-    if removal.held_authority {
-        lines.push(
-            "It has the key of the cluster CA, so its owner could issue certificates in any name. If its disk \
-             may be in the wrong hands, repeat the command with --compromised."
-                .into(),
-        );
-    }
     lines
 }
 
@@ -173,13 +169,12 @@ mod tests {
     }
 
     #[test]
-    fn report_includes_last_contact_and_ca_key() {
+    fn report_includes_last_contact() {
         let output = lines(&removal()).join("\n").to_lowercase();
         for part in [
             "n3 (id 3) was removed at 2023-11-14 22:13:20 utc",
             "last contact: 2023-11-14",
             "does not know which secrets",
-            "the key of the cluster ca",
         ] {
             assert!(output.contains(part), "{part} in {output}");
         }

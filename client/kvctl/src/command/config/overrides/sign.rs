@@ -13,6 +13,7 @@ use serde_json::Value as Json;
 use super::{described, read};
 use crate::{
     convert::{
+        arguments::file_to_write,
         duration,
         time::{self, from_system_time},
     },
@@ -77,18 +78,19 @@ impl Sign {
         let signed = Override::inspect(&context, &text, now)?;
         self.warn_if_not_administrator(session, signed.signer())
             .await;
-        if let Some(out) = &self.out {
+        let out = file_to_write(&self.out);
+        if let Some(out) = out {
             write(out, &text)?;
         }
         let output = &session.output;
         if session.is_json() {
             let mut fields = described(&signed);
-            let file = self.out.as_ref().map(|out| out.display().to_string());
+            let file = out.map(|out| out.display().to_string());
             fields.insert("file".to_owned(), file.into());
-            let text = self.out.is_none().then_some(text);
+            let text = out.is_none().then_some(text);
             fields.insert("text".to_owned(), text.into());
             output.json(&Json::Object(fields))?;
-        } else if self.out.is_none() {
+        } else if out.is_none() {
             output.bytes(text.as_bytes())?;
         }
         output.info(format_args!(
