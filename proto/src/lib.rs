@@ -18,6 +18,8 @@ pub mod deadline;
 #[doc(hidden)]
 pub mod descriptors;
 pub mod etcd;
+#[doc(hidden)]
+pub mod generation;
 pub mod key;
 pub mod lease;
 pub mod limits;

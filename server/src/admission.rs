@@ -183,6 +183,11 @@ impl NodeContext {
         let own = is_own.then(|| self.session.request());
         write.request = write.request.or(own.as_ref().map(|own| own.id().into()));
         values::check_json(&write.change)?;
+        if let Err(refusal) = self.check_leases_usable()
+            && write.change.uses_lease()
+        {
+            return Err(refusal.into());
+        }
         self.admit(&write, deadline).await?;
         match write.needs_review(self) {
             true => Box::pin(self.write_reviewed(write, deadline)).await,

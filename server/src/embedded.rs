@@ -47,6 +47,7 @@ use crate::{
     init::{InitError, InitOptions, init, init_with_id},
     join::{JoinError, JoinOptions, join},
     node::{Node, StartError},
+    recover::{RecoverError, Recovery},
 };
 
 /// Opens or creates a replica.
@@ -161,8 +162,8 @@ impl Embedded {
         self
     }
 
-    /// Encrypts the key of a new replica on disk with a passphrase, which every start then needs. Default: the key is
-    /// protected by the mode of its file.
+    /// Encrypts the keys of a new replica on disk with a passphrase, which every start then needs. Default: they are
+    /// protected by the mode of their files.
     pub fn passphrase(mut self, passphrase: impl Into<String>) -> Self {
         self.passphrase = Some(passphrase.into());
         self
@@ -202,10 +203,7 @@ impl Embedded {
             Err(DirError::Missing { .. } | DirError::Unfinished { .. }) => self.create().await?,
             Err(error) => return Err(error.into()),
         };
-        if let Some(passphrase) = &self.passphrase {
-            let passphrase = SecretBytes::new(passphrase.clone().into_bytes());
-            dir.unlock_with(KeyUnlock::Passphrase(passphrase));
-        }
+        self.unlock(&mut dir);
         // Only the founder registers the tokens of the others.
         let admits = match (dir.configuration().founder, self.shared()?) {
             (true, Some(bootstrap)) => Some((bootstrap, dir.authority()?.pin())),
@@ -216,6 +214,20 @@ impl Embedded {
             node.run_in_background(|context| bootstrap.admit_others(context, pin));
         }
         Ok(node)
+    }
+
+    /// Examines this replica, which must be stopped, after most of the others were lost for good. See [`crate::recover`].
+    pub async fn recover(&self) -> Result<Recovery, RecoverError> {
+        let mut dir = NodeDir::open_to_recover(&self.dir)?;
+        self.unlock(&mut dir);
+        Recovery::examine(dir).await
+    }
+
+    fn unlock(&self, dir: &mut NodeDir) {
+        if let Some(passphrase) = &self.passphrase {
+            let passphrase = SecretBytes::new(passphrase.clone().into_bytes());
+            dir.unlock_with(KeyUnlock::Passphrase(passphrase));
+        }
     }
 
     fn shared(&self) -> Result<Option<Bootstrap>, BootstrapError> {

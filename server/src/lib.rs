@@ -71,7 +71,7 @@ mod tasks;
 pub use api::observe;
 #[cfg(feature = "programs")]
 pub use cli::{command, demo, dev, run, telemetry};
-pub use cli::{init, join, operator, restore};
+pub use cli::{init, join, operator, recover, restore};
 pub use dir::configuration;
 pub use embedded::Embedded;
 /// The SDK, for the client of an embedded replica.

@@ -423,6 +423,9 @@ impl Client {
                 );
             }
             client.inner.refreshing.store(false, Ordering::Release);
+            if client.nodes().has_standbys() {
+                client.measure_distances().await;
+            }
         });
     }
 }

@@ -134,7 +134,8 @@ pub use admin::alerts::{
 };
 pub use admin::audit::{AuditClient, AuditDamage, AuditFrom, AuditRecord, AuditReport, AuditTail};
 pub use admin::backup::{
-    BackupClient, BackupFile, Backups, FetchedBackup, MadeBackup, VerifiedBackup,
+    BackupClient, BackupFile, Backups, FetchedBackup, MadeBackup, RestoreOptions, RestoredKey,
+    RestoredKeys, VerifiedBackup,
 };
 #[cfg(feature = "identities")]
 pub use admin::client_key::ClientKey;

@@ -1013,6 +1013,12 @@ pub struct BackupHeader {
     /// version of the program that created it
     #[prost(string, tag = "14")]
     pub program: ::prost::alloc::string::String,
+    /// key of the cluster CA, encrypted for the recovery shares; empty: none
+    #[prost(bytes = "bytes", tag = "15")]
+    pub sealed_authority: ::prost::bytes::Bytes,
+    /// an encoded holdfast.v1.SignedGeneration; empty: never recovered
+    #[prost(bytes = "bytes", tag = "16")]
+    pub generation: ::prost::bytes::Bytes,
 }
 /// The end of a backup file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1023,7 +1029,7 @@ pub struct BackupSignature {
     /// certificate of the node
     #[prost(bytes = "bytes", tag = "2")]
     pub certificate: ::prost::bytes::Bytes,
-    /// ECDSA P-256 with SHA-256 (DER); server/FORMAT.md describes the signed data
+    /// ECDSA P-256 with SHA-256 (DER); docs/formats/backup.md describes the signed data
     #[prost(bytes = "bytes", tag = "3")]
     pub signature: ::prost::bytes::Bytes,
 }

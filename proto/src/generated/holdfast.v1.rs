@@ -3687,6 +3687,43 @@ pub struct Member {
     pub role: i32,
     #[prost(uint64, tag = "5")]
     pub joined_at_ms: u64,
+    /// its role is then ROLE_LEARNER, because older clients take an unknown role for a voter
+    #[prost(bool, tag = "6")]
+    pub standby: bool,
+}
+/// What a recovery has started. Nodes and clients that know it use no earlier generation.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Generation {
+    #[prost(string, tag = "1")]
+    pub cluster: ::prost::alloc::string::String,
+    /// identifies it, and is above all revisions of earlier ones; 0: never recovered
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
+    /// where the cluster was recovered
+    #[prost(string, tag = "4")]
+    pub node: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub address: ::prost::alloc::string::String,
+    /// until then, clients may hold locks of an earlier generation
+    #[prost(uint64, tag = "6")]
+    pub leases_from_ms: u64,
+    /// names and addresses of the nodes of earlier generations, newest first
+    #[prost(message, repeated, tag = "7")]
+    pub replaced: ::prost::alloc::vec::Vec<Member>,
+}
+/// docs/formats/disk.md describes the signature.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignedGeneration {
+    /// an encoded Generation
+    #[prost(bytes = "bytes", tag = "1")]
+    pub generation: ::prost::bytes::Bytes,
+    /// of its node (DER)
+    #[prost(bytes = "bytes", tag = "2")]
+    pub certificate: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub signature: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MemberStatus {
@@ -3807,6 +3844,12 @@ pub struct NodeReport {
     /// newest revision that a client saw in a history that the cluster lost; 0: none
     #[prost(uint64, tag = "23")]
     pub lost_revision: u64,
+    /// it does not have the key of the cluster CA
+    #[prost(bool, tag = "24")]
+    pub lacks_authority: bool,
+    /// its keys are protected, but that of an operator lies in its folder
+    #[prost(bool, tag = "25")]
+    pub exposes_context: bool,
 }
 /// The shortest of the last round trips to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3892,6 +3935,12 @@ pub struct StatusResponse {
     /// the `commands_version` that every member has and that new ones need
     #[prost(uint32, tag = "19")]
     pub cluster_version: u32,
+    /// term of the entry `log_last`; 0: an older version
+    #[prost(uint64, tag = "20")]
+    pub log_last_term: u64,
+    /// when its generation began; 0: never recovered
+    #[prost(uint64, tag = "21")]
+    pub recovered_at_ms: u64,
 }
 /// When the leader last heard from a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3904,6 +3953,9 @@ pub struct Heard {
     /// how long its log has been behind without progress; 0: it is not
     #[prost(uint64, tag = "3")]
     pub stalled_ms: u64,
+    /// age of the oldest committed command that it lacks; absent: unknown
+    #[prost(uint64, optional, tag = "4")]
+    pub lag_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberListRequest {}
@@ -3921,6 +3973,9 @@ pub struct MemberListResponse {
     /// cluster time; responses with an older time than a previous one are outdated
     #[prost(uint64, tag = "5")]
     pub as_of_ms: u64,
+    /// an encoded SignedGeneration; empty: never recovered
+    #[prost(bytes = "bytes", tag = "6")]
+    pub generation: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTokenRequest {
@@ -3977,7 +4032,7 @@ pub struct JoinResponse {
     /// DER
     #[prost(bytes = "bytes", tag = "4")]
     pub ca_certificate: ::prost::bytes::Bytes,
-    /// PKCS #8 (DER): voters need it to admit nodes; empty for other members
+    /// PKCS #8 (DER): for voters and standbys; empty for other members
     #[prost(bytes = "bytes", tag = "5")]
     pub ca_key: ::prost::bytes::Bytes,
     #[prost(message, repeated, tag = "6")]
@@ -3987,6 +4042,9 @@ pub struct JoinResponse {
     /// defined by the token
     #[prost(enumeration = "Role", tag = "8")]
     pub role: i32,
+    /// as in MemberListResponse
+    #[prost(bytes = "bytes", tag = "9")]
+    pub generation: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteRequest {
@@ -3997,6 +4055,18 @@ pub struct PromoteRequest {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DemoteRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DemoteResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
 }
@@ -4171,6 +4241,8 @@ pub enum Role {
     Learner = 2,
     /// votes and stores encrypted data; has no keys and serves no clients
     Witness = 3,
+    /// a learner with the key of the cluster CA; see Member.standby
+    Standby = 4,
 }
 impl Role {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -4183,6 +4255,7 @@ impl Role {
             Self::Voter => "ROLE_VOTER",
             Self::Learner => "ROLE_LEARNER",
             Self::Witness => "ROLE_WITNESS",
+            Self::Standby => "ROLE_STANDBY",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -4192,6 +4265,7 @@ impl Role {
             "ROLE_VOTER" => Some(Self::Voter),
             "ROLE_LEARNER" => Some(Self::Learner),
             "ROLE_WITNESS" => Some(Self::Witness),
+            "ROLE_STANDBY" => Some(Self::Standby),
             _ => None,
         }
     }
@@ -4402,6 +4476,28 @@ pub mod cluster_client {
                 .insert(GrpcMethod::new("holdfast.v1.Cluster", "Promote"));
             self.inner.unary(req, path, codec).await
         }
+        /// Turns a voter or learner into a standby.
+        pub async fn demote(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DemoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DemoteResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Cluster/Demote",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Cluster", "Demote"));
+            self.inner.unary(req, path, codec).await
+        }
         pub async fn remove(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveRequest>,
@@ -4569,6 +4665,11 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::PromoteRequest>,
         ) -> std::result::Result<tonic::Response<super::PromoteResponse>, tonic::Status>;
+        /// Turns a voter or learner into a standby.
+        async fn demote(
+            &self,
+            request: tonic::Request<super::DemoteRequest>,
+        ) -> std::result::Result<tonic::Response<super::DemoteResponse>, tonic::Status>;
         async fn remove(
             &self,
             request: tonic::Request<super::RemoveRequest>,
@@ -4887,6 +4988,49 @@ pub mod cluster_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PromoteSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Cluster/Demote" => {
+                    #[allow(non_camel_case_types)]
+                    struct DemoteSvc<T: Cluster>(pub Arc<T>);
+                    impl<T: Cluster> tonic::server::UnaryService<super::DemoteRequest>
+                    for DemoteSvc<T> {
+                        type Response = super::DemoteResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DemoteRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Cluster>::demote(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DemoteSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -9843,6 +9987,48 @@ pub struct BackupPart {
     #[prost(bytes = "bytes", tag = "1")]
     pub data: ::prost::bytes::Bytes,
 }
+/// The first message has the options. The data of all messages is the file.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreBackupRequest {
+    #[prost(message, optional, tag = "1")]
+    pub range: ::core::option::Option<KeyRange>,
+    /// also delete the keys that the backup lacks
+    #[prost(bool, tag = "2")]
+    pub sync: bool,
+    #[prost(bool, tag = "3")]
+    pub dry_run: bool,
+    #[prost(string, tag = "4")]
+    pub note: ::prost::alloc::string::String,
+    #[prost(bool, tag = "5")]
+    pub ignore_schemas: bool,
+    #[prost(bytes = "bytes", tag = "6")]
+    pub data: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreBackupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// 0: nothing was written
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<RestoredKey>,
+    #[prost(uint64, tag = "4")]
+    pub backup_revision: u64,
+    #[prost(uint64, tag = "5")]
+    pub backup_at_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoredKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "2")]
+    pub existed: bool,
+    #[prost(bool, tag = "3")]
+    pub deleted: bool,
+    #[prost(bool, tag = "4")]
+    pub secret: bool,
+}
 /// Generated client implementations.
 #[cfg(feature = "grpc")]
 pub mod backup_client {
@@ -10028,6 +10214,33 @@ pub mod backup_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Backup", "Fetch"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Writes the keys that an uploaded backup has in a range, as one revision.
+        pub async fn restore(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<
+                Message = super::RestoreBackupRequest,
+            >,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreBackupResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Backup/Restore",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Backup", "Restore"));
+            self.inner.client_streaming(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -10080,6 +10293,14 @@ pub mod backup_server {
             &self,
             request: tonic::Request<super::FetchBackupRequest>,
         ) -> std::result::Result<tonic::Response<Self::FetchStream>, tonic::Status>;
+        /// Writes the keys that an uploaded backup has in a range, as one revision.
+        async fn restore(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::RestoreBackupRequest>>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreBackupResponse>,
+            tonic::Status,
+        >;
     }
     #[derive(Debug)]
     pub struct BackupServer<T> {
@@ -10334,6 +10555,53 @@ pub mod backup_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Backup/Restore" => {
+                    #[allow(non_camel_case_types)]
+                    struct RestoreSvc<T: Backup>(pub Arc<T>);
+                    impl<
+                        T: Backup,
+                    > tonic::server::ClientStreamingService<super::RestoreBackupRequest>
+                    for RestoreSvc<T> {
+                        type Response = super::RestoreBackupResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::RestoreBackupRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Backup>::restore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RestoreSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.client_streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

@@ -75,6 +75,7 @@ pub(crate) const METHODS: &[(&str, Required)] = &[
     // Authenticated by the token.
     ("holdfast.v1.Cluster/Join", Required::Open),
     ("holdfast.v1.Cluster/Promote", cluster(AdminMembers)),
+    ("holdfast.v1.Cluster/Demote", cluster(AdminMembers)),
     ("holdfast.v1.Cluster/Remove", cluster(AdminMembers)),
     ("holdfast.v1.Cluster/TransferLeader", cluster(AdminMembers)),
     ("holdfast.v1.Cluster/AuthorityStatus", cluster(AdminMembers)),
@@ -106,6 +107,7 @@ pub(crate) const METHODS: &[(&str, Required)] = &[
     ("holdfast.v1.Backup/List", cluster(AdminBackup)),
     ("holdfast.v1.Backup/Verify", cluster(AdminBackup)),
     ("holdfast.v1.Backup/Fetch", cluster(AdminBackup)),
+    ("holdfast.v1.Backup/Restore", cluster(AdminBackup)),
     ("holdfast.v1.Access/RoleSet", cluster(AdminPolicy)),
     ("holdfast.v1.Access/RoleRemove", cluster(AdminPolicy)),
     ("holdfast.v1.Access/RoleList", cluster(AdminPolicy)),

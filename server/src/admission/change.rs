@@ -38,6 +38,11 @@ impl Change {
         steps
     }
 
+    pub(super) fn uses_lease(&self) -> bool {
+        let mut steps = self.steps().into_iter();
+        steps.any(|step| matches!(step, Step::Put(put) if put.lease != 0))
+    }
+
     pub(super) fn into_wire(self) -> Body {
         match self {
             Self::Put(put) => Body::Put(put),

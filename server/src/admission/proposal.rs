@@ -101,6 +101,9 @@ impl NodeContext {
         proposal: Proposal,
         deadline: Instant,
     ) -> Result<Reply, Failure> {
+        if matches!(proposal.body, Body::LeaseGrant(_)) {
+            self.check_leases_usable()?;
+        }
         let command = log::Command {
             request: proposal.request,
             author: proposal.author,

@@ -1,5 +1,7 @@
 //! `holdfast.v1.Backup`, and a node's backups for other nodes.
 
+mod restore;
+
 use std::{
     io::Read as _,
     path::Path,
@@ -15,18 +17,13 @@ use holdfast_proto::{
     v1::{self, backup_server},
 };
 use holdfast_raft::PeerNode;
-use holdfast_seal::stream::Unlock;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
-    backup::{
-        BackupError, BackupReader, Lock, Trust,
-        backups::blocking,
-        drill::{Drilled, drill, verify},
-        folder::Listed,
-    },
+    access::Caller,
+    backup::{BackupError, BackupReader, backups::blocking, folder::Listed},
     context::{
         NodeContext, deadline,
         peers::{request_until, request_within},
@@ -120,6 +117,16 @@ impl backup_server::Backup for BackupService {
         peer.verify_backup(request_until(request, until)).await
     }
 
+    async fn restore(
+        &self,
+        request: Request<Streaming<v1::RestoreBackupRequest>>,
+    ) -> Result<Response<v1::RestoreBackupResponse>, Status> {
+        let (until, caller) = (until(&request), Caller::of(&request));
+        restore::restore(&self.context, &caller, request.into_inner(), until)
+            .await
+            .map(Response::new)
+    }
+
     type FetchStream = Parts;
 
     async fn fetch(
@@ -143,7 +150,12 @@ impl backup_server::Backup for BackupService {
 pub(crate) async fn create(context: &Arc<NodeContext>) -> Result<v1::CreateBackupResponse, Status> {
     context.founded()?;
     let (begun, making) = (Instant::now(), context.clone());
-    let made = tokio::spawn(async move { making.backups.make(&making.replica, false).await });
+    let made = tokio::spawn(async move {
+        making
+            .backups
+            .make(&making.replica, &making.keys, false)
+            .await
+    });
     let made = made
         .await
         .map_err(|error| Reason::Internal.status(format!("the backup was interrupted: {error}")))?;
@@ -178,26 +190,11 @@ pub(crate) async fn check(
     let _exclusive = context.backups.exclusive().await;
     let (begun, checking) = (Instant::now(), context.clone());
     let checked = blocking(move || {
-        let folder = checking.backups.folder();
-        let path = folder.find(&request.name)?;
-        let trust = Trust::Authority(checking.backups.dir().signing_identity()?.ca);
-        let lock = match checking.keys.node() {
-            Some(key) => Lock::Key(Unlock::Member(checking.id.0, key)),
-            None => Lock::None,
-        };
-        let contents = verify(BackupReader::open(&path)?, &trust, &lock)?;
-        let mut found = Drilled {
-            keys: contents.state.usage().keys,
-            past_rows: contents.history_rows,
-            state_hash: *contents.state.hash().as_bytes(),
-        };
-        // Check the free space first, because a test restore needs the data a second time.
-        drop(contents);
-        if request.drill {
-            let scratch = folder.scratch(checking.replica.now_ms())?;
-            found = drill(BackupReader::open(&path)?, &trust, &lock, scratch.path())?;
-            checking.backups.record_drill(checking.replica.now_ms());
-        }
+        let path = checking.backups.folder().find(&request.name)?;
+        let drilled_at_ms = request.drill.then(|| checking.replica.now_ms());
+        let found = checking
+            .backups
+            .test(&path, &checking.keys, drilled_at_ms)?;
         let read = BackupReader::open(&path);
         Ok((describe(&checking, &Listed { path, read }), found))
     });

@@ -1,4 +1,4 @@
-//! Signs certificates for members, and sends the CA's key to voters.
+//! Signs certificates for members, and sends the CA's key to voters and standbys.
 //!
 //! A member is identified by the certificate of its connection and the replicated member list, never by
 //! what it claims.
@@ -6,7 +6,7 @@
 use std::{sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use holdfast_core::{Member, Role};
+use holdfast_core::Member;
 use holdfast_proto::peer::v1 as peer;
 use tonic::Status;
 
@@ -16,7 +16,7 @@ use crate::{
     status::{Reason, invalid},
 };
 
-/// Sends the CA's key to a voter, or to a learner that is being promoted.
+/// Sends the CA's key to a voter or a standby, also to a learner that is becoming one.
 pub(crate) async fn authority_key(
     context: &NodeContext,
     caller: Option<&Identity>,
@@ -26,9 +26,9 @@ pub(crate) async fn authority_key(
     // Without this, a deposed leader could decide with an old member list.
     context.barrier(deadline).await?;
     let member = member_of(context, caller)?;
-    if member.role != Role::Voter {
+    if !member.role.holds_authority() {
         return Err(Reason::NotAllowed.status(format!(
-            "{} is not a voter, so it does not receive the CA's key (a learner can be promoted, a \
+            "{} is no voter or standby, so it does not receive the CA's key (a learner can be promoted, a \
              witness never)",
             member.name
         )));

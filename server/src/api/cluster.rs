@@ -24,6 +24,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     access::{Caller, Permit, Required},
     admission::{Body, Proposal},
+    cluster_version,
     context::{
         NodeContext, deadline,
         leader::{Leader, at_leader},
@@ -130,6 +131,7 @@ impl Cluster for ClusterService {
             members: members.collect(),
             removed,
             as_of_ms,
+            generation: self.context.generation.own.encode(),
             leader: self
                 .context
                 .leadership()
@@ -178,6 +180,30 @@ impl Cluster for ClusterService {
         membership::wait_until(&self.context, deadline, |now| now.voters.contains(&id)).await?;
         Ok(Response::new(v1::PromoteResponse {
             header: self.context.header_now(),
+        }))
+    }
+
+    async fn demote(
+        &self,
+        request: Request<v1::DemoteRequest>,
+    ) -> Result<Response<v1::DemoteResponse>, Status> {
+        let deadline = deadline::of(request.metadata());
+        let author = Caller::of(&request).author().to_string();
+        let (context, request) = (&self.context, request.into_inner());
+        let id = NodeId(request.id);
+        cluster_version::require(context, cluster_version::STANDBYS, "a standby", deadline).await?;
+        context.barrier(deadline).await?;
+        removal::release_vote(context, id, deadline).await?;
+        let body = Body::MemberUpdate(log::MemberUpdate {
+            id: request.id,
+            address: String::new(),
+            role: v1::Role::Standby.into(),
+        });
+        self.propose(request.request, author, body, deadline)
+            .await?;
+        membership::wait_until(context, deadline, |now| !now.voters.contains(&id)).await?;
+        Ok(Response::new(v1::DemoteResponse {
+            header: context.header_now(),
         }))
     }
 

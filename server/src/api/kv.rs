@@ -5,7 +5,7 @@
 
 pub(crate) mod history;
 mod range;
-mod rollback;
+pub(crate) mod rollback;
 
 pub(crate) use self::history::{on_blocking_thread, value};
 

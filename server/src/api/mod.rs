@@ -14,6 +14,7 @@ mod clones;
 pub(crate) mod cluster;
 mod convert;
 pub(crate) mod fleet;
+mod generation;
 pub(crate) mod health;
 pub(crate) mod in_flight;
 pub(crate) mod keyring;

@@ -14,7 +14,7 @@ use tracing::Instrument as _;
 
 use crate::{
     access::{Caller, Required, table::METHODS},
-    api::{authentication, ca_rotation, in_flight::InFlight, witness},
+    api::{authentication, ca_rotation, generation, in_flight::InFlight, witness},
     audit::Class,
     context::NodeContext,
     status::Reason,
@@ -46,6 +46,9 @@ impl Observe {
         method: &Method,
     ) -> Option<Status> {
         let (path, cluster) = (request.uri().path(), &*self.context.cluster);
+        if let Some(refusal) = generation::refusal(&self.context, caller, request.headers()) {
+            return Some(refusal);
+        }
         let is_removed = |key: &[u8]| {
             self.context.is_removed(key) && !(is_consensus(path) && self.context.is_voter(key))
         };
@@ -85,7 +88,9 @@ impl Observe {
         let audit = &self.context.audit;
         audit.note_refusal(|| caller.who(), path, refusal);
         count(method.name, refusal.code());
-        refusal.clone().into_http()
+        let mut response = refusal.clone().into_http();
+        generation::name(&self.context, response.headers_mut());
+        response
     }
 
     fn name_leader(&self, response: &mut http::Response<Body>) {
@@ -202,6 +207,7 @@ where
             let mut response = response.await;
             if let Ok(response) = &mut response {
                 observe.name_leader(response);
+                generation::name(&observe.context, response.headers_mut());
                 let status = Status::from_header_map(response.headers());
                 let code = status.as_ref().map_or(tonic::Code::Ok, Status::code);
                 count(method.name, code);

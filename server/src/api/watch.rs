@@ -139,7 +139,11 @@ impl Watcher {
         context
             .permit(&caller, Instant::now() + BARRIER_TIMEOUT, check)
             .await?;
+        // What a client has from before a recovery may be lost.
+        let generation = context.generation.revision();
         let starts_over = match create.seen {
+            Some(seen) if seen.revision < generation => true,
+            None if (1..=generation).contains(&create.from) => true,
             Some(seen) => seen::verify(&context, &caller, range.clone(), seen, deadline).await?,
             None => false,
         };

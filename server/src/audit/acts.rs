@@ -95,6 +95,13 @@ const ADMIN: &[Act] = &[
             .request(it.request.as_ref())
     ),
     act!(
+        "holdfast.v1.Cluster/Demote",
+        v1::DemoteRequest,
+        |entry, it| entry
+            .target(format!("member {}", it.id))
+            .request(it.request.as_ref())
+    ),
+    act!(
         "holdfast.v1.Cluster/Remove",
         v1::RemoveRequest,
         |entry, it| {
@@ -251,6 +258,7 @@ mod tests {
 
     /// Recorded by their services, which know the details.
     const BY_THEIR_SERVICE: &[&str] = &[
+        "holdfast.v1.Backup/Restore",
         "holdfast.v1.Cluster/Join",
         "holdfast.v1.Kv/Approve",
         "holdfast.v1.Secrets/Reveal",

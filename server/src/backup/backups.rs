@@ -1,8 +1,7 @@
 //! Makes backups on a running node.
 
 use std::{
-    io::Write,
-    path::PathBuf,
+    path::{Path, PathBuf},
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -10,16 +9,18 @@ use std::{
     time::Instant,
 };
 
-use bytes::Bytes;
-use holdfast_core::State;
-use holdfast_proto::log::v1::BackupHeader;
 use holdfast_raft::{Replica, run_in_background};
-use holdfast_seal::{PublicKey, Recipient, stream::Reader};
+use holdfast_seal::stream::Unlock;
 use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
 
-use super::{BackupError, folder::Folder, format};
-use crate::dir::{NodeDir, files};
+use super::{
+    BackupError, BackupReader, Content, Drilled, Lock, Trust, drill, folder::Folder, verify,
+};
+use crate::{
+    dir::{NodeDir, files},
+    keyring::Keys,
+};
 
 /// The backups of a running node.
 pub(crate) struct Backups {
@@ -79,7 +80,7 @@ impl Backups {
     }
 
     /// Records a successful test restore. Blocks on the disk.
-    pub(crate) fn record_drill(&self, at_ms: u64) {
+    fn record_drill(&self, at_ms: u64) {
         self.drilled_at_ms.store(at_ms, Ordering::Relaxed);
         let (path, text) = (self.dir.path().join(DRILLED), format!("{at_ms}\n"));
         if let Err(error) = files::write_atomically(&path, text.as_bytes(), files::Mode::Public) {
@@ -109,11 +110,12 @@ impl Backups {
     pub(crate) async fn make(
         self: &Arc<Self>,
         replica: &Replica,
+        keys: &Keys,
         scheduled: bool,
     ) -> Result<PathBuf, BackupError> {
         let _exclusive = self.exclusive().await;
         let begun = Instant::now();
-        let made = self.make_alone(replica, scheduled).await;
+        let made = self.make_alone(replica, keys, scheduled).await;
         let result = if made.is_ok() { "made" } else { "failed" };
         metrics::counter!("holdfast_backups_total", "result" => result).increment(1);
         metrics::histogram!("holdfast_backup_seconds").record(begun.elapsed());
@@ -123,47 +125,56 @@ impl Backups {
     async fn make_alone(
         self: &Arc<Self>,
         replica: &Replica,
+        keys: &Keys,
         scheduled: bool,
     ) -> Result<PathBuf, BackupError> {
         let job = replica.backup().await?;
-        let state = job.state();
-        let cluster = state.cluster();
-        let configuration = self.dir.configuration();
-        let header = BackupHeader {
-            cluster_id: configuration.cluster_id.clone(),
-            cluster_name: cluster.map_or_else(String::new, |cluster| cluster.name.to_string()),
-            lineage: cluster.map_or_else(String::new, |cluster| cluster.lineage.to_string()),
-            member: configuration.id.0,
-            member_name: configuration.name.to_string(),
-            index: job.index(),
-            revision: state.revision(),
-            state_hash: Bytes::copy_from_slice(state.hash().as_bytes()),
-            at_ms: replica.now_ms(),
-            keys: state.usage().keys,
-            body: 0,
-            epoch: state.newest_epoch().map_or(0, |epoch| epoch.epoch),
-            scheduled,
-            program: env!("CARGO_PKG_VERSION").to_owned(),
-        };
-        let readers = readers(state);
-        let backups = self.clone();
+        let keyring = keys.opened(job.state()).ok();
+        let (backups, at_ms) = (self.clone(), replica.now_ms());
         let made = run_in_background("backup", move || {
-            let signer = backups.dir.signing_identity()?;
             backups.folder.prepare()?;
-            let (unpublished, file) = backups.folder.begin(header.at_ms, header.index)?;
-            let path = unpublished.path.clone();
-            let archive = |to: &mut dyn Write| job.write_to(to).map_err(BackupError::from);
-            let readers: Vec<Reader<'_>> = readers
-                .iter()
-                .map(|(recipient, key)| Reader::Holder(*recipient, key))
-                .collect();
-            format::write(&path, file, header, &readers, &signer, archive)?;
+            let (unpublished, file) = backups.folder.begin(at_ms, job.index())?;
+            let content = Content {
+                job,
+                keyring,
+                at_ms,
+                scheduled,
+            };
+            content.write(&backups.dir, &unpublished.path, file)?;
             let made = unpublished.publish()?;
             backups.refresh()?;
             Ok(made)
         });
         made.await
             .unwrap_or_else(|error| Err(BackupError::Thread(error.to_string())))
+    }
+
+    /// Verifies a backup of this node. With `drilled_at_ms`, also by a test restore. Blocks.
+    pub(crate) fn test(
+        &self,
+        path: &Path,
+        keys: &Keys,
+        drilled_at_ms: Option<u64>,
+    ) -> Result<Drilled, BackupError> {
+        let trust = Trust::Authority(self.dir.signing_identity()?.ca);
+        let lock = match keys.node() {
+            Some(key) => Lock::Key(Unlock::Member(self.dir.configuration().id.0, key)),
+            None => Lock::None,
+        };
+        let contents = verify(BackupReader::open(path)?, &trust, &lock)?;
+        let Some(at_ms) = drilled_at_ms else {
+            return Ok(Drilled {
+                keys: contents.state.usage().keys,
+                past_rows: contents.history_rows,
+                state_hash: *contents.state.hash().as_bytes(),
+            });
+        };
+        // A test restore needs the memory a second time.
+        drop(contents);
+        let scratch = self.folder.scratch(at_ms)?;
+        let found = drill(BackupReader::open(path)?, &trust, &lock, scratch.path())?;
+        self.record_drill(at_ms);
+        Ok(found)
     }
 }
 
@@ -174,21 +185,6 @@ pub(crate) async fn blocking<R: Send + 'static>(
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| BackupError::Thread(error.to_string()))?
-}
-
-/// Returns the keys that a backup is encrypted for: those of the members and the recovery key. Without a
-/// keyring there are no secrets, and the backup is not encrypted.
-fn readers(state: &State) -> Vec<(Recipient, PublicKey)> {
-    let Some(recovery) = state.recovery() else {
-        return Vec::new();
-    };
-    let members = state
-        .key_holders()
-        .map(|(id, key)| (Recipient::Member(id.0), &key.public_key));
-    members
-        .chain([(Recipient::Recovery, &recovery.public_key)])
-        .filter_map(|(recipient, key)| Some((recipient, PublicKey::from_bytes(key).ok()?)))
-        .collect()
 }
 
 /// The file in the node's folder with the time of the last test restore.

@@ -280,7 +280,7 @@ impl BackupReader {
     }
 
     /// Returns the signature and its position.
-    fn signature(&self) -> Result<(BackupSignature, u64), BackupError> {
+    pub(super) fn signature(&self) -> Result<(BackupSignature, u64), BackupError> {
         let failed = |error| BackupError::io(&self.path, "read", error);
         let mut file = &self.file;
         let last = self

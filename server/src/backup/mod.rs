@@ -2,7 +2,7 @@
 //!
 //! A backup is a snapshot (`holdfast-disk`) between a header that anybody can read and a signature of the node that
 //! made it; `docs/formats/backup.md` describes the bytes. If the cluster has a keyring, the snapshot is encrypted for the
-//! members' node keys and for the recovery shares. Without a keyring there are no secrets, and only the file mode
+//! members' node keys, the keyring and the recovery shares. Without a keyring there are no secrets, and only the file mode
 //! (0600) protects the file.
 //!
 //! Not here: the schedule (`crate::tasks::backup`), the service (`crate::api::backup`), and `kvd restore`.
@@ -12,6 +12,7 @@
 //! has been checked over every byte. (4) No key and no value appears in an error.
 
 pub(crate) mod backups;
+mod content;
 pub(crate) mod drill;
 pub(crate) mod folder;
 mod format;
@@ -23,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 use holdfast_disk::SnapshotError;
 
-pub(crate) use self::backups::Backups;
+pub(crate) use self::{backups::Backups, content::Content};
 pub use self::{
     drill::{Drilled, drill, verify},
     format::{BackupReader, Lock},

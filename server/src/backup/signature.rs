@@ -1,10 +1,10 @@
 //! Signatures of backups, made with a node's certificate.
 
 use holdfast_proto::log::v1::{BackupHeader, BackupSignature};
-use rustls_pki_types::{CertificateDer, alg_id};
+use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
 
-use crate::identity::{Identity, SigningIdentity};
+use crate::identity::{Identity, SigningIdentity, keys::is_signed_by};
 
 /// Which signatures are accepted.
 #[derive(Clone, Debug)]
@@ -67,21 +67,11 @@ pub(super) fn verify(
             if cluster == header.cluster_id && name.as_str() == header.member_name => {}
         _ => return Err("the signer is not the node in the header"),
     }
-    let key = &maker.public_key().subject_public_key.data;
     let message = signed(digest, &signature.authority, &signature.certificate);
-    let algorithms =
-        rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
-    let algorithm = algorithms
-        .all
-        .iter()
-        .find(|algorithm| {
-            algorithm.public_key_alg_id() == alg_id::ECDSA_P256
-                && algorithm.signature_alg_id() == alg_id::ECDSA_SHA256
-        })
-        .ok_or("this program does not support its algorithm")?;
-    algorithm
-        .verify_signature(key, &message, &signature.signature)
-        .map_err(|_| "the file was changed after it was signed")
+    match is_signed_by(&maker, &message, &signature.signature) {
+        true => Ok(()),
+        false => Err("the file was changed after it was signed"),
+    }
 }
 
 /// Returns the signed message. It contains hashes of the certificates, because the issuer's signature does

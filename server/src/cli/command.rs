@@ -5,6 +5,7 @@
 
 mod backup;
 mod operator;
+mod recover;
 mod set_address;
 
 use std::{
@@ -21,6 +22,7 @@ use holdfast_seal::Protector;
 use self::{
     backup::{RestoreArguments, VerifyArguments},
     operator::OperatorArguments,
+    recover::RecoverArguments,
     set_address::SetAddressArguments,
 };
 use crate::{
@@ -65,11 +67,17 @@ enum Command {
     /// `kvctl member token` creates the token. It admits one node, once, and contains the addresses of the
     /// cluster and the fingerprint of its CA.
     Join(JoinArguments),
-    /// Create a new cluster of one node from a backup
+    /// Continue a cluster that has lost most of its voters, from a stopped survivor
     ///
-    /// For the loss of all nodes. The new cluster has the keys, the history and the secrets of the old one, but a
-    /// new id, a new CA and a new operator context: nodes and clients of the old cluster cannot connect. Start the
-    /// node with `kvd run`; further nodes join as usual.
+    /// Shows what the node has and what may be missing, asks, and makes it the only voter. Clients continue with
+    /// their files. The other nodes stop for good when they return. Start the node with `kvd run`; further nodes
+    /// join as usual.
+    Recover(RecoverArguments),
+    /// Create a cluster of one node from a backup
+    ///
+    /// For the loss of all nodes. The cluster has the keys, the history and the secrets of the old one. Without
+    /// --keep-identity it has a new id, a new CA and a new operator context: nodes and clients of the old cluster
+    /// cannot connect. Start the node with `kvd run`; further nodes join as usual.
     Restore(RestoreArguments),
     /// Verify a backup
     ///
@@ -217,7 +225,7 @@ struct Addresses {
     /// Serve the etcd API here, with the same certificates
     #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     etcd_listen: Option<String>,
-    /// Protection of the node key on disk: file (file mode only), passphrase (requested at each start)
+    /// Protection of the node's keys on disk: file (file mode only), passphrase (requested at each start)
     /// or systemd (a credential named holdfast-node-key)
     #[arg(long, value_name = "HOW", default_value = "file", value_parser = protector)]
     key_protector: Protector,
@@ -229,6 +237,7 @@ impl Arguments {
         let done: Result<(), Box<dyn Error>> = match self.command {
             Command::Init(arguments) => arguments.execute(),
             Command::Join(arguments) => arguments.execute(),
+            Command::Recover(arguments) => arguments.execute(),
             Command::Restore(arguments) => arguments.execute(),
             Command::VerifyBackup(arguments) => arguments.execute(),
             Command::SetAddress(arguments) => arguments.execute(),
@@ -341,17 +350,25 @@ impl DevArguments {
 
 /// `path` is the folder as the user named it.
 fn print_next_steps(dir: &NodeDir, path: &Path) {
-    let start = match service_dir::is(path) {
-        true => "systemctl enable --now holdfast".to_owned(),
-        false => format!("kvd run --dir {}", absolute(path).display()),
-    };
-    anstream::println!("Next:\n\n  {start}");
+    anstream::println!("Next:\n\n  {}", start_command(path));
     if let Some(context) = dir.context() {
         let context = path.join(context.strip_prefix(dir.path()).unwrap_or(&context));
         anstream::println!(
             "  export HOLDFAST_CONTEXT={}\n  kvctl status",
             absolute(&context).display()
         );
+    }
+    if dir.exposes_context() {
+        anstream::println!(
+            "\nThe key protector does not cover that context. Move its folder off this machine."
+        );
+    }
+}
+
+fn start_command(path: &Path) -> String {
+    match service_dir::is(path) {
+        true => "systemctl enable --now holdfast".to_owned(),
+        false => format!("kvd run --dir {}", absolute(path).display()),
     }
 }
 

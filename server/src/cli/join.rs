@@ -18,7 +18,7 @@ use tonic::{Code, Request, Status};
 use crate::{
     dir::{
         DirError, IssuedCertificates, Maker, NodeDir, UnfinishedDir,
-        configuration::NodeConfiguration,
+        configuration::NodeConfiguration, generation::write_generation,
     },
     identity::{
         AuthorityError, CertificateAuthority, Identity, JoinToken, KeyError,
@@ -145,6 +145,9 @@ pub async fn join(options: &JoinOptions, now: SystemTime) -> Result<NodeDir, Joi
         authority_key: admission.authority.as_ref().map(CertificateAuthority::key),
         certificate: &admission.certificate,
     };
+    if !answer.generation.is_empty() {
+        write_generation(&unfinished.data()?, &answer.generation)?;
+    }
     Ok(unfinished.finish(configuration, &certificates)?)
 }
 

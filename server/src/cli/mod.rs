@@ -2,7 +2,7 @@
 //!
 //! [`command`] parses the command line; each other module is one command or what several commands share.
 //! Nothing outside of this folder depends on it, except [`crate::embedded`], which creates folders with [`init`] and
-//! [`join`]. Without the feature `programs`, only those and [`restore`] are compiled.
+//! [`join`]. Without the feature `programs`, only those, [`recover`] and [`restore`] are compiled.
 
 #[cfg(feature = "programs")]
 pub mod command;
@@ -17,6 +17,7 @@ pub mod operator;
 mod orphan;
 #[cfg(feature = "programs")]
 mod owner;
+pub mod recover;
 pub mod restore;
 #[cfg(feature = "programs")]
 pub mod run;

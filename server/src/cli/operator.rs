@@ -11,9 +11,9 @@ use holdfast_client::Context;
 
 use crate::{
     dir::{
-        CA_CERTIFICATE, CA_KEY, CONTEXT, DirError, TLS,
+        CONTEXT, DirError, NodeDir,
         files::{self, Mode},
-        read_configuration,
+        node_key,
     },
     identity::{AuthorityError, CertificateAuthority, NodeKey, authority::to_pem},
 };
@@ -50,7 +50,12 @@ pub fn renew(
     now: SystemTime,
 ) -> Result<PathBuf, OperatorError> {
     let folder = out.map_or_else(|| dir.join(CONTEXT), Path::to_owned);
-    Issuer::load(dir)?.renew(&folder, name, now)
+    let mut node = NodeDir::open_without_lock(dir)?;
+    if node.has_sealed_keys() {
+        let unlock = node_key::unlock(&node, None);
+        node.unlock_with(unlock.map_err(|error| DirError::NodeKey(Box::new(error)))?);
+    }
+    Issuer::load(&node)?.renew(&folder, name, now)
 }
 
 /// The cluster CA and the address of a voter.
@@ -60,19 +65,15 @@ pub(crate) struct Issuer {
 }
 
 impl Issuer {
-    pub(crate) fn load(dir: &Path) -> Result<Self, OperatorError> {
-        let configuration = read_configuration(dir)?;
-        let tls = dir.join(TLS);
-        if !tls.join(CA_KEY).is_file() {
+    pub(crate) fn load(dir: &NodeDir) -> Result<Self, OperatorError> {
+        if !dir.holds_authority() {
             return Err(OperatorError::NoAuthority {
-                path: dir.to_owned(),
+                path: dir.path().to_owned(),
             });
         }
-        let read = |name| files::read(&tls.join(name));
-        let authority = CertificateAuthority::load(&read(CA_CERTIFICATE)?, &read(CA_KEY)?)?;
         Ok(Self {
-            authority,
-            address: configuration.advertise,
+            authority: dir.authority()?,
+            address: dir.configuration().advertise.clone(),
         })
     }
 

@@ -1,25 +1,31 @@
 //! `kvd restore`: creates the folder of the first node of a new cluster, with the content of a backup.
 //!
 //! The new cluster has its own id, CA and operator context, so nodes and clients of the old cluster cannot connect and
-//! do not mistake it for the old one. `holdfast_core::restore` says how the state changes.
+//! do not mistake it for the old one. `holdfast_core::restore` says how the state changes. With `--keep-identity` it is a
+//! [recovery](crate::recover) instead.
 
+mod identity;
 mod keyring;
 mod shares;
 
 use std::{path::PathBuf, time::SystemTime};
 
 use holdfast_core::RestoredCluster;
-use holdfast_proto::{NodeId, NodeName};
+use holdfast_proto::NodeName;
 use holdfast_raft::PeerNode;
 use holdfast_seal::{NodeKey, OsRandom, Protector};
 
+pub(crate) use self::identity::KeepIdentity;
 pub use self::{
     keyring::{Holder, KeyringError},
     shares::HolderError,
 };
 use crate::{
     backup::{BackupError, BackupReader, Lock, Trust},
-    cli::operator::{self, OperatorError},
+    cli::{
+        operator::{self, OperatorError},
+        recover::RecoverError,
+    },
     dir::{
         DirError, IssuedCertificates, KeyUnlock, Maker, NodeDir, NodeKeyFileError, UnfinishedDir,
         configuration::NodeConfiguration,
@@ -29,7 +35,7 @@ use crate::{
 
 /// Options of `kvd restore`.
 pub struct RestoreOptions {
-    /// The backup cannot be used.
+    /// The backup.
     pub from: PathBuf,
     /// The folder of the new cluster's first node: new, empty, or left by an interrupted `kvd restore`.
     pub dir: PathBuf,
@@ -90,6 +96,16 @@ pub enum RestoreError {
     /// A certificate could not be issued.
     #[error(transparent)]
     Authority(#[from] AuthorityError),
+    /// The identity cannot be kept without the key of the CA.
+    #[error(
+        "the backup does not give the key of the cluster CA, so the identity cannot be kept; nothing was restored; use \
+         the recovery shares with a backup of a voter or standby from version 0.2 on, or --node-dir with the folder of \
+         one; otherwise leave out --keep-identity"
+    )]
+    NoAuthority,
+    /// The cluster with this identity still runs, or its next generation could not be written.
+    #[error(transparent)]
+    Recover(#[from] RecoverError),
     /// The operator's context could not be written.
     #[error(transparent)]
     Operator(#[from] OperatorError),
@@ -104,12 +120,13 @@ impl From<holdfast_disk::SnapshotError> for RestoreError {
 /// Verifies the backup, then creates the cluster CA, the node's folder and an operator context. Refuses a folder that
 /// already has a node.
 pub fn restore(options: &RestoreOptions, now: SystemTime) -> Result<Restored, RestoreError> {
-    restore_into(options, || Ok(options.dir.clone()), now)
+    restore_into(options, None, || Ok(options.dir.clone()), now)
 }
 
 /// Like [`restore`]. Calls `folder` for the path of the node's folder when the backup is open.
 pub(crate) fn restore_into(
     options: &RestoreOptions,
+    keep: Option<KeepIdentity>,
     folder: impl FnOnce() -> Result<PathBuf, DirError>,
     now: SystemTime,
 ) -> Result<Restored, RestoreError> {
@@ -120,15 +137,20 @@ pub(crate) fn restore_into(
         Some(holder) => Lock::Key(holder.unlock()),
         None => Lock::None,
     };
+    let keep = keep.map(|keep| keep.check(options, &backup, &lock, now));
+    let (authority, kept) = match keep.transpose()? {
+        Some((authority, kept)) => (authority, Some(kept)),
+        None => (CertificateAuthority::create(&new_cluster_id(), now)?, None),
+    };
     let archive = backup.archive(&lock)?;
     // Only now, so that an invalid backup or a wrong key leaves no files behind.
     let unfinished = UnfinishedDir::begin(&folder()?, Maker::Restore)?;
-    let cluster_id = new_cluster_id();
+    let (cluster_id, data) = (authority.cluster_id(), unfinished.data()?);
     let advertise = options.advertise.as_ref().unwrap_or(&options.listen);
     let node_key = NodeKey::generate(&mut OsRandom);
-    let protector = options.key_protector;
-    let (mut founder, mut revision, mut keys, mut secrets) = (None, 0, 0, 0);
-    let restored = holdfast_raft::restore(&options.from, archive, &unfinished.data()?, |state| {
+    let (protector, public_key) = (options.key_protector, unfinished.key().public_key());
+    let (mut founder, mut generation, mut revision, mut keys, mut secrets) = (None, None, 0, 0, 0);
+    let restored = holdfast_raft::restore(&options.from, archive, &data, |state| {
         let damaged = |why: &str| BackupError::damaged(&options.from, why);
         if state.hash().as_bytes()[..] != header.state_hash[..] {
             return Err(RestoreError::from(damaged(
@@ -136,17 +158,22 @@ pub(crate) fn restore_into(
             )));
         }
         let opened = keyring::open(&state, options.holder.as_ref())?;
-        let id: NodeId = state.restored_member_id();
-        let mut state = state
-            .restored(RestoredCluster {
-                cluster_id: cluster_id.as_str().into(),
-                name: options.name.clone(),
-                address: advertise.as_str().into(),
-                public_key: unfinished.key().public_key().der().clone(),
-            })
-            .ok_or_else(|| BackupError::NoCluster {
-                path: options.from.clone(),
-            })?;
+        let node = RestoredCluster {
+            cluster_id: cluster_id.into(),
+            name: options.name.clone(),
+            address: advertise.as_str().into(),
+            public_key: public_key.der().clone(),
+        };
+        let (id, state) = match kept {
+            Some(kept) => {
+                let generation = generation.insert(kept.generation(&state, node));
+                (generation.node().id, Some(generation.state(state)))
+            }
+            None => (state.restored_member_id(), state.restored(node)),
+        };
+        let mut state = state.ok_or_else(|| BackupError::NoCluster {
+            path: options.from.clone(),
+        })?;
         if let Some(opened) = opened {
             keyring::begin(&mut state, opened.newest(), id, &node_key, protector)?;
         }
@@ -163,7 +190,7 @@ pub(crate) fn restore_into(
         path: options.from.clone(),
     })?;
     let mut configuration = NodeConfiguration::new(
-        &cluster_id,
+        cluster_id,
         &header.cluster_name,
         options.name.clone(),
         id,
@@ -175,9 +202,10 @@ pub(crate) fn restore_into(
     configuration.key_protector = protector;
     unfinished.check(&configuration)?;
     unfinished.keep_node_key(&node_key, protector, &options.unlock)?;
-    let authority = CertificateAuthority::create(&cluster_id, now)?;
-    let public_key = unfinished.key().public_key();
     let certificate = authority.sign_node(&options.name, &public_key, advertise, now)?;
+    if let Some(generation) = generation {
+        generation.begin(&data, &restored, unfinished.key(), &certificate)?;
+    }
     operator::write_context(
         &unfinished.context(),
         &authority,

@@ -17,7 +17,9 @@ pub(crate) struct Instance {
     pub(crate) id: u64,
     /// Cancelled when it turns out to be the second instance of its member.
     pub(crate) refused: CancellationToken,
-    tls: NodeTls,
+    pub(crate) tls: NodeTls,
+    /// The revision of its generation.
+    pub(crate) generation: u64,
 }
 
 impl Instance {
@@ -26,17 +28,19 @@ impl Instance {
     /// For a request on a new connection to a peer that probes in turn.
     pub(crate) const CHECK_TIMEOUT: Duration = Self::PROBE_TIMEOUT.saturating_mul(2);
 
-    pub(crate) fn new(tls: NodeTls) -> Self {
+    pub(crate) fn new(tls: NodeTls, generation: u64) -> Self {
         Self {
             id: rand::random::<u64>().max(1),
             refused: CancellationToken::new(),
             tls,
+            generation,
         }
     }
 
     /// A new connection to exactly this address. The shared channels use any address at which a member responds.
     pub(crate) fn connect(&self, name: &str, address: &str) -> Option<Channel> {
-        dial::connect(address, self.tls.client_config(&name.parse().ok()?)).ok()
+        let config = self.tls.client_config(&name.parse().ok()?);
+        dial::connect_as_node(address, config, self.generation).ok()
     }
 
     pub(crate) fn check_request(&self, dir: &NodeDir, starting: bool) -> CheckInstanceRequest {

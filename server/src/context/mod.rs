@@ -10,6 +10,7 @@ pub(crate) mod deadline;
 pub(crate) mod failures;
 pub(crate) mod fence;
 pub(crate) mod findings;
+pub(crate) mod generation;
 pub(crate) mod instance;
 pub(crate) mod leader;
 pub(crate) mod outage;
@@ -64,6 +65,7 @@ pub(crate) struct NodeContext {
     /// Where nodes that moved were announced.
     pub(crate) peer_addresses: Arc<PeerAddresses>,
     pub(crate) instance: Instance,
+    pub(crate) generation: generation::Generation,
     pub(crate) clones: RefusedClones,
     pub(crate) failures: Failures,
     pub(crate) ledgers: UnrecordedLedgers,
@@ -110,7 +112,9 @@ impl NodeContext {
             member: self.id.0,
             term: self.leadership().term,
             revision,
-            members_version: self.members_version.load(Ordering::Relaxed),
+            // A recovery may continue from an earlier index than clients have seen.
+            members_version: self.generation.revision()
+                + self.members_version.load(Ordering::Relaxed),
             ..v1::Header::default()
         })
     }

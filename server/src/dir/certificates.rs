@@ -31,7 +31,7 @@ impl NodeDir {
         })
     }
 
-    /// Whether the folder has the key of the cluster CA, as on every voter.
+    /// Whether the folder has the key of the cluster CA, as on every voter and standby.
     pub fn holds_authority(&self) -> bool {
         self.path.join(TLS).join(CA_KEY).is_file()
     }
@@ -39,7 +39,7 @@ impl NodeDir {
     /// The cluster CA.
     pub fn authority(&self) -> Result<CertificateAuthority, DirError> {
         let certificate = files::read(&self.path.join(TLS).join(CA_CERTIFICATE))?;
-        let key = files::read(&self.path.join(TLS).join(CA_KEY))?;
+        let key = self.read_key(&self.path.join(TLS).join(CA_KEY))?;
         CertificateAuthority::load(&certificate, &key)
             .map_err(|source| self.authority_error(source))
     }
@@ -84,7 +84,7 @@ impl NodeDir {
         let certificate = files::read(&tls.join(CA_CERTIFICATE))?;
         let authority = CertificateAuthority::load(&certificate, &pem)
             .map_err(|source| self.authority_error(source))?;
-        files::write_atomically(&tls.join(CA_KEY), pem.as_bytes(), files::Mode::Private)?;
+        self.write_key(&tls.join(CA_KEY), &pem)?;
         Ok(authority)
     }
 
@@ -146,7 +146,7 @@ impl NodeDir {
     }
 
     pub(super) fn node_key(&self) -> Result<NodeKey, DirError> {
-        let pem = zeroize::Zeroizing::new(files::read(&self.path.join(TLS).join(NODE_KEY))?);
+        let pem = self.read_key(&self.path.join(TLS).join(NODE_KEY))?;
         NodeKey::from_pem(&pem).map_err(|error: KeyError| self.authority_error(error.into()))
     }
 

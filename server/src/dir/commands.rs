@@ -1,4 +1,4 @@
-//! Programs that a node runs for the cluster: issuers of certificates, and receivers of alerts.
+//! Programs that a node runs for the cluster: issuers of certificates, receivers of alerts, and copies of backups.
 //!
 //! They are listed in files in the node's folder, which only its administrator can write: a client of the cluster chooses
 //! a command by name and never its arguments.
@@ -52,6 +52,19 @@ impl Commands {
             file: "alert-commands.toml",
             noun: "command",
         }
+    }
+
+    /// Commands that copy a backup away.
+    pub(crate) fn backups(folder: &Path) -> Self {
+        Self {
+            folder: folder.to_owned(),
+            file: "backup-commands.toml",
+            noun: "command",
+        }
+    }
+
+    pub(crate) async fn names(&self) -> Result<Vec<String>, String> {
+        Ok(self.all().await?.into_keys().collect())
     }
 
     /// Runs a command with one more environment variable, and returns what it prints.
@@ -108,17 +121,20 @@ impl Commands {
     }
 
     async fn find(&self, name: &str) -> Result<Definition, String> {
-        let Self { folder, file, noun } = self;
+        let Self { file, noun, .. } = self;
+        self.all().await?.remove(name).ok_or_else(|| {
+            format!("there is no {noun} {name} in {file}; add it on every node, since any of them may lead")
+        })
+    }
+
+    async fn all(&self) -> Result<BTreeMap<String, Definition>, String> {
+        let Self { folder, file, .. } = self;
         let text = match tokio::fs::read_to_string(folder.join(file)).await {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
             Err(error) => return Err(format!("could not read {file}: {error}")),
         };
-        let all: Result<BTreeMap<String, Definition>, _> = toml::from_str(&text);
-        let mut all = all.map_err(|error| format!("{file} is invalid: {}", error.message()))?;
-        all.remove(name).ok_or_else(|| {
-            format!("there is no {noun} {name} in {file}; add it on every node, since any of them may lead")
-        })
+        toml::from_str(&text).map_err(|error| format!("{file} is invalid: {}", error.message()))
     }
 }
 

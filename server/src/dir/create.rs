@@ -178,12 +178,7 @@ impl UnfinishedDir {
         let file = self.path.join(CONFIGURATION);
         write(&file, configuration.to_toml().as_bytes())?;
         files::remove(&self.path.join(UNFINISHED))?;
-        Ok(NodeDir {
-            path: self.path,
-            configuration,
-            unlock: KeyUnlock::Nothing,
-            _lock: self.lock,
-        })
+        Ok(NodeDir::new(&self.path, configuration, Some(self.lock)))
     }
 }
 

@@ -125,6 +125,9 @@ restore the folder of this node"
         #[source]
         source: AuthorityError,
     },
+    /// The node key, which opens the other keys, cannot be opened.
+    #[error(transparent)]
+    NodeKey(Box<super::NodeKeyFileError>),
     /// A certificate cannot be used for TLS.
     #[error("the keys and certificates in {path} cannot be used")]
     Tls {

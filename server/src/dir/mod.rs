@@ -5,13 +5,14 @@
 //! peers.toml          only after the cluster has moved: new addresses of its peers
 //! unfinished.toml     only while `kvd init`, `kvd join` or `kvd restore` runs, or after it was interrupted
 //! lock                locked by the process that uses the folder
-//! tls/                ca.crt, ca.key, node.crt, node.key; keys with mode 0600. During a rotation of the cluster CA
+//! tls/                ca.crt, ca.key, node.crt, node.key; keys under the node's protector. During a rotation of the cluster CA
 //!                     also next/, with the certificates of the next CA
 //! context/            the first operator context (where `kvd init` ran)
 //! keyring/            node.key, which opens the keyring of the cluster
 //! backups/            backups made by this node, unless node.toml names another folder
 //! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), members
-//!                     (their last addresses), cloned (if it was refused as a clone), and the store's log/, archive/, past/
+//!                     (their last addresses), cloned (if it was refused as a clone), and the store's log/, archive/, past/.
+//!                     After a recovery also generation, and before-REVISION/ or superseded
 //! ```
 //!
 //! Not here: the files of the store (`holdfast-disk`), of the audit log and of backups.
@@ -27,17 +28,21 @@ pub mod configuration;
 mod create;
 mod error;
 pub mod files;
+pub(crate) mod generation;
 mod lock;
 mod moved;
 mod next_ca;
 pub(crate) mod node_key;
+pub(crate) mod replace_data;
+mod tls_keys;
 
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
 };
 
-use holdfast_seal::{self as seal, Protector};
+use holdfast_seal as seal;
 
 use self::{
     configuration::{ConfigurationError, NodeConfiguration},
@@ -57,12 +62,20 @@ pub struct NodeDir {
     path: PathBuf,
     configuration: NodeConfiguration,
     unlock: KeyUnlock,
-    _lock: DirLock,
+    node_key: OnceLock<Arc<seal::NodeKey>>,
+    _lock: Option<DirLock>,
 }
 
 impl NodeDir {
     /// Opens the folder of a node and locks it until this value is dropped.
     pub fn open(path: &Path) -> Result<Self, DirError> {
+        let dir = Self::open_to_recover(path)?;
+        dir.check_not_fenced()?;
+        Ok(dir)
+    }
+
+    /// Like [`NodeDir::open`], also for a node that has stopped for good because the cluster was recovered elsewhere.
+    pub fn open_to_recover(path: &Path) -> Result<Self, DirError> {
         match inspect(path)? {
             Found::Nothing => {
                 return Err(DirError::Missing {
@@ -79,6 +92,7 @@ impl NodeDir {
             Found::Node => {}
         }
         let dir = Self::open_without_data(path)?;
+        replace_data::complete(&dir.data())?;
         dir.check_data()?;
         dir.settle_if_begun()?;
         Ok(dir)
@@ -88,13 +102,22 @@ impl NodeDir {
     pub(crate) fn open_without_data(path: &Path) -> Result<Self, DirError> {
         // Read this first, so that no lock file is created in a foreign folder.
         let configuration = read_configuration(path)?;
-        let lock = DirLock::take(path)?;
-        Ok(Self {
+        Ok(Self::new(path, configuration, Some(DirLock::take(path)?)))
+    }
+
+    /// For reading the keys of a node that may be running.
+    pub(crate) fn open_without_lock(path: &Path) -> Result<Self, DirError> {
+        Ok(Self::new(path, read_configuration(path)?, None))
+    }
+
+    fn new(path: &Path, configuration: NodeConfiguration, lock: Option<DirLock>) -> Self {
+        Self {
             path: path.to_owned(),
             configuration,
             unlock: KeyUnlock::Nothing,
+            node_key: OnceLock::new(),
             _lock: lock,
-        })
+        }
     }
 
     /// The settings of its node.
@@ -119,8 +142,12 @@ impl NodeDir {
     }
 
     /// Opens the node key. The first start creates it.
-    pub(crate) fn open_node_key(&self) -> Result<(seal::NodeKey, Protector), NodeKeyFileError> {
-        node_key::open_or_make(self, &self.unlock)
+    pub(crate) fn open_node_key(&self) -> Result<&Arc<seal::NodeKey>, NodeKeyFileError> {
+        if let Some(key) = self.node_key.get() {
+            return Ok(key);
+        }
+        let key = Arc::new(node_key::open_or_make(self, &self.unlock)?);
+        Ok(self.node_key.get_or_init(|| key))
     }
 
     /// The folder itself.
@@ -202,18 +229,25 @@ impl NodeDir {
                 expected: format!("{id} of cluster {cluster_id}"),
             });
         }
-        let fenced = data.join(FENCED);
-        if fenced.is_file() {
-            return Err(DirError::Fenced {
-                why: files::read(&fenced)?,
-                path: data,
-            });
+        if self.superseded_by()?.is_none() {
+            self.check_not_fenced()?;
         }
         let log_is_there = fs::read_dir(data.join("log")).is_ok_and(|mut log| log.next().is_some());
         if !self.is_first_start() && !log_is_there {
             return Err(lost());
         }
         Ok(())
+    }
+
+    pub(crate) fn check_not_fenced(&self) -> Result<(), DirError> {
+        let (data, fenced) = (self.data(), self.data().join(FENCED));
+        match fenced.is_file() {
+            true => Err(DirError::Fenced {
+                why: files::read(&fenced)?,
+                path: data,
+            }),
+            false => Ok(()),
+        }
     }
 
     fn configuration_error(&self, source: ConfigurationError) -> DirError {

@@ -42,7 +42,7 @@ impl NodeDir {
             return Ok(None);
         }
         let certificate = files::read(&next.join(CA_CERTIFICATE))?;
-        let key = zeroize::Zeroizing::new(files::read(&next.join(CA_KEY))?);
+        let key = self.read_key(&next.join(CA_KEY))?;
         let authority = CertificateAuthority::load(&certificate, &key);
         authority
             .map(Some)
@@ -56,7 +56,7 @@ impl NodeDir {
         let certificate = files::read(&next.join(CA_CERTIFICATE))?;
         let authority = CertificateAuthority::load(&certificate, &pem)
             .map_err(|source| self.authority_error(source))?;
-        files::write_atomically(&next.join(CA_KEY), pem.as_bytes(), Mode::Private)?;
+        self.write_key(&next.join(CA_KEY), &pem)?;
         Ok(authority)
     }
 
@@ -138,5 +138,5 @@ impl NodeDir {
     }
 }
 
-const NEXT: &str = "next";
+pub(super) const NEXT: &str = "next";
 const SETTLE: &str = "settle";

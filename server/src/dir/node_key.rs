@@ -53,6 +53,15 @@ pub enum NodeKeyFileError {
         /// Its protector.
         protector: Protector,
     },
+    /// It is missing, although it has encrypted the TLS keys.
+    #[error(
+        "{path} is missing, and the keys in tls/ are encrypted with it; restore the file, or replace the node",
+        path = path.display()
+    )]
+    Lost {
+        /// The file.
+        path: PathBuf,
+    },
     /// The two entries of a new passphrase differ.
     #[error("the two passphrases differ; no node key was created, start the node again")]
     Mistyped,
@@ -67,20 +76,18 @@ pub enum NodeKeyFileError {
 }
 
 /// Opens the node key of a folder, or creates it if there is none.
-pub(crate) fn open_or_make(
-    dir: &NodeDir,
-    unlock: &KeyUnlock,
-) -> Result<(NodeKey, Protector), NodeKeyFileError> {
+pub(crate) fn open_or_make(dir: &NodeDir, unlock: &KeyUnlock) -> Result<NodeKey, NodeKeyFileError> {
+    if let Some(key) = open(dir, unlock)? {
+        return Ok(key);
+    }
+    if dir.has_sealed_keys() {
+        let path = dir.keyring().join(NODE_KEY);
+        return Err(NodeKeyFileError::Lost { path });
+    }
+    let key = NodeKey::generate(&mut OsRandom);
     let protector = dir.configuration().key_protector;
-    let key = match open(dir, unlock)? {
-        Some(key) => key,
-        None => {
-            let key = NodeKey::generate(&mut OsRandom);
-            keep(&dir.keyring(), &key, protector, unlock)?;
-            key
-        }
-    };
-    Ok((key, protector))
+    keep(&dir.keyring(), &key, protector, unlock)?;
+    Ok(key)
 }
 
 /// Opens the node key of a folder, if there is one.
@@ -239,10 +246,11 @@ fn without_newline(text: SecretBytes) -> SecretBytes {
 fn how_to_unlock(protector: Protector) -> &'static str {
     match protector {
         Protector::Passphrase => {
-            "start `kvd run` at a terminal, or give --passphrase-fd N, or set HOLDFAST_PASSPHRASE"
+            "run `kvd` at a terminal, or give --passphrase-fd N, or set HOLDFAST_PASSPHRASE"
         }
         Protector::SystemdCredential => {
-            "let systemd start the node with LoadCredentialEncrypted=holdfast-node-key:FILE"
+            "let systemd start the node with LoadCredentialEncrypted=holdfast-node-key:FILE, and other commands with \
+             `systemd-run --pty -p LoadCredentialEncrypted=holdfast-node-key kvd …`"
         }
         _ => "nothing is needed",
     }

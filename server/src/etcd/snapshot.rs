@@ -26,7 +26,10 @@ pub(super) async fn stream(
         )
     };
     let context = &api.context;
-    let made = context.backups.make(&context.replica, false).await;
+    let made = context
+        .backups
+        .make(&context.replica, &context.keys, false)
+        .await;
     let path = made.map_err(|error| failed(&error.public_message()))?;
     let backups = context.backups.clone();
     let (file, left) = on_blocking_thread(move || {

@@ -1,6 +1,6 @@
 //! Findings about the cluster's members, CA, emergency overrides and recovery shares.
 
-use holdfast_core::{Role, State};
+use holdfast_core::State;
 use holdfast_model::finding::Severity::{Critical, Warning};
 use holdfast_proto::Timestamp;
 use holdfast_raft::ReplicaStatus;
@@ -22,7 +22,8 @@ pub(super) fn membership(state: &State, replica: &ReplicaStatus) -> Vec<Finding>
     let changes = state.members().filter_map(|member| {
         let what = match (member.removed, replica.voters.contains(&member.id)) {
             (true, true) => "is being removed, and still counts as a voter",
-            (false, false) if member.role != Role::Learner => {
+            (false, true) if !member.role.votes() => "is becoming a standby, and still votes",
+            (false, false) if member.role.votes() => {
                 "does not vote yet; it first has to receive the data"
             }
             _ => return None,

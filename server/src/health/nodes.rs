@@ -56,6 +56,7 @@ pub(super) fn risks(status: &v1::StatusResponse) -> Vec<Finding> {
         .flat_map(|(name, report)| disk(name, report))
         .collect();
     findings.extend(versions(status));
+    findings.extend(keys(status));
     if voters(status).count() == 2 {
         findings.push(Finding::new(
             "two-voters",
@@ -101,13 +102,46 @@ fn quorum(status: &v1::StatusResponse) -> Option<Finding> {
     } else {
         return None;
     };
+    let mut solution = on(&down.join(", "), RESTART);
+    if severity == Critical {
+        solution.push_str("; if they are lost for good, `kvd recover` on a survivor");
+    }
     Some(Finding::new(
         id,
         severity,
         Finding::CLUSTER,
         description,
-        on(&down.join(", "), RESTART),
+        solution,
     ))
+}
+
+/// Keys that are missing, or lie where a thief finds them.
+fn keys(status: &v1::StatusResponse) -> Vec<Finding> {
+    let reports = |row: &v1::MemberStatus, what: fn(&v1::NodeReport) -> bool| {
+        row.report.as_ref().is_some_and(what)
+    };
+    let exposed = rows(status).filter(|(_, row)| reports(row, |it| it.exposes_context));
+    let mut findings = Vec::from_iter(exposed.map(|(member, _)| {
+        let name = &member.name;
+        Finding::new(
+            "operator-key-exposed",
+            Warning,
+            name,
+            format!("{name}: its keys are protected, but an operator's key lies in its folder, and gives a thief of the disk every secret"),
+            on(name, "scp -r /var/lib/holdfast/context WORKSTATION: && shred -u /var/lib/holdfast/context/*.key"),
+        )
+    }));
+    let mut all = rows(status).peekable();
+    if all.peek().is_some() && all.all(|(_, row)| reports(row, |it| it.lacks_authority)) {
+        findings.push(Finding::new(
+            "ca-key-missing",
+            Warning,
+            Finding::CLUSTER,
+            "no node has the key of the cluster CA, so no node can join and no certificate is issued or renewed",
+            "kvctl ca replace",
+        ));
+    }
+    findings
 }
 
 /// The problems that a node reports, or that it does not respond.

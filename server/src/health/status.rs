@@ -10,7 +10,7 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_core::{COMMANDS_VERSION, State};
 use holdfast_disk::HistoryStatus;
 use holdfast_proto::{NodeId, Timestamp, limits, v1};
-use holdfast_raft::{PeerNode, ReplicaRole, ReplicaStatus};
+use holdfast_raft::{PeerNode, PeerProgress, ReplicaRole, ReplicaStatus};
 
 use super::{cluster, expiry, nodes};
 use crate::context::{NodeContext, findings::Finding, peers::request_within};
@@ -51,6 +51,8 @@ pub(crate) fn local(context: &NodeContext) -> v1::StatusResponse {
         past: past.to_string(),
         log_first: replica.purged.map_or(0, |purged| purged + 1),
         log_last: replica.last_log.unwrap_or(0),
+        log_last_term: context.replica.last_term(),
+        recovered_at_ms: context.generation.own.content.at_ms,
         snapshot: replica.snapshot.unwrap_or(0),
         problems,
         cluster_time_ms: state.clock().as_millis(),
@@ -208,8 +210,19 @@ fn heard(context: &NodeContext, replica: &ReplicaStatus) -> Vec<v1::Heard> {
         member: peer.id.0,
         at_ms: peer.last_ack_ms.map_or(0, |ago| now_ms.saturating_sub(ago)),
         stalled_ms: context.stalls.stalled(peer.id, now).as_millis() as u64,
+        lag_ms: lag_ms(context, replica, peer),
     });
     peers.collect()
+}
+
+/// The age of the oldest committed command that a peer lacks.
+fn lag_ms(context: &NodeContext, replica: &ReplicaStatus, peer: &PeerProgress) -> Option<u64> {
+    let missing = peer.matched? + 1..=replica.committed?;
+    if replica.purged >= Some(*missing.start()) {
+        return peer.last_ack_ms.filter(|_| !peer.is_responsive());
+    }
+    let at_ms = context.replica.first_command_at_ms(missing);
+    Some(at_ms.map_or(0, |at_ms| context.replica.now_ms().saturating_sub(at_ms)))
 }
 
 /// Returns a member with its current role in Raft: a future voter does not count for a majority before
@@ -222,6 +235,7 @@ pub(crate) fn as_it_votes(member: v1::Member, replica: &ReplicaStatus) -> v1::Me
     };
     v1::Member {
         role: role.into(),
+        standby: member.standby && role == v1::Role::Learner,
         ..member
     }
 }
@@ -304,6 +318,8 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
             .saturating_mul(1_000),
         backup_drilled_at_ms: context.backups.drilled_at_ms(),
         lost_revision: context.read(|state| context.reverts.lost_revision(state)),
+        lacks_authority: context.ca.newest().is_none(),
+        exposes_context: dir.exposes_context(),
         reads: context.traffic.reads(),
         writes: context.traffic.writes(),
     }

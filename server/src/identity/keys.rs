@@ -4,8 +4,8 @@
 
 use bytes::Bytes;
 use rcgen::{CertificateParams, KeyPair, SubjectPublicKeyInfo};
-use rustls_pki_types::{CertificateDer, PrivateKeyDer};
-use x509_parser::prelude::{FromDer, X509CertificationRequest};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, alg_id};
+use x509_parser::prelude::{FromDer, X509Certificate, X509CertificationRequest};
 use zeroize::Zeroizing;
 
 /// A key pair. A secret, so it has neither `Debug` nor `Clone`.
@@ -102,6 +102,18 @@ impl NodeKey {
             .map_err(|error| KeyError::Request(error.to_string()))?;
         Ok(request.der().to_vec())
     }
+}
+
+/// Verifies what [`NodeKey::sign`] has signed with the key of a certificate.
+pub(crate) fn is_signed_by(signer: &X509Certificate<'_>, message: &[u8], signature: &[u8]) -> bool {
+    let key = &signer.public_key().subject_public_key.data;
+    let provider = rustls::crypto::aws_lc_rs::default_provider();
+    let mut algorithms = provider.signature_verification_algorithms.all.iter();
+    algorithms.any(|algorithm| {
+        algorithm.public_key_alg_id() == alg_id::ECDSA_P256
+            && algorithm.signature_alg_id() == alg_id::ECDSA_SHA256
+            && algorithm.verify_signature(key, message, signature).is_ok()
+    })
 }
 
 impl PublicKey {

@@ -10,6 +10,7 @@
 //! request. (2) Serial numbers are random. (3) Nothing here reads a clock: the time is an argument.
 
 pub mod authority;
+pub(crate) mod generation;
 pub mod keys;
 pub(crate) mod service_ca;
 pub mod tls;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_core::{Refusal, State, VersionId};
 use holdfast_proto::{Key, Value, v1};
-use holdfast_seal::{Context, Kind, OsRandom, SecretBytes, envelope};
+use holdfast_seal::{Context, Keyring, Kind, OsRandom, SecretBytes, envelope};
 use tonic::Status;
 
 use super::Keys;
@@ -58,14 +58,24 @@ pub(crate) fn open(
     version: u64,
     payload: &[u8],
 ) -> Result<SecretBytes, Status> {
-    let keyring = keys.opened(state)?;
+    open_with(&*keys.opened(state)?, state, id, version, payload)
+}
+
+/// Like [`open`], for a state that may be older than the keyring.
+pub(crate) fn open_with(
+    keyring: &Keyring,
+    state: &State,
+    id: &VersionId,
+    version: u64,
+    payload: &[u8],
+) -> Result<SecretBytes, Status> {
     let wrap = state.wrap(id.key.as_bytes(), id.revision).ok_or_else(|| {
         Reason::Destroyed.status(format!(
             "version {} of {} was destroyed and cannot be recovered",
             id.revision, id.key
         ))
     })?;
-    envelope::open(&keyring, &context(&id.key, version), payload, &wrap.wrap).map_err(|error| {
+    envelope::open(keyring, &context(&id.key, version), payload, &wrap.wrap).map_err(|error| {
         tracing::error!(version = %id, %error, "cannot decrypt a secret");
         Reason::SecretDamaged.status(format!(
             "cannot decrypt version {} of {}: {error}",

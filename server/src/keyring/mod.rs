@@ -27,12 +27,15 @@ use holdfast_seal::{Check, Epoch, EpochRecord, Keyring, Lineage, NodeKey, Protec
 use parking_lot::Mutex;
 use tonic::Status;
 
-use crate::status::Reason;
+use crate::{
+    dir::{NodeDir, NodeKeyFileError},
+    status::Reason,
+};
 
 /// The keys that this node holds.
 pub(crate) struct Keys {
     /// None on a witness, which never has one.
-    node: Option<NodeKey>,
+    node: Option<Arc<NodeKey>>,
     protector: Protector,
     opened: ArcSwapOption<Keyring>,
     /// When the newest epoch was last verified, as cluster time in milliseconds; 0 means never.
@@ -41,19 +44,20 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// Creates the keys from the opened node key, or from `None` on a witness.
-    pub(crate) fn new(key: Option<(NodeKey, Protector)>) -> Self {
-        let (node, protector) = match key {
-            Some((node, protector)) => (Some(node), protector),
-            None => (None, Protector::File),
+    /// Opens the node key. A witness has none.
+    pub(crate) fn of(dir: &NodeDir) -> Result<Self, NodeKeyFileError> {
+        let configuration = dir.configuration();
+        let (node, protector) = match configuration.witness {
+            true => (None, Protector::File),
+            false => (Some(dir.open_node_key()?), configuration.key_protector),
         };
-        Self {
-            node,
+        Ok(Self {
+            node: node.cloned(),
             protector,
             opened: ArcSwapOption::empty(),
             verified_at_ms: AtomicU64::new(0),
             problem: Mutex::default(),
-        }
+        })
     }
 
     /// Returns the keyring if this node has opened the newest epoch of `state`.
@@ -77,12 +81,12 @@ impl Keys {
 
     /// The public part of the node key.
     pub(crate) fn public(&self) -> Option<&holdfast_seal::PublicKey> {
-        self.node.as_ref().map(NodeKey::public)
+        self.node().map(NodeKey::public)
     }
 
     /// The node key, or `None` on a witness.
     pub(crate) fn node(&self) -> Option<&NodeKey> {
-        self.node.as_ref()
+        self.node.as_deref()
     }
 
     /// How the node key is protected on disk.

@@ -57,7 +57,7 @@ async fn form_cluster(context: &NodeContext, dir: &NodeDir, public_key: Bytes) {
                 name: context.name.to_string(),
                 address: configuration.advertise.clone(),
                 role: v1::Role::Voter.into(),
-                joined_at_ms: 0,
+                ..v1::Member::default()
             }),
             public_key: public_key.clone(),
         });

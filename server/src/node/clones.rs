@@ -1,4 +1,4 @@
-//! Refuses to start a member that already runs elsewhere.
+//! Refuses to start a member that already runs elsewhere, or that a recovery has left behind.
 //!
 //! This happens before the node listens, so whatever responds as this member is another process. A node that reaches
 //! nobody starts, as all do after a power loss; [`crate::tasks::addresses`] then repeats the check.
@@ -7,6 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_proto::{
+    generation::SignedGeneration,
     peer::v1::node_client::NodeClient,
     v1::{self, cluster_client::ClusterClient},
 };
@@ -14,12 +15,13 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 
 use super::StartError;
-use crate::{context::instance::Instance, dir::NodeDir};
+use crate::{context::instance::Instance, dir::NodeDir, identity::generation};
 
 /// What a node knows about the member that starts.
 enum Answer {
     RunsAt(String),
     Down,
+    Superseded(Box<SignedGeneration>),
 }
 
 pub(super) async fn check(dir: &NodeDir, instance: &Instance) -> Result<(), StartError> {
@@ -68,8 +70,13 @@ async fn find_other(dir: &NodeDir, instance: &Instance) -> Result<Option<String>
         };
         pending_peers -= usize::from(is_peer);
         has_answer |= answer.is_some();
-        if let Some(Answer::RunsAt(address)) = answer {
-            other = Some(address);
+        match answer {
+            Some(Answer::RunsAt(address)) => other = Some(address),
+            Some(Answer::Superseded(later)) => {
+                dir.mark_superseded(&later)?;
+                dir.check_not_fenced()?;
+            }
+            Some(Answer::Down) | None => {}
         }
     }
 }
@@ -108,7 +115,11 @@ async fn ask(dir: &NodeDir, instance: &Instance, name: &str, address: &str) -> O
                 .find(|member| member.id == dir.configuration().id.0)
                 .map(|member| member.address)
         }
-        Err(_) => return None,
+        Err(status) => {
+            let (own, trust) = (instance.generation, instance.tls.trust());
+            let (later, _) = generation::later(status.metadata(), own, trust)?;
+            return Some(Answer::Superseded(Box::new(later)));
+        }
     };
     Some(other.map_or(Answer::Down, Answer::RunsAt))
 }

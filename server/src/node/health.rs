@@ -2,8 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use holdfast_core::Role;
-
 use crate::{context::NodeContext, etcd::Probes, health::replication::STALLED_SYNC_MS};
 
 /// The health of a node.
@@ -69,7 +67,7 @@ impl Health {
             }
             leadership if leadership.leader.is_none() => Err("no leader is known".to_owned()),
             _ if !self.has_quorum() => Err("no majority of the voters responds".to_owned()),
-            _ if role != Role::Learner && !replica.status().voters.contains(&id) => {
+            _ if role.votes() && !replica.status().voters.contains(&id) => {
                 Err("the node does not vote yet; it first has to receive the data".to_owned())
             }
             _ => Ok(()),

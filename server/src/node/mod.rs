@@ -39,9 +39,9 @@ use crate::{
     changes::schemas::Schemas,
     context::{
         NodeContext, ca_keys::CaKeys, clocks::Clocks, clones::RefusedClones, failures::Failures,
-        fence::Fence, findings::Findings, instance::Instance, outage::Outage, peers::Peers,
-        range_counts::RangeCounts, renewals::Renewals, session::Session, stalls::Stalls,
-        traffic::Traffic,
+        fence::Fence, findings::Findings, generation::Generation, instance::Instance,
+        outage::Outage, peers::Peers, range_counts::RangeCounts, renewals::Renewals,
+        session::Session, stalls::Stalls, traffic::Traffic,
     },
     dir::{DirError, NodeDir, commands::Commands, configuration::NodeConfiguration},
     etcd,
@@ -143,20 +143,20 @@ impl Node {
     /// Starts the node in the current runtime.
     async fn start_here(dir: NodeDir) -> Result<Self, StartError> {
         let configuration = dir.configuration().clone();
+        dir.check_not_fenced()?;
+        let keys = Keys::of(&dir)?;
+        dir.protect_keys()?;
         let tls = dir.tls(std::time::SystemTime::now())?;
         let authority = dir.holds_authority().then(|| dir.authority()).transpose()?;
-        let keys = Keys::new(match configuration.witness {
-            true => None,
-            false => Some(dir.open_node_key()?),
-        });
-        let instance = Instance::new(tls.clone());
+        let generation = Generation::new(dir.generation()?);
+        let instance = Instance::new(tls.clone(), generation.revision());
         clones::check(&dir, &instance).await?;
         let (listener, address) = bind(&configuration.listen).await?;
         let etcd = match &configuration.etcd {
             Some(listen) => Some(bind(listen).await?),
             None => None,
         };
-        let dial = Arc::new(PeerDialer::new(tls.clone()));
+        let dial = Arc::new(PeerDialer::new(tls.clone()).of_generation(generation.revision()));
         for (name, address) in dir.moved_peers()? {
             dial.addresses().add(&name, &address);
         }
@@ -182,6 +182,7 @@ impl Node {
             peer_addresses: dial.addresses().clone(),
             peers: Peers::new(dial),
             instance,
+            generation,
             clones: RefusedClones::default(),
             failures: Failures::default(),
             ledgers: UnrecordedLedgers::default(),
@@ -254,6 +255,7 @@ impl Node {
             Commands::issuers(dir.path()),
         ));
         tasks.spawn(tasks::divergence::run(context.clone(), dir.clone()));
+        tasks.spawn(tasks::generation::run(context.clone(), dir.clone()));
         let bootstrap = tokio::spawn(bootstrap::run(
             context.clone(),
             dir.clone(),
@@ -356,15 +358,14 @@ impl Node {
 
     /// Waits until the node stops unexpectedly, and returns the reason.
     pub async fn wait(&self) -> Stopped {
+        let ended = |what: &str| Stopped {
+            why: format!("its {what} stopped; see the log"),
+        };
         tokio::select! {
-                    why = self.replica_failed() => Stopped { why },
-                    () = self.serving.ended() => Stopped {
-        why: "its services stopped; see the log".to_owned(),
-                    },
-                    () = self.etcd_ended() => Stopped {
-        why: "its etcd API stopped; see the log".to_owned(),
-                    },
-                }
+            why = self.replica_failed() => Stopped { why },
+            () = self.serving.ended() => ended("services"),
+            () = self.etcd_ended() => ended("etcd API"),
+        }
     }
 
     /// Waits until the replica fails, and returns the reason. Never returns on a fenced node, which stops its replica on

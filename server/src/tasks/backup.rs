@@ -1,18 +1,15 @@
-//! Scheduled backups: the leader makes one when its newest is older than the interval.
+//! Scheduled backups. Every member with keys makes its own, so they survive any node, and none has to be sent.
 //!
-//! A new leader checks its own folder, so a change of leadership can cause an additional backup, but
-//! never a missing one.
+//! A node without a quorum makes none: copies of an outdated state would displace the good ones.
 
-use std::{
-    sync::Arc,
-    time::{Duration, SystemTime},
-};
+use std::{sync::Arc, time::Duration};
 
-use holdfast_core::State;
+use holdfast_core::{Role, State};
 
 use crate::{
-    backup::{BackupError, Backups, backups::blocking},
+    backup::{BackupError, BackupReader, Backups, backups::blocking},
     context::NodeContext,
+    dir::{commands::Commands, files},
 };
 
 /// Runs until the node stops.
@@ -22,79 +19,160 @@ pub(crate) async fn run(context: Arc<NodeContext>, backups: Arc<Backups>) {
         tracing::warn!(%error, "could not read the existing backups");
     }
     let settings = backups.dir().configuration().backup.clone();
-    let Some(every) = settings.every() else {
+    let Some(every) = settings.every().filter(|_| !context.is_witness) else {
         return;
     };
-    let mut leaderships = context.replica.leadership();
+    let mut schedule = Schedule {
+        context: context.clone(),
+        backups,
+        every,
+        keep: settings.keep,
+        made_at_ms: 0,
+        failed_test: None,
+    };
+    let mut quorum = context.quorum.subscribe();
     loop {
-        let leads = leaderships.borrow_and_update().is_self_ready && context.founded().is_ok();
-        let wait = if leads {
-            match make_if_due(&context, &backups, every, settings.keep).await {
-                Ok(wait) => {
-                    backups.set_problem(String::new());
-                    wait
+        let mut wait = POLL_INTERVAL.min(every);
+        // An empty backup would delay the first useful one.
+        if *quorum.borrow_and_update() && context.read(State::revision) > 0 {
+            let problem = match schedule.work().await {
+                Ok(until_next) => {
+                    wait = until_next;
+                    String::new()
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "a scheduled backup failed and will be repeated");
-                    backups.set_problem(format!(
-                        "the scheduled backup failed: {}",
-                        error.public_message()
-                    ));
-                    RETRY.min(every)
+                Err(problem) => {
+                    tracing::warn!("{problem}");
+                    problem
                 }
-            }
-        } else {
-            // The current leader reports problems.
-            backups.set_problem(String::new());
-            POLL_INTERVAL.min(every)
-        };
+            };
+            schedule.backups.set_problem(problem);
+        }
         tokio::select! {
-            changed = leaderships.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(wait) => {}
+            _ = quorum.changed() => {}
+            () = tokio::time::sleep(wait.min(POLL_INTERVAL)) => {}
             () = context.closing.cancelled() => return,
         }
     }
 }
 
-/// Makes a backup if one is due. Returns the time until the next one.
-async fn make_if_due(
-    context: &NodeContext,
-    backups: &Arc<Backups>,
+struct Schedule {
+    context: Arc<NodeContext>,
+    backups: Arc<Backups>,
     every: Duration,
     keep: usize,
-) -> Result<Duration, BackupError> {
-    if context.read(State::revision) == 0 {
-        // An empty backup would delay the first useful one.
-        return Ok(POLL_INTERVAL.min(every));
-    }
-    let folder = backups.folder().clone();
-    let newest = blocking(move || {
-        let own = folder.own()?.into_iter();
-        let scheduled = own.filter(|backup| backup.header().scheduled);
-        Ok(scheduled.map(|backup| backup.header().at_ms).max())
-    })
-    .await?;
-    // If the clock was set back, the newest backup is in the future and does not count.
-    let age = newest.and_then(|at_ms| {
-        let at = SystemTime::UNIX_EPOCH + Duration::from_millis(at_ms);
-        context.now().duration_since(at).ok()
-    });
-    if let Some(age) = age.filter(|age| *age < every) {
-        return Ok(every - age);
-    }
-    let path = backups.make(&context.replica, true).await?;
-    let in_folder = backups.clone();
-    let pruned = blocking(move || {
-        let pruned = in_folder.folder().prune(keep)?;
-        in_folder.refresh()?;
-        Ok(pruned)
-    })
-    .await?;
-    tracing::info!(path = %path.display(), pruned, "a backup was made");
-    Ok(every)
+    /// The time of the last backup that this process has made.
+    made_at_ms: u64,
+    /// The time of the backup whose test restore has failed, and why. It is not tested again.
+    failed_test: Option<(u64, String)>,
 }
 
-/// How often to check whether there is anything to back up.
+impl Schedule {
+    /// Does what is due. Returns the time until the next backup, or the problem.
+    async fn work(&mut self) -> Result<Duration, String> {
+        let (own, wait) = self.make_if_due().await.map_err(|error| {
+            tracing::warn!(%error, "could not make a backup");
+            format!("the scheduled backup failed: {}", error.public_message())
+        })?;
+        let copied = self.context.closing.run_until_cancelled(self.copy(&own));
+        let Some(copied) = copied.await else {
+            return Ok(wait);
+        };
+        let tested = match own.first() {
+            Some(newest) => self.test_if_due(newest).await,
+            None => Ok(()),
+        };
+        copied.and(tested).map(|()| wait)
+    }
+
+    /// Returns the scheduled backups, newest first, and the time until the next one.
+    async fn make_if_due(&mut self) -> Result<(Vec<BackupReader>, Duration), BackupError> {
+        let own = self.scheduled().await?;
+        // If the clock was set back, the newest backup is in the future and does not count.
+        let now_ms = self.context.replica.now_ms();
+        let age = own.first().and_then(|newest| {
+            let is_current = newest.header().revision >= self.context.generation.revision();
+            now_ms
+                .checked_sub(newest.header().at_ms)
+                .filter(|_| is_current)
+        });
+        if let Some(wait) = age.and_then(|age| self.every.checked_sub(Duration::from_millis(age))) {
+            return Ok((own, wait));
+        }
+        let (context, backups, keep) = (&self.context, self.backups.clone(), self.keep);
+        let path = backups.make(&context.replica, &context.keys, true).await?;
+        let pruned = blocking(move || {
+            let pruned = backups.folder().prune(keep)?;
+            backups.refresh().map(|()| pruned)
+        });
+        let pruned = pruned.await?;
+        tracing::info!(path = %path.display(), pruned, "a backup was made");
+        let own = self.scheduled().await?;
+        self.made_at_ms = own.first().map_or(0, |newest| newest.header().at_ms);
+        Ok((own, self.every))
+    }
+
+    async fn scheduled(&self) -> Result<Vec<BackupReader>, BackupError> {
+        let folder = self.backups.folder().clone();
+        let mut own = blocking(move || folder.own()).await?;
+        own.retain(|backup| backup.header().scheduled);
+        Ok(own)
+    }
+
+    /// Runs the commands for each backup after the last one that was copied.
+    async fn copy(&self, own: &[BackupReader]) -> Result<(), String> {
+        let failed = |why: String| format!("a backup was not copied: {why}");
+        let folder = self.backups.dir().path();
+        let (commands, record) = (Commands::backups(folder), folder.join(COPIED));
+        let names = commands.names().await.map_err(failed)?;
+        let last = files::read(&record).unwrap_or_default();
+        let is_pending = |backup: &&BackupReader| backup.header().at_ms.to_string() != last.trim();
+        let pending: Vec<_> = own.iter().take_while(is_pending).collect();
+        for backup in pending.into_iter().rev().filter(|_| !names.is_empty()) {
+            let path = std::path::absolute(backup.path()).unwrap_or_default();
+            let mut outcome = Ok(());
+            for name in &names {
+                let variable = ("HOLDFAST_BACKUP", &*path.to_string_lossy());
+                outcome = outcome.and(commands.run(name, variable, "").await.map(drop));
+            }
+            outcome.map_err(failed)?;
+            let text = format!("{}\n", backup.header().at_ms);
+            files::write_atomically(&record, text.as_bytes(), files::Mode::Public)
+                .map_err(|_| failed(format!("could not write {COPIED}")))?;
+        }
+        Ok(())
+    }
+
+    /// Only one member tests, a standby if there is one, because that needs the memory of the state a second time.
+    async fn test_if_due(&mut self, newest: &BackupReader) -> Result<(), String> {
+        let tester = self.context.read(|state| {
+            let members = state.members();
+            let able = members.filter(|member| !member.removed && member.role.holds_keys());
+            able.map(|member| (member.role == Role::Standby, member.id))
+                .max()
+        });
+        let (now_ms, at_ms) = (self.context.replica.now_ms(), newest.header().at_ms);
+        // Only a new backup is sure to be signed under the present CA.
+        let is_due = at_ms.abs_diff(self.backups.drilled_at_ms()) >= TEST_INTERVAL_MS
+            && self.made_at_ms == at_ms;
+        if !is_due || tester.map(|(_, id)| id) != Some(self.context.id) {
+            return Ok(());
+        }
+        if let Some((_, why)) = self.failed_test.as_ref().filter(|(of, _)| *of == at_ms) {
+            return Err(why.clone());
+        }
+        let _exclusive = self.backups.exclusive().await;
+        let (context, path) = (self.context.clone(), newest.path().to_owned());
+        let tested = blocking(move || context.backups.test(&path, &context.keys, Some(now_ms)));
+        tested.await.map(drop).map_err(|error| {
+            let why = format!("a test restore failed: {}", error.public_message());
+            self.failed_test = Some((at_ms, why.clone()));
+            why
+        })
+    }
+}
+
+/// The file in the node's folder with the time of the last backup that was copied.
+const COPIED: &str = "backup-copied";
+/// Also the delay after a failure.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
-/// The delay after a failure.
-const RETRY: Duration = Duration::from_secs(60);
+const TEST_INTERVAL_MS: u64 = 7 * 24 * 60 * 60 * 1_000;

@@ -1,6 +1,6 @@
 //! Renews the node's certificate, and fetches the key of the cluster CA if the node may have it.
 //!
-//! Every voter has the CA's key, admits new nodes and renews its own certificate. A voter receives the
+//! Every voter and standby has the CA's key, admits new nodes and renews its own certificate. A voter receives the
 //! key when it joins, a promoted learner requests it from a voter. Learners and witnesses never receive
 //! it; voters renew their certificates. These requests use mutually authenticated connections between
 //! nodes, and the member list decides, not the caller's claims. [`crate::tasks::ca_rotation`] replaces the
@@ -33,7 +33,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>, tls: NodeT
             () = context.closing.cancelled() => return,
         }
         rotation.advance().await;
-        if context.ca.current().is_none() && context.own_role() == Some(Role::Voter) {
+        if context.ca.current().is_none() && context.own_role().is_some_and(Role::holds_authority) {
             fetch_ca_key(&context, &dir).await;
         }
         if Instant::now() >= next_renewal {

@@ -120,6 +120,7 @@ async fn hash_of(context: &NodeContext, peer: &PeerNode, index: u64) -> Option<B
         {
             Ok(answer) => answer.into_inner(),
             Err(refusal) => {
+                context.learn_generation(refusal.metadata());
                 if Reason::Removed.is_of(&refusal) {
                     membership::note_removal(context);
                 }

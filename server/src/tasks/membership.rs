@@ -9,7 +9,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_core::Role;
 use holdfast_proto::NodeId;
 use holdfast_raft::{ChangeError, PeerNode, ReplicaStatus};
 use tonic::Status;
@@ -27,10 +26,11 @@ enum Step {
     Finish,
     Add(PeerNode),
     Promote(NodeId),
+    Demote(NodeId),
     /// The member has a new address.
     ChangeAddress(PeerNode),
     Remove(NodeId),
-    /// This node is removed but is the leader, so another node has to lead first.
+    /// This node loses its vote but is the leader, so another node has to lead first.
     TransferLeader,
 }
 
@@ -74,6 +74,7 @@ pub(crate) async fn reconcile(context: &NodeContext) -> bool {
         Step::Add(peer) => context.replica.add_learner(peer.clone()).await,
         Step::ChangeAddress(peer) => context.replica.change_address(peer.clone()).await,
         Step::Promote(id) => context.replica.promote(*id).await,
+        Step::Demote(id) => context.replica.demote(*id).await,
         Step::Remove(id) => context.replica.remove(*id).await,
         Step::TransferLeader => {
             let deadline = Instant::now() + TRANSFER_TIMEOUT;
@@ -129,7 +130,7 @@ fn desired_members(context: &NodeContext) -> Vec<DesiredMember> {
                     name: member.name.to_string(),
                     address: member.address.to_string(),
                 },
-                votes: matches!(member.role, Role::Voter | Role::Witness),
+                votes: member.role.votes(),
                 removed: member.removed,
             })
             .collect()
@@ -151,6 +152,10 @@ fn next_step(wanted: &[DesiredMember], now: &ReplicaStatus) -> Option<Step> {
             (false, true) if member.votes && !now.voters.contains(&id) => {
                 matched(id, now).map(|_| Step::Promote(id))
             }
+            (false, true) if !member.votes && now.voters.contains(&id) => match id == now.id {
+                true => Some(Step::TransferLeader),
+                false => Some(Step::Demote(id)),
+            },
             (false, true) => {
                 let known = now.nodes.iter().find(|node| node.id == id);
                 let moved = known.is_some_and(|node| node.address != member.node.address);
@@ -278,6 +283,15 @@ mod tests {
     fn a_learner_by_role_is_never_promoted() {
         let wanted = [member(1, true, false), member(2, false, false)];
         assert_eq!(next_step(&wanted, &status(&[1], &[2], &[(2, 1_000)])), None);
+    }
+
+    #[test]
+    fn a_standby_loses_its_vote_after_its_leadership() {
+        let now = status(&[1, 2], &[], &[]);
+        let step =
+            |first, second| next_step(&[member(1, first, false), member(2, second, false)], &now);
+        assert_eq!(step(true, false), Some(Step::Demote(NodeId(2))));
+        assert_eq!(step(false, true), Some(Step::TransferLeader));
     }
 
     #[test]

@@ -10,6 +10,7 @@ pub(crate) mod ca_rotation;
 pub(crate) mod certificates;
 pub(crate) mod clocks;
 pub(crate) mod divergence;
+pub(crate) mod generation;
 pub(crate) mod keyring;
 pub(crate) mod leader;
 pub(crate) mod member_file;

@@ -255,6 +255,16 @@ impl Authorities {
         self.hash
     }
 
+    /// The members that had the key of the next CA may be lost. If nobody adopts it again, it is replaced.
+    pub(crate) fn forget_adoptions(&mut self) {
+        if let Some(next) = self.next() {
+            self.set(Authority {
+                taken: OrdSet::new(),
+                ..Authority::clone(next)
+            });
+        }
+    }
+
     fn newest(&self) -> Option<&Arc<Authority>> {
         self.all.get_max().map(|(_, newest)| newest)
     }

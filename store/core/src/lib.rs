@@ -56,6 +56,7 @@ pub mod member;
 pub mod operation;
 pub mod range;
 pub mod recent;
+mod recover;
 pub mod reply;
 pub mod restore;
 pub mod retention;
@@ -90,6 +91,7 @@ pub use operation::{
 };
 pub use range::{AtRevision, OlderValue, ReadError, VersionAt};
 pub use recent::{Change, ChangeEvent, ChangeEvents, Changes};
+pub use recover::Survivor;
 pub use reply::{
     DeleteResult, OperationResult, PutResult, RangeResult, Reason, Refusal, Reply, ReplyBody,
     TransactionResult,

@@ -24,6 +24,8 @@ pub enum Role {
     Learner,
     /// Votes, but never has encryption keys.
     Witness,
+    /// A learner with the key of the cluster CA, so that the cluster can be recovered from it alone.
+    Standby,
 }
 
 /// A member of the cluster.
@@ -259,6 +261,7 @@ impl Role {
             Self::Voter => v1::Role::Voter,
             Self::Learner => v1::Role::Learner,
             Self::Witness => v1::Role::Witness,
+            Self::Standby => v1::Role::Standby,
         }
     }
 
@@ -269,12 +272,23 @@ impl Role {
             v1::Role::Voter => Some(Self::Voter),
             v1::Role::Learner => Some(Self::Learner),
             v1::Role::Witness => Some(Self::Witness),
+            v1::Role::Standby => Some(Self::Standby),
         }
     }
 
     /// Whether members with this role can hold the keyring.
     pub fn holds_keys(self) -> bool {
-        matches!(self, Self::Voter | Self::Learner)
+        self != Self::Witness
+    }
+
+    /// Whether members with this role receive the key of the cluster CA.
+    pub fn holds_authority(self) -> bool {
+        matches!(self, Self::Voter | Self::Standby)
+    }
+
+    /// Whether members with this role count for a quorum.
+    pub fn votes(self) -> bool {
+        matches!(self, Self::Voter | Self::Witness)
     }
 
     pub(crate) fn number(self) -> u64 {
@@ -282,6 +296,7 @@ impl Role {
             Self::Voter => 1,
             Self::Learner => 2,
             Self::Witness => 3,
+            Self::Standby => 4,
         }
     }
 }
@@ -289,12 +304,15 @@ impl Role {
 impl Member {
     /// Converts to the wire format.
     pub fn to_wire(&self) -> v1::Member {
+        let standby = self.role == Role::Standby;
+        let role = if standby { Role::Learner } else { self.role };
         v1::Member {
             id: self.id.0,
             name: self.name.to_string(),
             address: self.address.to_string(),
-            role: self.role.to_wire().into(),
+            role: role.to_wire().into(),
             joined_at_ms: self.joined_at.as_millis(),
+            standby,
         }
     }
 }

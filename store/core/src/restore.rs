@@ -17,12 +17,8 @@ use bytes::Bytes;
 use holdfast_proto::{NodeId, NodeName};
 
 use crate::{
-    State,
-    authority::Authorities,
-    member::{ClusterInfo, Member, Role},
-    recent::RecentChanges,
+    State, authority::Authorities, member::ClusterInfo, recent::RecentChanges, recover::Survivor,
     session::Sessions,
-    token::Tokens,
 };
 
 /// Number of skipped revisions. The old cluster may have continued after the backup; at 10,000 writes per
@@ -58,32 +54,15 @@ impl State {
             lineage: old.lineage,
             name: old.name,
         });
-        let present: Vec<Member> = self
-            .members
-            .present()
-            .map(|member| Member::clone(member))
-            .collect();
-        for member in present {
-            self.keyring.remove_member(member.id);
-            self.members.set(Member {
-                removed: true,
-                ..member
-            });
-        }
-        self.members.set(Member {
+        self.keep_only(Survivor {
             id,
             name: cluster.name,
             address: cluster.address,
-            role: Role::Voter,
             public_key: cluster.public_key,
-            joined_at: self.clock.now,
-            removed: false,
-            removal: None,
         });
         self.members.next = id.0.checked_add(1)?;
         // The restored cluster has a new CA.
         self.authorities = Authorities::default();
-        self.tokens = Tokens::default();
         self.sessions = Sessions::default();
         self.access.restore_first_admin();
         self.revision = self.revision.checked_add(RESTORE_REVISION_GAP)?;

@@ -447,7 +447,10 @@ fn member(row: wire::MemberRow) -> Result<Member, RowError> {
     let known = row.member.ok_or(damaged("member", "it is empty"))?;
     Ok(Member {
         id: NodeId(known.id),
-        role: Role::from_wire(known.role()).ok_or(damaged("member", "it has no role"))?,
+        role: match known.standby {
+            true => Role::Standby,
+            false => Role::from_wire(known.role()).ok_or(damaged("member", "it has no role"))?,
+        },
         name: known.name.parse().map_err(CommandError::from)?,
         address: known.address.into(),
         public_key: Bytes::copy_from_slice(&row.public_key),

@@ -32,6 +32,8 @@ pub struct Contents {
 pub struct Restored {
     /// The file.
     pub path: PathBuf,
+    /// Its last log index.
+    pub index: u64,
     /// Hash of the state that was read.
     pub read: StateHash,
     /// Hash of the state that was written.
@@ -82,6 +84,7 @@ pub fn restore<E: From<SnapshotError>>(
     let file = snapshots.publish(temporary, snapshot.index)?;
     Ok(Restored {
         path: file.path,
+        index: snapshot.index,
         read,
         written: state.hash(),
         history_rows,

@@ -10,3 +10,5 @@ pub const ETCD_COMPACTIONS: u32 = 2;
 pub const APPROVED_ROLLOUTS: u32 = 2;
 /// Subjects, usages and more key sizes of certificates, and the planned replacement of the service CA.
 pub const CERTIFICATE_OPTIONS: u32 = 2;
+/// Members with the role of a standby.
+pub const STANDBYS: u32 = 2;

@@ -70,6 +70,8 @@ pub const IDS: &[&str] = &[
     "backup-untested",
     "recovery-unverified",
     "ca-rotation",
+    "ca-key-missing",
+    "operator-key-exposed",
     "certificate-expiring",
     "certificate-not-renewed",
     "certificate-not-served",

@@ -1,18 +1,25 @@
 //! Backups of the state, and restoring one as the first state of a new cluster.
 
-use std::{io::Read, path::Path};
+use std::{
+    io::{self, Read},
+    path::Path,
+    sync::mpsc,
+};
 
 use bytes::Bytes;
 use holdfast_core::State;
-use holdfast_disk::{Restored, SnapshotError, SnapshotJob};
+use holdfast_disk::{
+    FlushCallback, Log, LogEntry, LogOptions, Restored, SnapshotError, SnapshotJob,
+};
+use holdfast_proto::NodeId;
 use prost::Message as _;
 
 use crate::{
     errors,
     options::PeerNode,
-    record::meta_to_wire,
+    record::{Record, meta_to_wire, position, row_payload, vote_to_wire},
     replica::Replica,
-    types::{Membership, SnapshotMeta, StoredMembership, log_id},
+    types::{Membership, Payload, SnapshotMeta, StoredMembership, Vote, log_id},
 };
 
 impl Replica {
@@ -42,6 +49,40 @@ pub fn restore<E: From<SnapshotError>>(
         let (state, member) = change(state)?;
         Ok((state, meta_of(&member, index)))
     })
+}
+
+/// Writes the log that follows a restored snapshot, so that its member is elected after `term`. The commands are in that
+/// term, and are applied before any other. Blocks.
+pub fn begin_log(
+    dir: &Path,
+    restored: &Restored,
+    (member, term): (NodeId, u64),
+    at_ms: u64,
+    commands: &[Bytes],
+) -> io::Result<()> {
+    let options = LogOptions {
+        reserve_bytes: 0,
+        ..LogOptions::default()
+    };
+    let log = Log::open(dir, options).map_err(io::Error::other)?;
+    let synced = |write: &dyn Fn(FlushCallback)| {
+        let (done, outcome) = mpsc::channel();
+        write(Box::new(move |outcome| drop(done.send(outcome))));
+        let outcome = outcome.recv().map_err(io::Error::other)?;
+        outcome.map_err(io::Error::other)
+    };
+    let vote = vote_to_wire(&Vote::new(term + 1, member.0)).encode_to_vec();
+    synced(&|done| log.save_vote(vote.clone().into(), done))?;
+    log.purge(position(&log_id(0, restored.index)))
+        .map_err(io::Error::other)?;
+    for (command, index) in commands.iter().zip(restored.index + 1..) {
+        let entry = || LogEntry {
+            position: position(&log_id(term, index)),
+            payload: row_payload(&Payload::Normal(Record::new(at_ms, command))),
+        };
+        synced(&|done| log.append(vec![entry()], done))?;
+    }
+    Ok(())
 }
 
 /// The description of a snapshot for a cluster of one.

@@ -27,6 +27,7 @@
 //! | `network`, `peer` | messages between members |
 //! | `propose`, `proposal_batcher`, `forward`, `barrier` | writes and linearizable reads |
 //! | `membership`, `leadership`, `heartbeat` | members and leader |
+//! | `backup`, `salvage` | the state of a running or a stopped replica, as the first one of another |
 //! | `failure_detector`, `suspicion`, `election` | replacing a leader |
 //!
 //! Not here: encryption (consensus sees ciphertext only), TLS and authorization (the server's task), and
@@ -57,6 +58,7 @@ mod proposal_batcher;
 mod propose;
 mod record;
 pub mod replica;
+mod salvage;
 mod snapshot;
 mod snapshot_task;
 mod state_machine;
@@ -67,7 +69,7 @@ mod suspicion;
 mod types;
 
 pub use background::run_in_background;
-pub use backup::restore;
+pub use backup::{begin_log, restore};
 pub use clock::Clock;
 pub use cooperative_yield::cooperative_yield;
 pub use errors::{
@@ -76,4 +78,5 @@ pub use errors::{
 pub use options::{Dial, DialError, PeerNode, Purpose, ReplicaOptions, Timing};
 pub use propose::Applied;
 pub use replica::Replica;
+pub use salvage::Salvaged;
 pub use status::{Leadership, PeerProgress, ReplicaHealth, ReplicaRole, ReplicaStatus};

@@ -53,7 +53,10 @@ impl LogStore {
 
     /// The entries of a range, from the first one that exists, read piece by piece. A gap after it is an
     /// error and the last item.
-    fn entries(&self, range: Range<u64>) -> impl Iterator<Item = io::Result<Entry>> + use<> {
+    pub(crate) fn entries(
+        &self,
+        range: Range<u64>,
+    ) -> impl Iterator<Item = io::Result<Entry>> + use<> {
         let log = self.clone();
         let mut next = range.start;
         let mut is_first = true;

@@ -63,6 +63,16 @@ impl Replica {
         self.change(Change::AddVoterIds([id.0].into())).await
     }
 
+    /// Makes a voter a learner.
+    pub async fn demote(&self, id: NodeId) -> Result<(), ChangeError> {
+        self.must_lead()?;
+        if self.status().voters.iter().all(|voter| *voter == id) {
+            return Err(ChangeError::LastVoter { id });
+        }
+        self.change_keeping(Change::RemoveVoters([id.0].into()), true)
+            .await
+    }
+
     /// Completes a change of the voters that an earlier leader has started.
     pub async fn finish_change(&self) -> Result<(), ChangeError> {
         self.must_lead()?;
@@ -188,7 +198,12 @@ impl Replica {
     }
 
     async fn change(&self, change: ChangeMembers) -> Result<(), ChangeError> {
-        let change = self.raft().change_membership(change, false);
+        self.change_keeping(change, false).await
+    }
+
+    /// With `keeps`, removed voters stay as learners.
+    async fn change_keeping(&self, change: ChangeMembers, keeps: bool) -> Result<(), ChangeError> {
+        let change = self.raft().change_membership(change, keeps);
         let done = timeout(CHANGE_TIMEOUT, change).await;
         let index = outcome_of(done.map(|done| done.map(|done| done.log_id().index())))?;
         self.is_visible(index).await;

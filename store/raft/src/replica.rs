@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    path::PathBuf,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -71,7 +72,10 @@ impl Replica {
     /// Opens the files, applies committed entries, and joins consensus.
     pub async fn start(options: ReplicaOptions) -> Result<Self, StartError> {
         let config = Arc::new(config(&options.timing)?);
-        let (log, store, meta) = open(&options).await?;
+        let (log, store, meta) = open(options.dir.clone(), options.reserve_bytes).await?;
+        if !options.fresh && log.state().vote.is_none() {
+            return Err(StartError::Wiped { id: options.id });
+        }
         let progress = Arc::new(Progress::new(
             options.snapshot_after_bytes,
             options.keep_log_bytes,
@@ -325,6 +329,18 @@ impl Replica {
         check.forks.check(peer.id.0).is_err()
     }
 
+    /// The term of the last entry that this node has.
+    pub fn last_term(&self) -> u64 {
+        let last = self.0.service.log_check.last();
+        last.as_ref().map_or(0, types::term_of)
+    }
+
+    /// Cluster time of the first command among these entries, in ms. `None` if they were purged.
+    pub fn first_command_at_ms(&self, indexes: std::ops::RangeInclusive<u64>) -> Option<u64> {
+        let mut times = indexes.map_while(|index| self.0.service.log_check.read(index)?.at_ms);
+        times.find(|at_ms| *at_ms != 0)
+    }
+
     /// Size of the log on disk, bytes.
     pub fn log_bytes(&self) -> u64 {
         self.0.log.bytes()
@@ -395,10 +411,13 @@ impl Replica {
     }
 }
 
-async fn open(options: &ReplicaOptions) -> Result<(Log, Store, Option<Bytes>), StartError> {
-    let dir = options.dir.clone();
+/// Also returns the description in the newest snapshot.
+pub(crate) async fn open(
+    dir: PathBuf,
+    reserve_bytes: u64,
+) -> Result<(Log, Store, Option<Bytes>), StartError> {
     let log_options = LogOptions {
-        reserve_bytes: options.reserve_bytes,
+        reserve_bytes,
         ..LogOptions::default()
     };
     let opened = spawn_blocking(move || {
@@ -410,9 +429,6 @@ async fn open(options: &ReplicaOptions) -> Result<(Log, Store, Option<Bytes>), S
     .await
     .map_err(|error| StartError::Open(Box::new(error)))?;
     let (log, store, recovered) = opened.map_err(|error| StartError::Open(Box::new(error)))?;
-    if !options.fresh && log.state().vote.is_none() {
-        return Err(StartError::Wiped { id: options.id });
-    }
     Ok((log, store, recovered.meta))
 }
 

@@ -13,7 +13,7 @@ mod header;
 mod open;
 mod seal;
 
-use std::io;
+use std::io::{self, Read as _, Write as _};
 
 pub use header::{Reader, Unlock};
 pub use open::StreamOpener;
@@ -21,8 +21,9 @@ pub use seal::StreamSealer;
 
 use crate::aead::{NONCE_LENGTH, TAG_LENGTH};
 use crate::bind::{Binding, purpose};
-use crate::epoch::Epoch;
-use crate::secret::SymmetricKey;
+use crate::epoch::{Epoch, Lineage};
+use crate::random::OsRandom;
+use crate::secret::{SecretBytes, SymmetricKey};
 
 /// Length of the plaintext of every chunk but the last, bytes.
 pub const CHUNK_LENGTH: usize = 64 * 1024;
@@ -88,6 +89,27 @@ impl From<StreamError> for io::Error {
     fn from(error: StreamError) -> Self {
         Self::new(io::ErrorKind::InvalidData, error)
     }
+}
+
+/// Writes a whole stream into memory, for small secrets such as keys.
+pub fn seal_bytes(
+    plaintext: &[u8],
+    lineage: Option<&Lineage>,
+    bound_to: &[u8],
+    readers: &[Reader<'_>],
+) -> io::Result<Vec<u8>> {
+    let mut stream = StreamSealer::new(&mut OsRandom, Vec::new(), lineage, bound_to, readers)?;
+    stream.write_all(plaintext)?;
+    stream.finish()
+}
+
+/// Reverses [`seal_bytes`].
+pub fn open_bytes(sealed: &[u8], bound_to: &[u8], unlock: &Unlock<'_>) -> io::Result<SecretBytes> {
+    // Reserved at once, so that no copy is left behind by growing.
+    let mut plaintext = Vec::with_capacity(sealed.len());
+    let read = StreamOpener::new(sealed, bound_to, unlock)?.read_to_end(&mut plaintext);
+    let plaintext = SecretBytes::new(plaintext);
+    read.map(|_| plaintext)
 }
 
 /// Key, binding and nonces of the chunks of a stream.

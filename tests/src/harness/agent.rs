@@ -85,8 +85,17 @@ impl Agent {
 
     /// As [`Agent::start`], with additional environment variables.
     pub fn start_with(&mut self, environment: &[(&str, &str)]) -> anyhow::Result<&mut Process> {
+        self.start_program(&binaries::kvagent(), environment)
+    }
+
+    /// As [`Agent::start_with`], with the `kvagent` of another release.
+    pub fn start_program(
+        &mut self,
+        program: &Path,
+        environment: &[(&str, &str)],
+    ) -> anyhow::Result<&mut Process> {
         self.kill();
-        let mut command = Command::new(binaries::kvagent());
+        let mut command = Command::new(program);
         command
             .arg("run")
             .arg("--config")

@@ -1,5 +1,6 @@
-//! Backups: create, list, verify and download. To restore one, use `kvd restore`, which creates a
-//! new cluster.
+//! Backups: create, list, verify, download, and restore some keys. `kvd restore` restores a whole cluster.
+
+mod restore;
 
 use std::time::Duration;
 
@@ -7,6 +8,7 @@ use bytes::Bytes;
 use holdfast_proto::{NodeId, Timestamp, v1};
 use tonic::Streaming;
 
+pub use self::restore::{RestoreOptions, RestoredKey, RestoredKeys};
 use crate::{
     Client, ReadError, WriteError,
     error::Failure,

@@ -50,6 +50,8 @@ pub enum Role {
     Learner,
     /// Votes and stores the encrypted log. Has no keys and serves no clients.
     Witness,
+    /// A learner with everything that a recovery needs, usually at a second site.
+    Standby,
 }
 
 /// A cluster member.
@@ -245,7 +247,22 @@ impl ClusterClient {
         })
     }
 
-    /// Promotes a learner to a voter.
+    /// Turns a voter or a learner into a standby.
+    pub async fn demote(&self, id: NodeId) -> Result<(), WriteError> {
+        let write = self.client.begin_write();
+        let request = v1::DemoteRequest {
+            request: Some(write.id().into()),
+            id: id.0,
+        };
+        self.change(|attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.cluster().demote(request).await }
+        })
+        .await
+        .map(drop)
+    }
+
+    /// Promotes a learner or a standby to a voter.
     pub async fn promote(&self, id: NodeId) -> Result<(), WriteError> {
         let write = self.client.begin_write();
         let request = v1::PromoteRequest {
@@ -386,6 +403,7 @@ impl Role {
             Self::Voter => v1::Role::Voter,
             Self::Learner => v1::Role::Learner,
             Self::Witness => v1::Role::Witness,
+            Self::Standby => v1::Role::Standby,
         }
     }
 }
@@ -395,7 +413,8 @@ impl Member {
         Self {
             id: NodeId(wire.id),
             role: match wire.role() {
-                v1::Role::Learner => Role::Learner,
+                v1::Role::Learner if !wire.standby => Role::Learner,
+                v1::Role::Learner | v1::Role::Standby => Role::Standby,
                 v1::Role::Witness => Role::Witness,
                 v1::Role::Voter | v1::Role::Unspecified => Role::Voter,
             },

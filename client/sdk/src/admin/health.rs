@@ -1,5 +1,7 @@
 //! Health findings: everything in a cluster that needs attention.
 
+use std::time::Duration;
+
 use std::future::ready;
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
@@ -29,6 +31,10 @@ pub struct ClusterHealth {
     pub findings: Vec<Finding>,
     /// One entry for each reachable node.
     pub traffic: Vec<Traffic>,
+    /// For each member whose lag the leader knows: the age of the oldest write that it lacks.
+    pub lags: Vec<(NodeId, Duration)>,
+    /// When the cluster was last recovered.
+    pub recovered_at: Option<Timestamp>,
 }
 
 /// Something that needs attention. Id and subject together identify it.
@@ -64,8 +70,8 @@ pub struct Traffic {
 impl ClusterClient {
     /// Returns the status with everything that needs attention. Needs no majority.
     ///
-    /// If the node that responds has failed, was removed or is older than others, one of those is asked. If there is
-    /// none, an older node provides just [`Status::problems`] as findings, as does an agent that allows only the status.
+    /// If the node that responds has failed, was removed, is a standby without a leader or is older than others, one of
+    /// those is asked. If there is none, an older node provides just [`Status::problems`] as findings, as does an agent that allows only the status.
     pub async fn health(&self) -> Result<ClusterHealth, ReadError> {
         let first = match self.client.call(self.client.read_call(), ask).await {
             Ok(response) => Some(response.message),
@@ -104,16 +110,21 @@ async fn ask(attempt: Attempt) -> tonic::Result<Response<v1::HealthResponse>> {
     attempt.monitoring().health(request).await
 }
 
-/// Whether the responding node works, and notices outages. Its peers do not answer a removed node.
+/// Whether the responding node works, and notices outages. Its peers do not answer a removed node, and a standby that is cut
+/// off knows nothing about the first site.
 fn is_reliable(response: &v1::HealthResponse) -> bool {
     let id = response.header.as_ref().map(|header| header.member);
-    let mut rows = response.status.iter().flat_map(|status| &status.members);
-    let own = rows.find(|row| row.member.as_ref().map(|member| member.id) == id);
-    own.is_some_and(|row| {
-        let works =
-            |report: &v1::NodeReport| report.instance != 0 && row.problem == report.clock_problem;
-        row.report.as_ref().is_some_and(works)
-    })
+    let rows = || response.status.iter().flat_map(|status| &status.members);
+    let own = rows().find(|row| row.member.as_ref().map(|member| member.id) == id);
+    let votes = |row: &v1::MemberStatus| row.member.iter().any(|it| it.role() != v1::Role::Learner);
+    let sees_leader = rows().any(|row| row.leader && row.reachable);
+    own.filter(|row| votes(row) || sees_leader)
+        .is_some_and(|row| {
+            let works = |report: &v1::NodeReport| {
+                report.instance != 0 && row.problem == report.clock_problem
+            };
+            row.report.as_ref().is_some_and(works)
+        })
 }
 
 impl ClusterHealth {
@@ -127,7 +138,14 @@ impl ClusterHealth {
                 writes: report.writes,
             })
         });
+        let lags = status
+            .heard
+            .iter()
+            .filter_map(|heard| Some((NodeId(heard.member), Duration::from_millis(heard.lag_ms?))));
         Self {
+            lags: lags.collect(),
+            recovered_at: (status.recovered_at_ms != 0)
+                .then(|| Timestamp::from_millis(status.recovered_at_ms)),
             name: status.cluster_name.clone(),
             findings: wire.findings.into_iter().map(Finding::from_wire).collect(),
             traffic: traffic.collect(),
@@ -154,6 +172,8 @@ impl From<Status> for ClusterHealth {
             name: String::new(),
             findings: findings.collect(),
             traffic: Vec::new(),
+            lags: Vec::new(),
+            recovered_at: None,
             status,
         }
     }
@@ -165,7 +185,7 @@ impl Status {
         let voters = || {
             self.members
                 .iter()
-                .filter(|row| row.member.role != Role::Learner)
+                .filter(|row| !matches!(row.member.role, Role::Learner | Role::Standby))
         };
         let reachable = voters().filter(|row| row.reachable).count();
         voters().any(|row| row.leader && row.reachable) && 2 * reachable > voters().count()

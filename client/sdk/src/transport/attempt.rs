@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use holdfast_proto::{limits, v1};
 use tonic::transport::Channel;
 
-use crate::transport::node::Node;
+use crate::transport::{generation::CheckedChannel, node::Node};
 
 /// One attempt at one node. Until it is dropped, it counts as a call in progress on its connection.
 pub(crate) struct Attempt {
@@ -39,11 +39,13 @@ impl Attempt {
         }
     }
 
-    pub(crate) fn channel(&self) -> Channel {
-        match &self.connection {
+    pub(crate) fn channel(&self) -> CheckedChannel {
+        let channel = match &self.connection {
             Connection::Shared(index) => self.node.pool.channel(*index),
             Connection::Isolated(channel) => channel.clone(),
-        }
+        };
+        let node = self.node.generation.clone();
+        CheckedChannel { channel, node }
     }
 
     /// Wraps a message in a request with this attempt's time limit.
@@ -53,69 +55,71 @@ impl Attempt {
         request
     }
 
-    pub(crate) fn kv(&self) -> v1::kv_client::KvClient<Channel> {
+    pub(crate) fn kv(&self) -> v1::kv_client::KvClient<CheckedChannel> {
         v1::kv_client::KvClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
             .max_encoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn secrets(&self) -> v1::secrets_client::SecretsClient<Channel> {
+    pub(crate) fn secrets(&self) -> v1::secrets_client::SecretsClient<CheckedChannel> {
         v1::secrets_client::SecretsClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
             .max_encoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn certificates(&self) -> v1::certificates_client::CertificatesClient<Channel> {
+    pub(crate) fn certificates(
+        &self,
+    ) -> v1::certificates_client::CertificatesClient<CheckedChannel> {
         v1::certificates_client::CertificatesClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
             .max_encoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn keyring(&self) -> v1::keyring_client::KeyringClient<Channel> {
+    pub(crate) fn keyring(&self) -> v1::keyring_client::KeyringClient<CheckedChannel> {
         v1::keyring_client::KeyringClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn watch(&self) -> v1::watch_client::WatchClient<Channel> {
+    pub(crate) fn watch(&self) -> v1::watch_client::WatchClient<CheckedChannel> {
         v1::watch_client::WatchClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn lease(&self) -> v1::lease_client::LeaseClient<Channel> {
+    pub(crate) fn lease(&self) -> v1::lease_client::LeaseClient<CheckedChannel> {
         v1::lease_client::LeaseClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn lock(&self) -> v1::lock_client::LockClient<Channel> {
+    pub(crate) fn lock(&self) -> v1::lock_client::LockClient<CheckedChannel> {
         v1::lock_client::LockClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn audit(&self) -> v1::audit_client::AuditClient<Channel> {
+    pub(crate) fn audit(&self) -> v1::audit_client::AuditClient<CheckedChannel> {
         v1::audit_client::AuditClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn backup(&self) -> v1::backup_client::BackupClient<Channel> {
+    pub(crate) fn backup(&self) -> v1::backup_client::BackupClient<CheckedChannel> {
         v1::backup_client::BackupClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn access(&self) -> v1::access_client::AccessClient<Channel> {
+    pub(crate) fn access(&self) -> v1::access_client::AccessClient<CheckedChannel> {
         v1::access_client::AccessClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn monitoring(&self) -> v1::monitoring_client::MonitoringClient<Channel> {
+    pub(crate) fn monitoring(&self) -> v1::monitoring_client::MonitoringClient<CheckedChannel> {
         v1::monitoring_client::MonitoringClient::new(self.channel())
     }
 
-    pub(crate) fn fleet(&self) -> v1::fleet_client::FleetClient<Channel> {
+    pub(crate) fn fleet(&self) -> v1::fleet_client::FleetClient<CheckedChannel> {
         v1::fleet_client::FleetClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
-    pub(crate) fn cluster(&self) -> v1::cluster_client::ClusterClient<Channel> {
+    pub(crate) fn cluster(&self) -> v1::cluster_client::ClusterClient<CheckedChannel> {
         v1::cluster_client::ClusterClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }

@@ -140,7 +140,7 @@ impl Client {
                 let other = in_flight.iter().flatten().next();
                 let node = match other {
                     // The leader may refuse at once for as long as it believes that it leads.
-                    None if progress.failures > 0 => nodes.pick(Route::Spread, call.needs, None),
+                    None if progress.failures > 0 => nodes.pick(Route::Anywhere, call.needs, None),
                     None => nodes.pick(call.route, call.needs, None),
                     Some(other) => self.pick_second(&call, other, hedge_after, attempt_timeout),
                 };
@@ -428,6 +428,8 @@ impl_has_header!(
     MemberListResponse,
     CreateTokenResponse,
     PromoteResponse,
+    DemoteResponse,
+    RestoreBackupResponse,
     RemoveResponse,
     AuthorityStatusResponse,
     ReplaceAuthorityResponse,

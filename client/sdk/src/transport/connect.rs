@@ -28,8 +28,10 @@ use crate::{
     ConnectError,
     options::ClientOptions,
     transport::{
-        coalescing_writer::CoalescingWriter, connection_pool::ConnectionPool,
+        coalescing_writer::CoalescingWriter,
+        connection_pool::ConnectionPool,
         credentials::Credentials,
+        generation::{Generation, NodeGeneration, OUTDATED},
     },
 };
 
@@ -37,6 +39,7 @@ use crate::{
 #[derive(Clone)]
 pub(crate) struct Dialer {
     credentials: Arc<Credentials>,
+    pub(crate) generation: Arc<Generation>,
     connect_timeout: Duration,
     keep_alive: Duration,
     max_connections: usize,
@@ -46,6 +49,7 @@ impl Dialer {
     pub(crate) fn new(credentials: Arc<Credentials>, options: &ClientOptions) -> Self {
         Self {
             credentials,
+            generation: Arc::default(),
             connect_timeout: options.connect_timeout,
             keep_alive: options.keep_alive,
             max_connections: options.connections_per_endpoint.max(1),
@@ -64,7 +68,9 @@ impl Dialer {
             .keep_alive_timeout(self.keep_alive)
             .keep_alive_while_idle(true);
         let alert = TlsAlert::default();
+        let generation = Arc::new(NodeGeneration::new(Arc::clone(&self.generation)));
         let connector = Connector {
+            generation: Arc::clone(&generation),
             alert: alert.clone(),
             address: Arc::from(address),
             name: server_name(address).ok_or_else(malformed)?,
@@ -73,7 +79,11 @@ impl Dialer {
         };
         let channel = move || endpoint.connect_with_connector_lazy(connector.clone());
         let pool = ConnectionPool::new(self.max_connections, channel);
-        Ok(NodeConnections { pool, alert })
+        Ok(NodeConnections {
+            pool,
+            alert,
+            generation: Some(generation),
+        })
     }
 }
 
@@ -81,6 +91,18 @@ impl Dialer {
 pub(crate) struct NodeConnections {
     pub(crate) pool: ConnectionPool,
     pub(crate) alert: TlsAlert,
+    pub(crate) generation: Option<Arc<NodeGeneration>>,
+}
+
+/// For channels that someone else has made.
+impl From<ConnectionPool> for NodeConnections {
+    fn from(pool: ConnectionPool) -> Self {
+        Self {
+            pool,
+            alert: TlsAlert::default(),
+            generation: None,
+        }
+    }
 }
 
 /// Whether the node rejected this client's certificate. With TLS 1.3 that alert arrives after the
@@ -107,6 +129,7 @@ fn server_name(address: &str) -> Option<ServerName<'static>> {
 
 #[derive(Clone)]
 struct Connector {
+    generation: Arc<NodeGeneration>,
     alert: TlsAlert,
     address: Arc<str>,
     name: ServerName<'static>,
@@ -146,6 +169,8 @@ impl Connector {
         Ok(Connection {
             stream: CoalescingWriter::new(tls.connect(self.name, stream).await?),
             alert: self.alert,
+            opened_in: self.generation.latest(),
+            generation: self.generation,
         })
     }
 }
@@ -154,6 +179,9 @@ impl Connector {
 struct Connection {
     stream: CoalescingWriter<TlsStream<TcpStream>>,
     alert: TlsAlert,
+    generation: Arc<NodeGeneration>,
+    /// The latest generation that the client knew then.
+    opened_in: u64,
 }
 
 impl AsyncRead for Connection {
@@ -162,6 +190,10 @@ impl AsyncRead for Connection {
         context: &mut TaskContext<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        // Ends the streams that began before the client knew better.
+        if self.opened_in != self.generation.latest() && self.generation.is_outdated() {
+            return Poll::Ready(Err(io::Error::other(OUTDATED)));
+        }
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
         if let Poll::Ready(Err(error)) = &read
             && let Some(inner) = error.get_ref()

@@ -18,7 +18,6 @@ use prost::Message as _;
 use tonic::{
     Code, Response, Status,
     metadata::{MetadataMap, MetadataValue},
-    transport::Channel,
 };
 
 pub use self::bytes_codec::BytesCodec;
@@ -28,6 +27,7 @@ use crate::{
     transport::{
         attempt::Attempt,
         call::{Call, HasHeader},
+        generation::CheckedChannel,
         node::{Needs, Route},
     },
 };
@@ -133,7 +133,7 @@ async fn send(
 }
 
 /// A gRPC client for encoded messages.
-async fn grpc_client(attempt: &Attempt) -> Result<tonic::client::Grpc<Channel>, Status> {
+async fn grpc_client(attempt: &Attempt) -> Result<tonic::client::Grpc<CheckedChannel>, Status> {
     let mut grpc = tonic::client::Grpc::new(attempt.channel())
         .max_decoding_message_size(limits::MESSAGE_BYTES)
         .max_encoding_message_size(limits::MESSAGE_BYTES);

@@ -7,9 +7,10 @@ use std::{
     fs,
     io::{self, Read as _, Write as _},
     path::{Path, PathBuf},
+    time::SystemTime,
 };
 
-use crate::{context::is_host_and_port, guarded_fs};
+use crate::{context::is_host_and_port, guarded_fs, transport::generation::Proof};
 
 /// A file with one address per line, in one of several folders.
 #[derive(Debug)]
@@ -41,33 +42,58 @@ impl MemberFile {
 
     /// The addresses; none if the file is missing or damaged.
     pub(crate) fn load(&self) -> Vec<String> {
-        let files = self.paths.iter().filter_map(|path| {
-            let meta = fs::symlink_metadata(path)
-                .ok()
-                .filter(fs::Metadata::is_file)?;
-            let mut text = String::new();
-            let mut file = guarded_fs::open(path).ok()?.take(MAX_BYTES);
-            file.read_to_string(&mut text).ok()?;
-            Some((meta.modified().ok()?, text))
-        });
-        let text = files.max().map(|(_, text)| text).unwrap_or_default();
+        let text = self
+            .read("")
+            .max()
+            .map(|(_, text)| text)
+            .unwrap_or_default();
         let addresses = text.lines().filter(|line| is_host_and_port(line));
         addresses.map(str::to_owned).collect()
     }
 
     /// Replaces the addresses if they differ. Nothing fails because they cannot be written.
     pub fn save(&self, addresses: &[String]) {
-        if !self.is_writable || addresses.is_empty() || self.load() == addresses {
-            return;
+        if !addresses.is_empty() && self.load() != addresses {
+            self.write("", &(addresses.join("\n") + "\n"));
         }
-        let text = addresses.join("\n") + "\n";
+    }
+
+    /// The latest generation in any of the folders.
+    pub(crate) fn load_generation(&self) -> Option<Proof> {
+        let proofs = self.read(GENERATION).filter_map(|(_, text)| {
+            let (revision, header) = text.trim_end().split_once(' ')?;
+            Some(Proof {
+                revision: revision.parse().ok()?,
+                header: header.parse().ok()?,
+            })
+        });
+        proofs.max()
+    }
+
+    pub(crate) fn save_generation(&self, proof: &Proof) {
+        let header = proof.header.to_str().unwrap_or_default();
+        self.write(GENERATION, &format!("{} {header}\n", proof.revision));
+    }
+
+    /// The files with this extension, and their times.
+    fn read(&self, extension: &str) -> impl Iterator<Item = (SystemTime, String)> {
+        self.paths.iter().filter_map(move |path| {
+            let path = path.with_extension(extension);
+            let meta = fs::symlink_metadata(&path)
+                .ok()
+                .filter(fs::Metadata::is_file)?;
+            let mut text = String::new();
+            let mut file = guarded_fs::open(path).ok()?.take(MAX_BYTES);
+            file.read_to_string(&mut text).ok()?;
+            Some((meta.modified().ok()?, text))
+        })
+    }
+
+    fn write(&self, extension: &str, text: &str) {
+        let paths = self.paths.iter().map(|path| path.with_extension(extension));
         // Root leaves no files where another user could redirect them.
-        for path in self
-            .paths
-            .iter()
-            .filter(|path| !guarded_fs::is_shared(path))
-        {
-            match replace(path, &text) {
+        for path in paths.filter(|path| self.is_writable && !guarded_fs::is_shared(path)) {
+            match replace(&path, text) {
                 Ok(()) => return,
                 Err(error) => tracing::debug!(%error, "the members could not be saved"),
             }
@@ -84,6 +110,8 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     replaced.inspect_err(|_| drop(fs::remove_file(&new)))
 }
 
+/// The extension of the file with the generation of a recovered cluster.
+const GENERATION: &str = "generation";
 const MAX_BYTES: u64 = 16 * 1024;
 
 #[cfg(all(test, unix))]

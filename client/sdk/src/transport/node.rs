@@ -28,6 +28,7 @@ use crate::{
         connect::{Dialer, NodeConnections, TlsAlert},
         connection_pool::ConnectionPool,
         discovery::srv_name,
+        generation::{NodeGeneration, Proof},
         latency::Latency,
         member_file::MemberFile,
     },
@@ -38,6 +39,9 @@ pub(crate) struct Node {
     address: String,
     pub(crate) pool: ConnectionPool,
     alert: TlsAlert,
+    pub(crate) generation: Option<Arc<NodeGeneration>>,
+    /// At another site than this client.
+    distant: AtomicBool,
     /// Its member id; 0: not known yet.
     member: AtomicU64,
     /// A witness answers only status and member requests.
@@ -68,7 +72,7 @@ pub(crate) struct Nodes {
     next_index: AtomicUsize,
     start: Instant,
     /// By [`Route`].
-    latencies: [Latency; 2],
+    latencies: [Latency; 3],
 }
 
 /// What the node list is based on.
@@ -83,6 +87,8 @@ struct Membership {
     file: Option<MemberFile>,
     /// Addresses from that file, until a node fails or the cluster names its members.
     remembered: Vec<String>,
+    /// Their member ids.
+    standbys: Vec<u64>,
 }
 
 /// Where to send a call.
@@ -90,8 +96,10 @@ struct Membership {
 pub(crate) enum Route {
     /// The leader if known, otherwise any node.
     Leader,
-    /// Any node, round-robin.
+    /// Any near node, round-robin.
     Spread,
+    /// Any node, round-robin.
+    Anywhere,
 }
 
 /// What must work to answer a call.
@@ -109,6 +117,8 @@ impl Node {
             address,
             pool: connections.pool,
             alert: connections.alert,
+            generation: connections.generation,
+            distant: AtomicBool::new(false),
             member: AtomicU64::new(0),
             witness: AtomicBool::new(false),
             reachability: CircuitBreaker::default(),
@@ -144,7 +154,11 @@ impl Node {
         self.witness.store(is_witness, Relaxed);
     }
 
-    fn is_witness(&self) -> bool {
+    pub(crate) fn note_distant(&self, is_distant: bool) {
+        self.distant.store(is_distant, Relaxed);
+    }
+
+    pub(crate) fn is_witness(&self) -> bool {
         self.witness.load(Relaxed)
     }
 
@@ -191,9 +205,8 @@ impl Nodes {
             .into_iter()
             .enumerate()
             .map(|(index, channel)| {
-                let alert = TlsAlert::default();
                 let pool = ConnectionPool::new(1, move || channel.clone());
-                Node::new(format!("channel-{index}"), NodeConnections { pool, alert })
+                Node::new(format!("channel-{index}"), pool.into())
             })
             .collect();
         if list.is_empty() {
@@ -204,12 +217,8 @@ impl Nodes {
 
     /// The agent, which stands for all nodes. No others are ever added.
     pub(crate) fn agent(socket: &Path, pool: ConnectionPool) -> Self {
-        let alert = TlsAlert::default();
         let address = socket.display().to_string();
-        Self::new(
-            vec![Node::new(address, NodeConnections { pool, alert })],
-            None,
-        )
+        Self::new(vec![Node::new(address, pool.into())], None)
     }
 
     fn new(list: Vec<Arc<Node>>, dialer: Option<Dialer>) -> Self {
@@ -274,7 +283,11 @@ impl Nodes {
                 .filter(|n| is_free(n))
         };
         let serving = || round_robin().filter(|node| !node.is_witness());
+        let is_preferred =
+            |node: &&Arc<Node>| route == Route::Anywhere || !node.distant.load(Relaxed);
         serving()
+            .filter(is_preferred)
+            .chain(serving().filter(|node| !is_preferred(node)))
             .find(|node| node.try_acquire(needs, now))
             .or_else(|| serving().min_by_key(|node| node.retry_at_ms(needs)))
             // If only witnesses are known, ask one for the addresses of the other members.
@@ -368,6 +381,9 @@ impl Nodes {
     pub(crate) fn remember_in(&self, file: MemberFile) {
         let mut membership = self.membership.lock();
         membership.remembered = file.load();
+        if let Some((dialer, proof)) = self.dialer.as_ref().zip(file.load_generation()) {
+            dialer.generation.learn(&proof);
+        }
         membership.file = Some(file);
     }
 
@@ -407,6 +423,10 @@ impl Nodes {
         self.add_addresses(addresses);
     }
 
+    pub(crate) fn has_standbys(&self) -> bool {
+        !self.membership.lock().standbys.is_empty()
+    }
+
     /// Why there is no node to ask.
     pub(crate) fn unavailable_reason(&self) -> String {
         let problem = self.discovery_error.lock();
@@ -423,6 +443,12 @@ impl Nodes {
         }
         let Some(dialer) = &self.dialer else { return };
         let mut membership = self.membership.lock();
+        if let Some(proof) = Proof::decode(&response.generation)
+            && dialer.generation.learn(&proof)
+            && let Some(file) = &membership.file
+        {
+            file.save_generation(&proof);
+        }
         // A higher term wins over the time, since the previous leader's clock may have been ahead.
         if term <= membership.term && response.as_of_ms < membership.as_of_ms {
             return;
@@ -469,6 +495,14 @@ impl Nodes {
                 list.push(node);
                 changed = true;
             }
+        }
+        let standbys = response.members.iter().filter(|member| member.standby);
+        let standbys: Vec<u64> = standbys.map(|member| member.id).collect();
+        if membership.standbys != standbys {
+            for node in &list {
+                node.note_distant(standbys.contains(&node.member.load(Relaxed)));
+            }
+            membership.standbys = standbys;
         }
         if changed {
             self.list.store(Arc::new(list));

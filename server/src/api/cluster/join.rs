@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use holdfast_core::{COMMANDS_VERSION, State, TokenDigest};
+use holdfast_core::{COMMANDS_VERSION, Role, State, TokenDigest};
 use holdfast_proto::{
     NodeName, limits,
     log::v1::{self as log, reply},
@@ -18,7 +18,8 @@ use crate::{
     admission::Body,
     api::certificates,
     audit::Entry,
-    context::NodeContext,
+    cluster_version,
+    context::{NodeContext, deadline},
     identity::{JoinToken, PublicKey},
     status::{Reason, invalid},
 };
@@ -44,10 +45,23 @@ pub(super) async fn create_token(
     let role = match v1::Role::try_from(request.role) {
         Ok(v1::Role::Unspecified) => v1::Role::Voter,
         Ok(role) => role,
-        Err(_) => return Err(invalid("unknown role; use voter, learner or witness")),
+        Err(_) => {
+            return Err(invalid(
+                "unknown role; use voter, learner, standby or witness",
+            ));
+        }
     };
+    if role == v1::Role::Standby {
+        cluster_version::require(context, cluster_version::STANDBYS, "a standby", deadline).await?;
+    }
     context.barrier(deadline).await?;
     check_no_rotation(context)?;
+    // For a moment after a rotation, this node still shows its old certificate, which the new node would refuse.
+    let generation = context.read(|state| state.authorities().next_back().map(|it| it.generation));
+    while generation.is_some_and(|generation| context.ca.next(generation).is_some()) {
+        let unsettled = Reason::NoAuthority.status("this node does not use the new CA yet; retry");
+        deadline::pause(deadline, unsettled).await?;
+    }
     // A witness cannot admit nodes.
     let admits = |member: &v1::Member| member.role() != v1::Role::Witness;
     let members = context.read(members).into_iter().filter(admits);
@@ -150,8 +164,7 @@ pub(super) async fn join(
         check_version(context, request.commands_version)?;
     }
     tracing::info!(node = %name, id = admitted.id, address = %request.address, "a node joined");
-    // Every voter can admit nodes; learners and witnesses do not have the CA's key.
-    let ca_key = match admitted.role == i32::from(v1::Role::Voter) {
+    let ca_key = match Role::from_wire(admitted.role()).is_some_and(Role::holds_authority) {
         true => Bytes::copy_from_slice(&authority.key().to_der()),
         false => Bytes::new(),
     };
@@ -164,6 +177,7 @@ pub(super) async fn join(
         members: context.read(members),
         cluster_id: context.cluster.to_string(),
         role: admitted.role,
+        generation: context.generation.own.encode(),
     })
 }
 

@@ -12,7 +12,7 @@
 use std::time::{Duration, Instant};
 
 use futures::future::BoxFuture;
-use holdfast_core::{Member, Role, State};
+use holdfast_core::{Member, State};
 use holdfast_proto::{NodeId, Timestamp, log::v1 as log, v1};
 use tonic::Status;
 
@@ -47,15 +47,7 @@ pub(super) async fn remove(
     rotation::check_caller(context, caller, |cause| cause.member == Some(id))?;
     let is_removed = |state: &State| state.member(id).is_some_and(|member| member.removed);
     if !context.read(is_removed) {
-        check_others(context, id)?;
-        check_majority(context, id).await?;
-        // A removed leader serves no requests, and writes would wait for its successor.
-        if context.leadership().leader == Some(id) {
-            let until = deadline.min(Instant::now() + TRANSFER_TIMEOUT);
-            if let Err(status) = transfer(context, NodeId(0), until).await {
-                tracing::warn!(%status, "the leader is removed without a transfer of leadership");
-            }
-        }
+        release_vote(context, id, deadline).await?;
         let body = Body::MemberRemove(log::MemberRemove {
             id: id.0,
             heard_at_ms: heard_at_ms(context, id, deadline).await,
@@ -82,6 +74,24 @@ pub(super) async fn remove(
         header: context.header_now(),
         removal: context.read(|state| Some(report(state, state.member(id)?))),
     })
+}
+
+/// Checks that the cluster works without a member's vote, and lets another one lead.
+pub(super) async fn release_vote(
+    context: &NodeContext,
+    id: NodeId,
+    deadline: Instant,
+) -> Result<(), Status> {
+    check_others(context, id)?;
+    check_majority(context, id).await?;
+    // A removed leader serves no requests, and writes would wait for its successor.
+    if context.leadership().leader == Some(id) {
+        let until = deadline.min(Instant::now() + TRANSFER_TIMEOUT);
+        if let Err(status) = transfer(context, NodeId(0), until).await {
+            tracing::warn!(%status, "the leader loses its vote without a transfer of leadership");
+        }
+    }
+    Ok(())
 }
 
 /// Rotates the CA because of a removed member. Repeating the call continues, or reports the result.
@@ -251,7 +261,7 @@ fn report(state: &State, member: &Member) -> v1::Removal {
         heard_at_ms: removal
             .and_then(|removal| removal.last_heard)
             .map_or(0, Timestamp::as_millis),
-        held_authority: member.role == Role::Voter,
+        held_authority: member.role.holds_authority(),
         newest_held: held.unwrap_or(0),
         epoch,
         secrets: held.map_or_else(Vec::new, |_| readable(state, revision)),

@@ -39,19 +39,48 @@ pub(super) async fn rollback(
     } else {
         request.note
     };
+    let write = RangeWrite {
+        range: range.clone(),
+        request: request.request,
+        note,
+        ignores_schemas: request.ignore_schemas,
+    };
+    let planner = context.clone();
+    let plan = move |state: &State| Ok((plan(&planner, state, &range, to)?, ()));
+    Ok(write_planned(context, caller, write, deadline, plan)
+        .await?
+        .0)
+}
+
+/// A change of any keys in a range.
+pub(crate) struct RangeWrite {
+    pub(crate) range: KeyRange,
+    pub(crate) request: Option<v1::RequestId>,
+    pub(crate) note: String,
+    pub(crate) ignores_schemas: bool,
+}
+
+/// Writes what `plan` makes of the newest state, and returns what else the plan has found.
+pub(crate) async fn write_planned<T: Send + 'static>(
+    context: &Arc<NodeContext>,
+    caller: &Caller,
+    mut write: RangeWrite,
+    deadline: Instant,
+    plan: impl Fn(&State) -> Result<(Vec<v1::Operation>, T), Status> + Send + Sync + 'static,
+) -> Result<(v1::RollbackResponse, T), Status> {
+    let plan = Arc::new(plan);
     // Only the first attempt uses the caller's request id, so that a repeated call receives its result.
     // Later attempts need none, because each applies only to its own snapshot.
-    let mut id = request.request;
+    let mut id = write.request.take();
     let patience = deadline.min(Instant::now() + OPENS_SOON);
     loop {
         context.barrier(deadline).await?;
-        let check = |_: &State, permit: &Permit| permit.write_all(&range);
+        let check = |_: &State, permit: &Permit| permit.write_all(&write.range);
         context.permit(caller, deadline, check).await?;
         let state = context.replica.store().view();
-        let (planner, planned, at) = (context.clone(), range.clone(), state.revision());
-        let planned =
-            history::on_blocking_thread(move || plan(&planner, &state, &planned, to)).await;
-        let operations = match planned {
+        let (plan, at) = (plan.clone(), state.revision());
+        let planned = history::on_blocking_thread(move || plan(&state)).await;
+        let (operations, found) = match planned {
             Err(status) if Reason::KeyringClosed.is_of(&status) => {
                 pause(patience, status).await?;
                 continue;
@@ -59,24 +88,25 @@ pub(super) async fn rollback(
             planned => planned?,
         };
         if operations.is_empty() && id.is_none() {
-            return Ok(v1::RollbackResponse {
+            let response = v1::RollbackResponse {
                 header: context.header_now(),
                 revision: 0,
                 changed: 0,
-            });
+            };
+            return Ok((response, found));
         }
         let change = Change::Transact(v1::Transaction {
-            compare: vec![nothing_newer(&range, at)],
+            compare: vec![nothing_newer(&write.range, at)],
             then: operations,
             otherwise: Vec::new(),
         });
-        let write = Write {
+        let attempt = Write {
             request: id.clone(),
-            note: note.clone(),
-            ignores_schemas: request.ignore_schemas,
+            note: write.note.clone(),
+            ignores_schemas: write.ignores_schemas,
             ..Write::new(Actor::Client(caller.clone()), change)
         };
-        let reply = match context.write(write, deadline).await.map_err(Status::from) {
+        let reply = match context.write(attempt, deadline).await.map_err(Status::from) {
             // A new epoch started, or a secret was written, after it was encrypted. Nothing remains of
             // such an attempt.
             Err(status) if Reason::Reseal.is_of(&status) => {
@@ -91,15 +121,16 @@ pub(super) async fn rollback(
         };
         if result.succeeded {
             let changed = result.results.len() as u64;
-            return Ok(v1::RollbackResponse {
+            let response = v1::RollbackResponse {
                 header: context.header(reply.revision),
                 revision: if changed == 0 { 0 } else { reply.revision },
                 changed,
-            });
+            };
+            return Ok((response, found));
         }
         if Instant::now() >= deadline {
             return Err(Reason::Conflict.status(
-                "the keys kept changing, so nothing was rolled back; retry with a longer timeout or a \
+                "the keys kept changing, so nothing was written; retry with a longer timeout or a \
                  narrower range",
             ));
         }

@@ -4,7 +4,7 @@ use std::{
     error::Error,
     io::IsTerminal as _,
     path::{Path, PathBuf},
-    time::{Instant, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use clap::Args;
@@ -12,15 +12,16 @@ use holdfast_client::guarded_fs;
 use holdfast_proto::NodeName;
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 
-use super::{Addresses, NewDir, address, print_next_steps};
+use super::{Addresses, NewDir, address, print_next_steps, recover};
 use crate::{
     backup::{self, BackupReader, Lock, Trust},
     cli::{
         owner::AsOwner,
-        restore::{Holder, RestoreOptions, restore_into},
+        restore::{Holder, KeepIdentity, RestoreOptions, Restored, restore_into},
         run::forbid_core_dumps,
     },
-    dir::{NodeDir, node_key},
+    dir::{NodeDir, generation::utc, node_key},
+    identity::CertificateAuthority,
 };
 
 /// The CA that a backup is checked against, and the key that opens it.
@@ -55,6 +56,13 @@ pub(super) struct RestoreArguments {
     listen: String,
     #[command(flatten)]
     addresses: Addresses,
+    /// Keep the cluster's id and CA, so that clients continue with their files. Its other nodes stop for good when
+    /// they learn of it, so never use this for a test
+    #[arg(long)]
+    keep_identity: bool,
+    /// How long no lease or lock is granted [default: the longest time to live of the known locks, at least 30s]
+    #[arg(long, value_name = "TIME", value_parser = recover::delay, requires = "keep_identity")]
+    lock_delay: Option<Duration>,
     /// Read the passphrase of the new node key from this file descriptor instead of
     /// $HOLDFAST_PASSPHRASE or a prompt
     #[arg(long, value_name = "N")]
@@ -77,9 +85,15 @@ impl RestoreArguments {
     pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
         forbid_core_dumps()?;
         let protector = self.addresses.key_protector;
+        let trust = self.key.trust()?;
+        let (holder, authority) = self.key.holder(&self.from)?;
+        let keep = self.keep_identity.then_some(KeepIdentity {
+            authority,
+            lock_delay: self.lock_delay,
+        });
         let options = RestoreOptions {
-            trust: self.key.trust()?,
-            holder: self.key.holder(&self.from)?,
+            trust,
+            holder,
             key_protector: protector,
             unlock: node_key::unlock_as(protector, true, self.passphrase_fd)?,
             from: self.from,
@@ -91,6 +105,7 @@ impl RestoreArguments {
             etcd: self.addresses.etcd_listen,
         };
         let is_checked = self.key.authority.is_some();
+        let made_at_ms = BackupReader::open(&options.from)?.header().at_ms;
         let mut owner = None;
         let folder = || {
             Ok(owner
@@ -98,13 +113,17 @@ impl RestoreArguments {
                 .path()
                 .to_owned())
         };
-        let restored = restore_into(&options, folder, SystemTime::now())?;
+        let restored = restore_into(&options, keep, folder, SystemTime::now())?;
         let configuration = restored.dir.configuration();
+        let how = if self.keep_identity {
+            "with its id"
+        } else {
+            "as a new cluster"
+        };
         anstream::println!(
-            "Restored cluster {} as a new cluster, {}.\n\
+            "Restored cluster {} {how}, {}.\n\
              Its first node is {} in {}.\n\
-             Keys: {}; older values: {}; readable versions of secrets: {}; as of revision {} of cluster {}.\n\
-             Revisions continue after {}. Nodes and contexts of the old cluster cannot connect.",
+             Keys: {}; older values: {}; readable versions of secrets: {}; as of revision {} of cluster {}.",
             configuration.cluster_name,
             configuration.cluster_id,
             configuration.name,
@@ -114,8 +133,14 @@ impl RestoreArguments {
             restored.secrets,
             restored.old_revision,
             restored.old_cluster,
-            restored.revision,
         );
+        match self.keep_identity {
+            true => print_consequences(&restored, made_at_ms)?,
+            false => anstream::println!(
+                "Revisions continue after {}. Nodes and contexts of the old cluster cannot connect.",
+                restored.revision
+            ),
+        }
         if !is_checked {
             anstream::println!(
                 "The origin of the backup was not verified; give the old cluster's ca.crt with --authority to do so."
@@ -127,11 +152,27 @@ impl RestoreArguments {
     }
 }
 
+/// What a restore with the old identity means for clients.
+fn print_consequences(restored: &Restored, made_at_ms: u64) -> Result<(), Box<dyn Error>> {
+    let generation = restored.dir.generation()?.content;
+    anstream::println!(
+        "Revisions continue after {}, leases and locks from {}.\n\
+         Clients continue with their files if they know the address {}.\n\
+         Warning: everything after {} is undone, also revocations of identities and certificates,\n\
+         withdrawn rights, destroyed secrets and a replacement of the CA. Repeat those.",
+        restored.revision,
+        utc(generation.leases_from_ms),
+        generation.address,
+        utc(made_at_ms),
+    );
+    Ok(())
+}
+
 impl VerifyArguments {
     pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
         forbid_core_dumps()?;
         let trust = self.key.trust()?;
-        let holder = self.key.holder(&self.file)?;
+        let (holder, _) = self.key.holder(&self.file)?;
         let lock = || match &holder {
             Some(holder) => Lock::Key(holder.unlock()),
             None => Lock::None,
@@ -186,20 +227,27 @@ impl BackupKey {
         Ok(Trust::Authority(certificate))
     }
 
-    /// The key that opens the backup. Prompts for shares at a terminal if the backup is encrypted and no key was given.
-    fn holder(&self, backup: &Path) -> Result<Option<Holder>, Box<dyn Error>> {
+    /// The key that opens the backup, and the CA in a node's folder. Prompts for shares at a terminal if the backup is
+    /// encrypted and no key was given.
+    fn holder(
+        &self,
+        backup: &Path,
+    ) -> Result<(Option<Holder>, Option<CertificateAuthority>), Box<dyn Error>> {
         if let Some(path) = &self.node_dir {
             let owner = AsOwner::of(path)?;
-            let dir = NodeDir::open_without_data(owner.path())?;
+            let mut dir = NodeDir::open_without_data(owner.path())?;
             let unlock = owner.as_caller(|| node_key::unlock(&dir, None))??;
-            return Ok(Some(Holder::of_node(&dir, &unlock)?));
+            let holder = Holder::of_node(&dir, &unlock)?;
+            dir.unlock_with(unlock);
+            return Ok((Some(holder), dir.authority().ok()));
         }
-        match &self.shares_file {
-            Some(path) => Ok(Some(Holder::of_shares_file(path)?)),
+        let holder = match &self.shares_file {
+            Some(path) => Some(Holder::of_shares_file(path)?),
             None if BackupReader::open(backup)?.is_sealed() && std::io::stdin().is_terminal() => {
-                Ok(Some(Holder::of_typed_shares()?))
+                Some(Holder::of_typed_shares()?)
             }
-            None => Ok(None),
-        }
+            None => None,
+        };
+        Ok((holder, None))
     }
 }

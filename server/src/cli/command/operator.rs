@@ -10,7 +10,7 @@ use crate::{
         operator::{ADMIN, Issuer},
         owner::AsOwner,
     },
-    dir::CONTEXT,
+    dir::{CONTEXT, NodeDir, node_key},
 };
 
 #[derive(Debug, Args)]
@@ -35,14 +35,27 @@ enum Action {
         /// Folder for the context [default: `context` in the node's folder]
         #[arg(long, value_name = "FOLDER")]
         out: Option<PathBuf>,
+        /// Read the passphrase of the node key from this file descriptor instead of $HOLDFAST_PASSPHRASE
+        /// or a prompt
+        #[arg(long, value_name = "N")]
+        passphrase_fd: Option<u32>,
     },
 }
 
 impl OperatorArguments {
     pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
-        let Action::Renew { dir, name, out } = self.action;
+        let Action::Renew {
+            dir,
+            name,
+            out,
+            passphrase_fd,
+        } = self.action;
         let mut owner = AsOwner::of(&dir)?;
-        let issuer = Issuer::load(owner.path())?;
+        let mut node = NodeDir::open_without_lock(owner.path())?;
+        if node.has_sealed_keys() {
+            node.unlock_with(owner.as_caller(|| node_key::unlock(&node, passphrase_fd))??);
+        }
+        let issuer = Issuer::load(&node)?;
         let mut folder = owner.path().join(CONTEXT);
         if let Some(out) = &out {
             drop(owner);

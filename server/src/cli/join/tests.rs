@@ -132,6 +132,13 @@ impl v1::cluster_server::Cluster for JoinServer {
         Err(Status::unimplemented("only Join"))
     }
 
+    async fn demote(
+        &self,
+        _: Request<v1::DemoteRequest>,
+    ) -> Result<Response<v1::DemoteResponse>, Status> {
+        Err(Status::unimplemented("only Join"))
+    }
+
     async fn promote(
         &self,
         _: Request<v1::PromoteRequest>,

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
-/// `[backup]` in `node.toml`. The leader's settings apply, so keep them the same on all nodes.
+/// `[backup]` in `node.toml`. Each node makes its own backups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct BackupSettings {

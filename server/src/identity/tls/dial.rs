@@ -20,6 +20,7 @@ use super::{NodeTls, PeerAddresses};
 #[derive(Clone)]
 pub struct PeerDialer {
     tls: NodeTls,
+    generation: u64,
     addresses: Arc<PeerAddresses>,
     channels: Arc<Mutex<HashMap<(NodeId, Purpose), Cached>>>,
 }
@@ -35,9 +36,15 @@ impl PeerDialer {
     pub fn new(tls: NodeTls) -> Self {
         Self {
             tls,
+            generation: 0,
             addresses: Arc::default(),
             channels: Arc::default(),
         }
+    }
+
+    /// For a node of the generation with this revision.
+    pub(crate) fn of_generation(self, generation: u64) -> Self {
+        Self { generation, ..self }
     }
 
     /// Where peers are looked for besides their addresses in the member list.
@@ -65,7 +72,8 @@ impl Dial for PeerDialer {
             .map_err(|error| failed(format!("{error}")))?;
         let (addresses, listed) = (self.addresses.clone(), peer.clone());
         let find = move || addresses.of(&listed.name, &listed.address);
-        let channel = connect_to_any(&peer.address, find, self.tls.client_config(&name), purpose);
+        let config = self.tls.client_config(&name);
+        let channel = connect_to_any(&peer.address, find, config, purpose, self.generation);
         let channel = channel.map_err(failed)?;
         let cached = Cached {
             name: peer.name.clone(),
@@ -83,8 +91,27 @@ impl Dial for PeerDialer {
 
 /// A channel over TLS that connects on first use and reconnects after errors.
 pub(crate) fn connect(address: &str, config: Arc<ClientConfig>) -> Result<Channel, String> {
+    connect_as_node(address, config, 0)
+}
+
+/// Like [`connect`], for a node of this generation.
+pub(crate) fn connect_as_node(
+    address: &str,
+    config: Arc<ClientConfig>,
+    generation: u64,
+) -> Result<Channel, String> {
     let only: Vec<Arc<str>> = vec![address.into()];
-    connect_to_any(address, move || only.clone(), config, Purpose::Heartbeat)
+    let find = move || only.clone();
+    connect_to_any(address, find, config, Purpose::Heartbeat, generation)
+}
+
+/// The generation of the node that has sent a request. It is in the user agent, which a channel adds to every request.
+pub(crate) fn generation_of(headers: &http::HeaderMap) -> u64 {
+    let named = || {
+        let agent = headers.get(http::header::USER_AGENT)?.to_str().ok()?;
+        agent.strip_prefix(AGENT)?.split(' ').next()?.parse().ok()
+    };
+    named().unwrap_or(0)
 }
 
 /// Like [`connect`], at whichever of the addresses that `find` returns for each connection.
@@ -93,6 +120,7 @@ fn connect_to_any(
     find: impl Fn() -> Vec<Arc<str>> + Send + Sync + 'static,
     config: Arc<ClientConfig>,
     purpose: Purpose,
+    generation: u64,
 ) -> Result<Channel, String> {
     let ping_timeout = match purpose {
         Purpose::Heartbeat => CONNECT_TIMEOUT,
@@ -100,6 +128,7 @@ fn connect_to_any(
     };
     // `http`, because the connector below adds TLS.
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .and_then(|endpoint| endpoint.user_agent(format!("{AGENT}{generation}")))
         .map_err(|error| error.to_string())?
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)
@@ -144,6 +173,7 @@ async fn open(
         .map(CoalescingWriter::new)
 }
 
+const AGENT: &str = "holdfast-generation/";
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A ping waits behind the data of a whole flow-control window, which is 1 MiB.

@@ -135,7 +135,7 @@ impl Trust {
     }
 
     /// Why a certificate is trusted. An error: it is not.
-    pub(super) fn source(
+    pub(crate) fn source(
         &self,
         end_entity: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
@@ -192,7 +192,7 @@ impl Trust {
     }
 
     /// The id of the cluster.
-    pub(super) fn cluster(&self) -> &str {
+    pub(crate) fn cluster(&self) -> &str {
         &self.cluster
     }
 

@@ -24,8 +24,8 @@ impl Rotation {
             false => dir.keep_next(&certificate),
         })
         .await?;
-        let votes = self.context.own_role() == Some(Role::Voter);
-        if votes && self.held(generation).await?.is_none() {
+        let needs_key = self.context.own_role().is_some_and(Role::holds_authority);
+        if needs_key && self.held(generation).await?.is_none() {
             match request_key(&self.context, generation).await {
                 Some(key) => self.keep_key(generation, key).await?,
                 None => return self.create_replacement(newest).await,

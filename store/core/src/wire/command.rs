@@ -349,7 +349,7 @@ fn body_to_wire(body: Body) -> Wire {
                 name: init.name.to_string(),
                 address: init.address.to_string(),
                 role: v1::Role::Voter.into(),
-                joined_at_ms: 0,
+                ..v1::Member::default()
             }),
             public_key: init.public_key,
         }),

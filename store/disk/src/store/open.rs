@@ -153,7 +153,10 @@ fn open_history(
         .map_err(|why| EngineError(why.to_owned()))
         .and_then(|()| open_engine(options, &folder.rows()));
     let engine = opened.unwrap_or_else(|error| {
-        tracing::warn!(%error, "the version history cannot be used and will be rebuilt");
+        // Restored data has only a snapshot.
+        if condition.is_some() || folder.rows().exists() {
+            tracing::warn!(%error, "the version history cannot be used and will be rebuilt");
+        }
         // Until the next snapshot or clean stop, another start must rebuild it again.
         folder.covered = 0;
         renew_or_use_memory(&mut folder, options)

@@ -191,7 +191,7 @@ impl LogCheck {
         Some(logged.unwrap_or(Mark { id, at_ms: None }))
     }
 
-    fn read(&self, index: u64) -> Option<Mark> {
+    pub(crate) fn read(&self, index: u64) -> Option<Mark> {
         let row = self.log.read(index..index + 1, 1).ok()?.pop()?;
         let entry = entry_from_row(row.position, &row.payload).ok()?;
         let at_ms = match &entry.payload {

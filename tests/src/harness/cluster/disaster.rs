@@ -1,4 +1,4 @@
-//! The loss of all nodes, and restoring a backup.
+//! The loss of nodes, recovering a survivor, and restoring a backup.
 
 use std::fs;
 
@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use holdfast_client::Role;
 
 use super::{Cluster, succeed};
+use crate::harness::program::{self, ProgramOutput};
 
 impl Cluster {
     /// Kills all nodes and deletes their folders.
@@ -16,6 +17,13 @@ impl Cluster {
                 .with_context(|| format!("deleting {}", node.dir.display()))?;
         }
         Ok(())
+    }
+
+    /// Runs `kvd recover` on the folder of a node.
+    pub async fn recover(&self, node: usize, arguments: &[&str]) -> ProgramOutput {
+        let mut command = tokio::process::Command::from(self.kvd(node));
+        command.arg("recover").arg("--dir").arg(self.dir(node));
+        program::run(command.args(arguments)).await
     }
 
     /// Restores the first node with `kvd restore` and these arguments, at its old address, and starts it.
@@ -31,6 +39,9 @@ impl Cluster {
             .args(["--name", &node.name, "--listen", &node.listen])
             .args(["--advertise", &node.advertise, "--http", &node.http])
             .args(arguments);
+        if self.options.etcd {
+            command.args(["--etcd-listen", &node.etcd[0]]);
+        }
         let said = succeed(&mut command)?;
         self.begin(0, Role::Voter).await?;
         Ok(said)

@@ -125,6 +125,7 @@ pub(super) const METHODS: &[Method] = &[
     ),
     row("holdfast.v1.Cluster/CreateToken", Route::Write, MEMBERS),
     row("holdfast.v1.Cluster/Promote", Route::Write, MEMBERS),
+    row("holdfast.v1.Cluster/Demote", Route::Write, MEMBERS),
     row("holdfast.v1.Cluster/Remove", Route::WriteAndWait, MEMBERS),
     row(
         "holdfast.v1.Cluster/TransferLeader",
@@ -190,6 +191,7 @@ pub(super) const METHODS: &[Method] = &[
     row("holdfast.v1.Backup/List", Route::Read, BACKUPS),
     row("holdfast.v1.Backup/Verify", Route::WriteAndWait, BACKUPS),
     row("holdfast.v1.Backup/Fetch", Route::Stream, BACKUPS),
+    row("holdfast.v1.Backup/Restore", Route::Stream, BACKUPS),
     row(
         "holdfast.v1.Monitoring/Health",
         Route::ReadLocal,

@@ -1,8 +1,9 @@
-//! `backup`: creates, lists, verifies and downloads backups. `kvd restore` restores one as a new cluster.
+//! `backup`: creates, lists, verifies and downloads backups, and restores a prefix. `kvd restore` restores a cluster.
 
 mod create;
 mod fetch;
 mod list;
+mod restore;
 mod verify;
 
 use clap::Subcommand;
@@ -15,10 +16,10 @@ use crate::{
     session::Session,
 };
 
-/// Create, list, verify and download backups
+/// Create, list, verify and download backups, and restore a prefix from one
 ///
-/// The leader creates one every day and keeps seven; [backup] in node.toml changes that. A backup is stored
-/// on the node that created it. To restore one, run `kvd restore` on a new host.
+/// Each node creates one every day and keeps seven; [backup] in node.toml changes that. A backup is stored
+/// on the node that created it. To restore a whole cluster, run `kvd restore` on a new host.
 #[derive(Debug, clap::Args)]
 #[command(arg_required_else_help = true)]
 pub(crate) struct Backup {
@@ -34,6 +35,7 @@ enum Action {
     Verify(verify::Verify),
     Drill(verify::Drill),
     Fetch(fetch::Fetch),
+    Restore(restore::Restore),
 }
 
 impl Backup {
@@ -44,6 +46,7 @@ impl Backup {
             Action::Verify(command) => command.run(session).await,
             Action::Drill(command) => command.run(session).await,
             Action::Fetch(command) => command.run(session).await,
+            Action::Restore(command) => command.run(session).await,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! `member`: the members of the cluster.
 
 mod compromised;
+mod dns;
 mod removal;
 
 use std::time::Duration;
@@ -46,11 +47,17 @@ enum Action {
         #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "1h")]
         ttl: Duration,
     },
-    /// Turn a learner into a voter
+    /// Turn a learner or a standby into a voter
     Promote {
         /// Name or id of the member
         member: String,
     },
+    /// Turn a voter or a learner into a standby
+    Demote {
+        /// Name or id of the member
+        member: String,
+    },
+    Dns(dns::Dns),
     /// Remove a member permanently, and report what its disk gives access to
     ///
     /// Its certificate is rejected from then on. Repeat the command for a removed member to complete an
@@ -83,6 +90,8 @@ enum NewRole {
     Voter,
     /// Stores data but does not vote
     Learner,
+    /// Stores data without voting, and has everything that `kvd recover` needs; for a second site
+    Standby,
     /// Votes and stores encrypted data only, without keys and without serving clients
     Witness,
 }
@@ -96,6 +105,7 @@ impl Member {
                 let role = match role {
                     NewRole::Voter => Role::Voter,
                     NewRole::Learner => Role::Learner,
+                    NewRole::Standby => Role::Standby,
                     NewRole::Witness => Role::Witness,
                 };
                 token(session, &client, name.as_deref(), role, ttl).await
@@ -103,13 +113,21 @@ impl Member {
             Action::Promote { member } => {
                 let id = resolve(&client, &member).await?;
                 let promoted = client.cluster().promote(id).await;
-                promoted.map_err(|error| not_promoted(&member, error))?;
+                promoted.map_err(|error| not_completed("promotion", &member, error))?;
                 changed(
                     session,
                     &json!({ "id": id.0 }),
                     format!("{member} is now a voter"),
                 )
             }
+            Action::Demote { member } => {
+                let id = resolve(&client, &member).await?;
+                let demoted = client.cluster().demote(id).await;
+                demoted.map_err(|error| not_completed("demotion", &member, error))?;
+                let message = format!("{member} is now a standby");
+                changed(session, &json!({ "id": id.0 }), message)
+            }
+            Action::Dns(command) => command.run(session, &client).await,
             Action::Remove {
                 member,
                 compromised: false,
@@ -139,10 +157,10 @@ impl Member {
     }
 }
 
-fn not_promoted(member: &str, error: WriteError) -> CommandError {
+fn not_completed(change: &str, member: &str, error: WriteError) -> CommandError {
     match error {
         WriteError::Unknown { waited, last } => CommandError::unknown(format!(
-            "the promotion of {member} did not complete within {} (last: {last}); it may still do so: check that \
+            "the {change} of {member} did not complete within {} (last: {last}); it may still do so: check that \
              {member} is running, then repeat the command",
             duration::show(waited)
         )),
@@ -238,6 +256,7 @@ pub(super) fn role_name(role: Role) -> &'static str {
         Role::Voter => "voter",
         Role::Learner => "learner",
         Role::Witness => "witness",
+        Role::Standby => "standby",
         _ => "unknown",
     }
 }

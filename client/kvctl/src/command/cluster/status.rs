@@ -6,7 +6,9 @@ use std::{
 };
 
 use clap::ValueEnum;
-use holdfast_client::{self as sdk, Client, Finding, Limit, MemberStatus, ReadError};
+use holdfast_client::{
+    self as sdk, Client, Finding, Limit, MemberStatus, NodeId, ReadError, Role, Timestamp,
+};
 use serde_json::{Value as Json, json};
 
 use super::{
@@ -56,6 +58,8 @@ struct Observed {
     notices: Vec<String>,
     version: u32,
     findings: Vec<Finding>,
+    lags: Vec<(NodeId, Duration)>,
+    recovered_at: Option<Timestamp>,
 }
 
 impl Status {
@@ -71,6 +75,9 @@ impl Status {
         observed.print(session, &client)?;
         let is_outage = |finding: &Finding| finding.id == "not-committing";
         let commits = observed.status.has_quorum() && !observed.findings.iter().any(is_outage);
+        if commits {
+            session.renew_if_due(&client).await?;
+        }
         Ok(match commits {
             true => ExitCode::SUCCESS,
             false => Exit::Unreachable.into(),
@@ -137,15 +144,24 @@ impl Observed {
             return Err(no_response(&failed));
         };
         // The connected node may respond for itself but time out while asking its peers.
-        let (status, findings) = match client.cluster().health().await {
-            Ok(health) => (health.status, health.findings),
+        let (status, findings, lags, recovered_at) = match client.cluster().health().await {
+            Ok(health) => (
+                health.status,
+                health.findings,
+                health.lags,
+                health.recovered_at,
+            ),
             Err(error) => {
                 own.problems
                     .push(format!("only the state of one node is known: {error}"));
-                (own, Vec::new())
+                (own, Vec::new(), Vec::new(), None)
             }
         };
         let mut problems = problems(&status, &failed);
+        if is_reduced(&status) {
+            let down = status.members.iter().filter(|row| !row.reachable);
+            problems.extend(down.map(|row| format!("{} is down", row.member.name)));
+        }
         let is_healthy = status.has_quorum() && problems.is_empty();
         problems.extend(outdated_endpoints(&status, &failed));
         let info = client.cluster().info().await.unwrap_or_default();
@@ -161,22 +177,60 @@ impl Observed {
             notices: info.notices,
             version: info.version,
             findings,
+            lags,
+            recovered_at,
         })
+    }
+
+    fn lag_seconds(&self, row: &MemberStatus) -> Option<f64> {
+        let lag = self.lags.iter().find(|(id, _)| *id == row.member.id);
+        lag.map(|(_, lag)| lag.as_secs_f64())
+            .or(row.leader.then_some(0.0))
+    }
+
+    /// The lag of a standby is what a disaster would cost, so it is in seconds.
+    fn member_rows(&self) -> Vec<[String; 8]> {
+        let rows = self.status.members.iter().map(|member| {
+            let mut row = member_row(member);
+            if let Some(lag) = self
+                .lag_seconds(member)
+                .filter(|_| member.member.role == Role::Standby)
+            {
+                row[5] = format!("{lag:.1} s");
+            }
+            row
+        });
+        rows.collect()
     }
 
     fn print(&self, session: &Session, client: &Client) -> Result<(), CommandError> {
         let (status, problems) = (&self.status, &self.problems);
+        if is_reduced(status) {
+            session.output.warn(
+                "this identity has no role, so it sees only the members; for problems and figures, ask an \
+                 administrator for any role",
+            );
+        }
         if !session.is_json() {
-            show(&session.output, &self.name, self.version, status)?;
+            show(&session.output, self)?;
             return findings::show(&session.output, problems, &self.findings);
         }
         let mut json = status_json(client.cluster_name(), status, problems);
         json["name"] = json!(self.name);
         json["cluster_version"] = json!(self.version);
+        json["recovered_at"] = json!(self.recovered_at.map(time::rfc3339));
+        for (place, member) in status.members.iter().enumerate() {
+            json["members"][place]["lag_seconds"] = json!(self.lag_seconds(member));
+        }
         json["notices"] = json!(self.notices);
         json["findings"] = self.findings.iter().map(findings::json).collect();
         session.output.json(&json)
     }
+}
+
+/// What an identity without a role receives.
+fn is_reduced(status: &sdk::Status) -> bool {
+    status.limits.is_empty()
 }
 
 fn no_response(failed: &[(String, ReadError)]) -> CommandError {
@@ -197,7 +251,7 @@ fn no_response(failed: &[(String, ReadError)]) -> CommandError {
     }
     CommandError::unreachable(format!(
         "no node of this context responds; the cluster serves no reads or writes until a majority of \
-         its nodes is running:{each}"
+         its nodes is running, or one is recovered with `kvd recover`:{each}"
     ))
 }
 
@@ -259,12 +313,13 @@ fn outdated_endpoints(status: &sdk::Status, failed: &[(String, ReadError)]) -> V
 }
 
 /// Fits into 80 columns, unless names or addresses are long.
-fn show(
-    output: &Output,
-    name: &str,
-    version: u32,
-    status: &sdk::Status,
-) -> Result<(), CommandError> {
+fn show(output: &Output, observed: &Observed) -> Result<(), CommandError> {
+    let Observed {
+        name,
+        version,
+        status,
+        ..
+    } = observed;
     let leader = status
         .members
         .iter()
@@ -283,6 +338,9 @@ fn show(
         status.revision,
         count(status.keys, "key"),
     ))?;
+    if let Some(at) = observed.recovered_at {
+        output.line(format_args!("recovered at {} UTC", time::short(at)))?;
+    }
     output.line("")?;
     let headings = [
         "NODE",
@@ -294,7 +352,7 @@ fn show(
         "STATE HASH",
         "VERSION",
     ];
-    output.rows(headings, status.members.iter().map(member_row).collect())?;
+    output.rows(headings, observed.member_rows())?;
     output.line("")?;
     output.rows(
         ["LIMIT", "USED", "MAXIMUM"],

@@ -29,7 +29,7 @@ impl v1::cluster_server::Cluster for Context {
             members: Vec::new(),
             removed: Vec::new(),
             leader: self.shared.state().leader,
-            as_of_ms: 0,
+            ..v1::MemberListResponse::default()
         }))
     }
 
@@ -44,6 +44,13 @@ impl v1::cluster_server::Cluster for Context {
         &self,
         _: Request<v1::JoinRequest>,
     ) -> Result<Response<v1::JoinResponse>, Status> {
+        not_simulated()
+    }
+
+    async fn demote(
+        &self,
+        _: Request<v1::DemoteRequest>,
+    ) -> Result<Response<v1::DemoteResponse>, Status> {
         not_simulated()
     }
 

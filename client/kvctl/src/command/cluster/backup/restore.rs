@@ -1,0 +1,93 @@
+//! `backup restore`: brings one prefix back into the running cluster.
+
+use std::path::PathBuf;
+
+use holdfast_client::{RestoreOptions, RestoredKey, Revision, guarded_fs};
+use serde_json::json;
+
+use crate::{
+    convert::{entry, prefix::Prefix, text::count, time},
+    error::CommandError,
+    session::Session,
+};
+
+/// Bring back the keys and secrets that a backup has below a prefix, as a new revision
+///
+/// `kvctl backup fetch` saves a backup of a node as a file. `kvctl rollback` undoes the change.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Restore {
+    /// A backup of this cluster
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+
+    /// Restore the keys below PREFIX/, or with PREFIX* all that begin with it
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Prefix,
+
+    /// Also delete the keys below the prefix that the backup lacks
+    #[arg(long)]
+    sync: bool,
+
+    /// Show the changes without writing them
+    #[arg(long)]
+    dry_run: bool,
+
+    /// Note that is stored in the history of each key [default: the revision of the backup]
+    #[arg(long, value_name = "TEXT")]
+    note: Option<String>,
+
+    /// Write also what a running service does not accept. The history says so
+    #[arg(long)]
+    force: bool,
+}
+
+impl Restore {
+    pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let file = guarded_fs::read(&self.file).map_err(|error| {
+            CommandError::failed(format!("could not read {}: {error}", self.file.display()))
+        })?;
+        let mut options = RestoreOptions::default();
+        (options.sync, options.dry_run) = (self.sync, self.dry_run);
+        options.note = self.note.unwrap_or_default();
+        let backups = session.connect_to_write(self.force).await?.backups();
+        let done = backups.restore(file, self.prefix.range(), options).await?;
+        if session.is_json() {
+            let keys = done.keys.iter().map(|one| {
+                let mut fields = json!(entry::key_fields(&one.key));
+                (fields["change"], fields["secret"]) = (json!(change(one)), json!(one.is_secret));
+                fields
+            });
+            return session.output.json(&json!({
+                "dry_run": self.dry_run,
+                "revision": done.revision.map(Revision::get),
+                "backup_revision": done.backup_revision,
+                "changed": done.keys.len(),
+                "keys": keys.collect::<Vec<_>>(),
+            }));
+        }
+        for one in &done.keys {
+            let kind = if one.is_secret { " (secret)" } else { "" };
+            session
+                .output
+                .line(format_args!("{:7} {}{kind}", change(one), one.key))?;
+        }
+        let (keys, prefix) = (count(done.keys.len() as u64, "key"), &self.prefix);
+        let backup = format!("the backup of {} UTC", time::short(done.backup_at));
+        session.output.info(match done.revision {
+            Some(revision) => format!("{keys} restored from {backup}, as revision {revision}"),
+            None if done.keys.is_empty() => {
+                format!("{backup} has no key below {prefix} that differs; nothing was written")
+            }
+            None => format!("dry run, nothing was written: {keys} would change"),
+        });
+        Ok(())
+    }
+}
+
+fn change(key: &RestoredKey) -> &'static str {
+    match (key.existed, key.is_deleted) {
+        (_, true) => "deleted",
+        (true, false) => "changed",
+        (false, false) => "added",
+    }
+}

@@ -1,0 +1,109 @@
+//! Brings keys of a backup back into the running cluster.
+
+use bytes::Bytes;
+use holdfast_proto::{Key, KeyRange, Revision, Timestamp, v1};
+
+use super::BackupClient;
+use crate::WriteError;
+
+/// Options of [`BackupClient::restore`].
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RestoreOptions {
+    /// Also delete the keys of the range that the backup lacks.
+    pub sync: bool,
+    /// Only return what would change.
+    pub dry_run: bool,
+    /// A comment for the history. Empty: the revision of the backup.
+    pub note: String,
+}
+
+/// What [`BackupClient::restore`] has changed, or would change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoredKeys {
+    /// The new revision; `None`: nothing was written.
+    pub revision: Option<Revision>,
+    /// The keys that differed.
+    pub keys: Vec<RestoredKey>,
+    /// The revision of the backup.
+    pub backup_revision: u64,
+    /// The time of its state.
+    pub backup_at: Timestamp,
+}
+
+/// A key that differed from the backup.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RestoredKey {
+    /// Its name.
+    pub key: Key,
+    /// Whether the cluster had it.
+    pub existed: bool,
+    /// Whether the backup lacks it.
+    pub is_deleted: bool,
+    /// Whether it is a secret.
+    pub is_secret: bool,
+}
+
+impl BackupClient {
+    /// Sends the content of a backup file of this cluster to a node, which writes the keys of `range` that differ as one
+    /// revision: at most 512 keys and 4 MiB. Secrets are included and never leave the node. Needs `admin:backup` and the
+    /// right to write the range. After [`WriteError::Unknown`], repeat the call.
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Client, KeyRange, RestoreOptions};
+    ///
+    /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+    /// let (file, range) = (std::fs::read("shop.backup")?, KeyRange::prefix("billing/"));
+    /// let restored = client.backups().restore(file, range, RestoreOptions::default()).await?;
+    /// println!("{} keys are back", restored.keys.len());
+    /// # Ok(()) }
+    /// ```
+    pub async fn restore(
+        &self,
+        file: impl Into<Bytes>,
+        range: KeyRange,
+        options: RestoreOptions,
+    ) -> Result<RestoredKeys, WriteError> {
+        let file = file.into();
+        let first = v1::RestoreBackupRequest {
+            range: Some(range.into()),
+            sync: options.sync,
+            dry_run: options.dry_run,
+            note: options.note,
+            ignore_schemas: self.client.ignores_schemas,
+            data: Bytes::new(),
+        };
+        let parts = file
+            .chunks(PART_BYTES)
+            .map(|part| v1::RestoreBackupRequest {
+                data: file.slice_ref(part),
+                ..v1::RestoreBackupRequest::default()
+            });
+        let messages: Vec<_> = [first].into_iter().chain(parts).collect();
+        let response = self
+            .call(self.client.write_call(), |attempt| {
+                let request = attempt.request(futures::stream::iter(messages.clone()));
+                async move { attempt.backup().restore(request).await }
+            })
+            .await?
+            .message;
+        let keys = response.keys.into_iter().filter_map(|one| {
+            Some(RestoredKey {
+                key: Key::new(one.key).ok()?,
+                existed: one.existed,
+                is_deleted: one.deleted,
+                is_secret: one.secret,
+            })
+        });
+        Ok(RestoredKeys {
+            revision: Revision::new(response.revision),
+            keys: keys.collect(),
+            backup_revision: response.backup_revision,
+            backup_at: Timestamp::from_millis(response.backup_at_ms),
+        })
+    }
+}
+
+const PART_BYTES: usize = 256 * 1024;

@@ -1,0 +1,227 @@
+//! `kvd recover`: makes a stopped survivor the only voter of its cluster, with everything in its log.
+//!
+//! ```no_run
+//! use holdfast_server::Embedded;
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let replica = Embedded::new("/var/lib/shop/store");
+//! let recovery = replica.recover().await?;
+//! println!("{recovery}"); // what it has, and what may be missing
+//! recovery.apply().await?;
+//! let node = replica.start().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Invariant: the data is unchanged until [`Recovery::apply`] replaces it, in one step as far as a later start can tell.
+
+mod error;
+pub(crate) mod generation;
+mod report;
+pub(crate) mod survey;
+
+use std::{
+    fs::File,
+    io::{BufReader, BufWriter, Write as _},
+    path::{Path, PathBuf},
+    time::{Duration, SystemTime},
+};
+
+use holdfast_core::{State, Survivor};
+use holdfast_proto::v1;
+use holdfast_raft::Salvaged;
+
+pub use self::error::RecoverError;
+use self::{
+    generation::NewGeneration,
+    survey::{Peer, Survey},
+};
+use crate::{
+    backup::Content,
+    context::instance::Instance,
+    dir::{NodeDir, files, replace_data::Workspace},
+    keyring::{Keys, lineage},
+};
+
+/// A survivor that was examined. Its `Display` is the report for the operator.
+pub struct Recovery {
+    survivor: Examined,
+    peers: Vec<Peer>,
+    /// Its own generation, then the later one that has stopped it.
+    generations: Vec<v1::Generation>,
+    is_needed: bool,
+    lock_delay: Option<Duration>,
+}
+
+/// A completed recovery.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// Revisions continue after this one.
+    pub revision: u64,
+    /// Leases and locks are granted from then on.
+    pub leases_from: SystemTime,
+    /// The folder with the data from before.
+    pub old_data: PathBuf,
+}
+
+/// The fields are dropped in this order.
+struct Examined {
+    log: Salvaged,
+    state: State,
+    workspace: Workspace,
+    dir: NodeDir,
+}
+
+impl Recovery {
+    /// Reads the node's whole log and asks the other members. Refuses if the cluster can do better without a recovery.
+    pub async fn examine(dir: NodeDir) -> Result<Self, RecoverError> {
+        let survivor = Examined::read(dir).await?;
+        let Examined {
+            log, state, dir, ..
+        } = &survivor;
+        let id = dir.configuration().id;
+        if state.member(id).is_none_or(|own| own.removed) {
+            return Err(RecoverError::NotMember);
+        }
+        if survivor.keys()?.epoch() != state.newest_epoch().map_or(0, |newest| newest.epoch) {
+            return Err(RecoverError::KeyringClosed);
+        }
+        let (own, later) = (dir.generation()?, dir.superseded_by()?);
+        let instance = Instance::new(dir.tls(SystemTime::now())?, own.revision());
+        let later = later.map(|later| later.content);
+        let survey = Survey::of(state, Some(id), later.as_ref(), &instance).await;
+        // A node that has stopped for good cannot be part of a quorum.
+        let with_own =
+            |answering: &[_]| [answering, &[id][..usize::from(later.is_none())]].concat();
+        let is_needed = !log.is_quorum(&with_own(&[]));
+        let is_quorum = |answering: &[_]| is_needed && log.is_quorum(&with_own(answering));
+        Ok(Self {
+            peers: survey.check(log.last(), is_quorum)?,
+            generations: [own.content].into_iter().chain(later).collect(),
+            is_needed,
+            lock_delay: None,
+            survivor,
+        })
+    }
+
+    /// False if the node is the only voter already, as after a recovery.
+    pub fn is_needed(&self) -> bool {
+        self.is_needed
+    }
+
+    /// How long no lease or lock is granted, because a client may still hold one that this node does not know. Default:
+    /// the longest time to live of the known locks, and at least 30 s.
+    #[must_use]
+    pub fn lock_delay(mut self, delay: Duration) -> Self {
+        self.lock_delay = Some(delay);
+        self
+    }
+
+    /// Makes the node the only voter of a new generation. The other nodes stop for good when they learn of it.
+    pub async fn apply(self) -> Result<Recovered, RecoverError> {
+        let job = self.survivor.log.snapshot().await;
+        blocking(move || {
+            let Examined {
+                log,
+                state,
+                workspace,
+                dir,
+            } = &self.survivor;
+            let (configuration, signer) = (dir.configuration(), dir.signing_identity()?);
+            let survivor = Survivor {
+                id: configuration.id,
+                name: configuration.name.clone(),
+                address: configuration.advertise.as_str().into(),
+                public_key: signer.key.public_key().der().clone(),
+            };
+            let new = NewGeneration::new(
+                state,
+                survivor,
+                &self.generations,
+                self.lock_delay,
+                log.term(),
+            );
+
+            let path = workspace.path().join("snapshot");
+            let failed = |what| files::failed(what, &path);
+            let mut file = BufWriter::new(File::create(&path).map_err(failed("could not create"))?);
+            job.write_to(&mut file)?;
+            file.flush().map_err(failed("could not write"))?;
+            let file = BufReader::new(File::open(&path).map_err(failed("could not read"))?);
+            let data = workspace.new_data();
+            let restored = holdfast_raft::restore(&path, file, &data, |state| {
+                Ok::<_, RecoverError>((new.state(state), new.node()))
+            })?;
+            new.begin(&data, &restored, &signer.key, &signer.certificate)?;
+
+            dir.forget_moved_peers()?;
+            let v1::Generation {
+                revision,
+                leases_from_ms,
+                ..
+            } = new.content;
+            Ok(Recovered {
+                old_data: workspace.commit(dir, revision)?,
+                revision,
+                leases_from: SystemTime::UNIX_EPOCH + Duration::from_millis(leases_from_ms),
+            })
+        })
+        .await
+    }
+}
+
+/// Writes a backup of everything that a stopped node has into `file`, which is at `path`. Returns its revision.
+pub async fn save(dir: NodeDir, path: &Path, file: File) -> Result<u64, RecoverError> {
+    let survivor = Examined::read(dir).await?;
+    let (job, path) = (survivor.log.snapshot().await, path.to_owned());
+    blocking(move || {
+        let content = Content {
+            job,
+            keyring: survivor.keys()?.opened(&survivor.state).ok(),
+            at_ms: generation::now().as_millis(),
+            scheduled: false,
+        };
+        // A backup is valid only with a certificate that is valid.
+        survivor.dir.tls(SystemTime::now())?;
+        content.write(&survivor.dir, &path, file)?;
+        Ok(survivor.state.revision())
+    })
+    .await
+}
+
+impl Examined {
+    async fn read(dir: NodeDir) -> Result<Self, RecoverError> {
+        if dir.configuration().witness {
+            return Err(RecoverError::Witness);
+        }
+        if dir.is_first_start() {
+            return Err(RecoverError::NotMember);
+        }
+        let data = dir.data();
+        let workspace = blocking(move || Ok(Workspace::create(&data)?)).await?;
+        let log = Salvaged::open(&workspace.copy(), dir.configuration().id).await?;
+        Ok(Self {
+            state: log.state(),
+            log,
+            workspace,
+            dir,
+        })
+    }
+
+    /// With the keyring, if this node can open it.
+    fn keys(&self) -> Result<Keys, RecoverError> {
+        let keys = Keys::of(&self.dir)?;
+        if let Some(lineage) = lineage(&self.state) {
+            let epochs: Vec<_> = self.state.epochs().cloned().collect();
+            drop(keys.open(self.dir.configuration().id, &lineage, &epochs));
+        }
+        Ok(keys)
+    }
+}
+
+async fn blocking<R: Send + 'static>(
+    work: impl FnOnce() -> Result<R, RecoverError> + Send + 'static,
+) -> Result<R, RecoverError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}

@@ -1,0 +1,64 @@
+//! What an operator should know before a recovery.
+
+use std::fmt;
+
+use super::{Examined, Recovery, generation::lock_delay, survey::Answer};
+use crate::dir::generation::utc;
+
+impl fmt::Display for Recovery {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Examined {
+            log, state, dir, ..
+        } = &self.survivor;
+        let (name, last) = (&dir.configuration().name, utc(state.clock().as_millis()));
+        writeln!(
+            f,
+            "{name} has cluster {} up to revision {}. Keys: {}. Last entry of its log: {last}.\n",
+            state.cluster().map_or("", |cluster| &cluster.name),
+            state.revision(),
+            state.usage().keys,
+        )?;
+        for peer in &self.peers {
+            let answer = match &peer.answer {
+                Answer::Runs(theirs) if theirs.is_newer_than(log.last()) => {
+                    "is a witness, and has newer entries that will be lost"
+                }
+                Answer::Runs(_) => "answers, and has nothing newer",
+                Answer::Silent => "does not answer",
+                _ => "has stopped serving",
+            };
+            writeln!(
+                f,
+                "  {} ({}) {answer}",
+                peer.member.name, peer.member.address
+            )?;
+        }
+        writeln!(
+            f,
+            "\nMay be missing: writes after {last}. If a node that does not answer\n\
+             can be started, start it and run this again."
+        )?;
+        if let Some(later) = self.generations.get(1) {
+            writeln!(
+                f,
+                "Warning: the cluster was recovered on {} at {}. Everything written\n\
+                 there since is missing here, and those nodes will stop.",
+                later.node,
+                utc(later.at_ms)
+            )?;
+        }
+        if !dir.holds_authority() {
+            writeln!(
+                f,
+                "Warning: {name} does not have the key of the cluster CA. Clients continue, but no node can join\n\
+                 before `kvctl ca replace`, which needs new certificates for all clients."
+            )?;
+        }
+        write!(
+            f,
+            "{name} will be the only voter, and the other nodes will stop for good. No lease or lock will be\n\
+             granted for {} s.",
+            lock_delay(state, self.lock_delay).as_secs()
+        )
+    }
+}

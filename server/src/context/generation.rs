@@ -1,0 +1,64 @@
+//! The generation of this node, and the later one that stops it.
+
+use holdfast_core::Role;
+use holdfast_proto::generation::SignedGeneration;
+use tokio::sync::watch;
+use tonic::{Status, metadata::MetadataMap};
+
+use super::NodeContext;
+use crate::{
+    dir::generation::{utc, why_superseded},
+    identity::generation,
+    status::Reason,
+};
+
+pub(crate) struct Generation {
+    pub(crate) own: SignedGeneration,
+    pub(crate) later: watch::Sender<Option<SignedGeneration>>,
+}
+
+impl Generation {
+    pub(crate) fn new(own: SignedGeneration) -> Self {
+        Self {
+            own,
+            later: watch::Sender::new(None),
+        }
+    }
+
+    /// Revisions below this belong to earlier generations; 0: the cluster was never recovered.
+    pub(crate) fn revision(&self) -> u64 {
+        self.own.revision()
+    }
+}
+
+impl NodeContext {
+    /// Fences this node if a request or a refusal proves that the cluster was recovered without it.
+    pub(crate) fn learn_generation(&self, metadata: &MetadataMap) {
+        let own = self.generation.revision();
+        let Some((later, signer)) = generation::later(metadata, own, &self.trust) else {
+            return;
+        };
+        // Members that a recovery has left behind have no record of a removal, and may have been recovered later.
+        let is_untrusted = self.read(|state| {
+            let mut members = state.members().filter(|one| one.public_key == signer);
+            members.any(|member| member.removal.is_some() || member.role == Role::Witness)
+        });
+        if !is_untrusted && self.generation.later.borrow().is_none() {
+            self.fence.raise(&why_superseded(&later.content));
+            self.generation.later.send_replace(Some(later));
+        }
+    }
+
+    /// Every lock needs a lease. So none is granted or used while a client may hold a lock of an earlier generation.
+    pub(crate) fn check_leases_usable(&self) -> Result<(), Status> {
+        let from_ms = self.generation.own.content.leases_from_ms;
+        if from_ms == 0 || self.replica.now_ms() >= from_ms {
+            return Ok(());
+        }
+        Err(Reason::NoQuorum.status(format!(
+            "the cluster was recovered, and grants no leases or locks before earlier ones have run out, at {}; \
+             nothing was changed, retry then",
+            utc(from_ms)
+        )))
+    }
+}
