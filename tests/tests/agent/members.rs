@@ -92,3 +92,44 @@ async fn clients_remember_the_members() {
     let kept = lazy().kept_mirror("a/", &cache).open().await.unwrap();
     assert!(kept.mirror().wait_for(revision, TIMEOUT).await);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn bulk_commands_work_through_agents_of_earlier_releases() {
+    use holdfast_tests::{
+        harness::{binaries, program, wait},
+        releases::Release,
+    };
+
+    let (cluster, client) = super::one_node().await;
+    super::put(&client, &[("app/mode", "first")]).await;
+    super::put(&client, &[("app/mode", "second")]).await;
+    let user = rustix::process::geteuid().as_raw();
+    let socket =
+        format!("[socket]\npath = 'sock'\n[[socket.allow]]\nuser = {user}\nprefixes = ['app/']\n");
+    for release in Release::all() {
+        let mut agent = Agent::new(&cluster, &release.0, &socket).unwrap();
+        agent
+            .start_program(&release.program("kvagent"), &[])
+            .unwrap();
+        for line in [
+            "list app/",
+            "export app/ --format env",
+            "diff --prefix app/ 1",
+        ] {
+            let shows = || async {
+                let mut command = tokio::process::Command::new(binaries::kvctl());
+                command
+                    .arg("--agent")
+                    .arg(agent.join("sock"))
+                    .args(line.split(' '));
+                program::run(&mut command)
+                    .await
+                    .stdout
+                    .contains("mode")
+                    .then_some(())
+            };
+            wait::until(line, super::TIMEOUT, shows).await.unwrap();
+        }
+    }
+}

@@ -34,6 +34,7 @@ mod older_data;
 mod operation;
 mod partitions;
 mod quorum;
+mod recovery;
 mod reverted_node;
 mod rollouts;
 mod schemas;

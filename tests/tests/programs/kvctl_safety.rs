@@ -131,6 +131,10 @@ async fn an_edited_value_is_checked_and_written_once() {
     let edited = edit(&context, "sed -i s/30/45/").await.success();
     assert_eq!(edited, "app/limit\n  - 30\n  + 45\n");
     edit(&context, "true").await.success();
+    let script = cluster.folder().join("mode.sh");
+    std::fs::write(&script, r#"stat -c %a "$(dirname "$1")""#).unwrap();
+    let mode = edit(&context, &format!("sh {}", script.display())).await;
+    assert_eq!(mode.success(), "700\n");
     edit(&context, "false")
         .await
         .fails(1, &["nothing was written"]);
@@ -173,7 +177,26 @@ async fn a_refreshed_context_works_without_its_first_node() {
     kvctl(&context, &issue).await.success();
     kvctl(&context, &["put", "a", "1"]).await.success();
 
+    // Like a tunnel, this is the address of no member.
+    let tunnel = cluster.address(1).replace("127.0.0.1", "localhost");
+    let refreshed = kvctl_json(&context, &["context", "refresh", "--endpoint", &tunnel]).await;
+    assert_eq!(refreshed["endpoints"][0], tunnel);
+    let nobody = cluster.folder().join("nobody");
+    let stranger = [
+        "identity",
+        "issue",
+        "nobody",
+        "--out",
+        nobody.to_str().unwrap(),
+    ];
+    kvctl(&context, &stranger).await.success();
+
     cluster.kill(0);
+    let reduced = kvctl(&nobody.join("nobody.toml"), &["status"]).await;
+    assert!(
+        reduced.stderr.contains("has no role") && reduced.stdout.contains("n1 is down"),
+        "{reduced:?}"
+    );
     for context in [context, folder.join("shop.toml")] {
         assert_eq!(kvctl(&context, &["get", "a"]).await.success(), "1\n");
     }

@@ -46,7 +46,7 @@ async fn makes(cluster: &Cluster, node: usize, more: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn the_leader_makes_and_prunes_backups_also_after_a_failover() {
+async fn every_member_makes_and_prunes_backups_also_after_a_failover() {
     let mut cluster = cluster_that_makes_one_a_second().await;
     let (context, client) = (cluster.context_file(), cluster.client().await.unwrap());
     client.put("a", "1").await.unwrap();
@@ -57,10 +57,7 @@ async fn the_leader_makes_and_prunes_backups_also_after_a_failover() {
     wait::until("old ones to go", TIMEOUT, || std::future::ready(few()))
         .await
         .unwrap();
-    assert!(
-        backups(&cluster, follower).is_empty(),
-        "a follower made one"
-    );
+    makes(&cluster, follower, 1).await;
 
     // Requested backups are not deleted automatically.
     let name = cluster.name(leader).to_owned();
@@ -106,6 +103,39 @@ async fn the_leader_makes_and_prunes_backups_also_after_a_failover() {
     cluster.kill(leader);
     let next = cluster.leader(&client).await.unwrap();
     makes(&cluster, next, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_are_tested_and_copied_away_and_a_failed_copy_is_reported() {
+    let options = ClusterOptions {
+        nodes: 1,
+        settings: vec![("backup", "{ every_seconds = 1 }".to_owned())],
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start_with(options).await.unwrap();
+    let away = cluster.folder().join("away");
+    let commands = format!(
+        "[away]\nexec = ['sh', '-c', 'cp \"$HOLDFAST_BACKUP\" {}/']",
+        text(&away)
+    );
+    fs::write(cluster.dir(0).join("backup-commands.toml"), commands).unwrap();
+    let client = cluster.client().await.unwrap();
+    client.put("a", "1").await.unwrap();
+    let until_reported = async |expected: bool| {
+        let matches = || async {
+            let findings = client.cluster().health().await.ok()?.findings;
+            let mut failed = findings.iter().filter(|it| it.id == "backup-failed");
+            (failed.any(|it| it.description.contains("not copied")) == expected).then_some(())
+        };
+        wait::until("the finding", TIMEOUT, matches).await.unwrap();
+    };
+    until_reported(true).await;
+    let missed = backups(&cluster, 0).swap_remove(0);
+    assert!(cluster.dir(0).join("backup-drilled").exists());
+    fs::create_dir(&away).unwrap();
+    until_reported(false).await;
+    let copy = away.join(missed.file_name().unwrap());
+    kvd(&["verify-backup", text(&copy)]).await.success();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
