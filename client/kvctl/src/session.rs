@@ -67,7 +67,7 @@ impl Session {
     }
 
     /// A client that remembers the members next to its context, or else in the user's state.
-    fn client_of(&self, context: &Context) -> Result<Client, CommandError> {
+    pub(crate) fn client_of(&self, context: &Context) -> Result<Client, CommandError> {
         let client = Client::lazy(context, self.options())?;
         let beside = context.file.as_ref().map(|file| file.with_file_name(""));
         let folders = beside.into_iter().chain(state_folder());

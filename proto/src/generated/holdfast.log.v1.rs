@@ -1019,6 +1019,9 @@ pub struct BackupHeader {
     /// an encoded holdfast.v1.SignedGeneration; empty: never recovered
     #[prost(bytes = "bytes", tag = "16")]
     pub generation: ::prost::bytes::Bytes,
+    /// like sealed_authority, of the CA that is replacing it
+    #[prost(bytes = "bytes", tag = "17")]
+    pub sealed_next_authority: ::prost::bytes::Bytes,
 }
 /// The end of a backup file.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

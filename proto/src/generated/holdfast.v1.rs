@@ -10017,6 +10017,9 @@ pub struct RestoreBackupResponse {
     pub backup_revision: u64,
     #[prost(uint64, tag = "5")]
     pub backup_at_ms: u64,
+    /// of a dry run: why the write would be refused
+    #[prost(string, repeated, tag = "6")]
+    pub objections: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoredKey {

@@ -39,6 +39,8 @@ impl Content {
             .map(|(recipient, key)| Reader::Holder(*recipient, key))
             .collect();
         readers.extend(self.keyring.iter().map(|it| Reader::Epoch(it.newest())));
+        let current = dir.holds_authority().then(|| dir.authority()).transpose()?;
+        let seal = |authority| seal_authority(authority, state, &readers, path);
         let header = BackupHeader {
             cluster_id: configuration.cluster_id.clone(),
             cluster_name: cluster.map_or_else(String::new, |cluster| cluster.name.to_string()),
@@ -54,7 +56,8 @@ impl Content {
             epoch: state.newest_epoch().map_or(0, |epoch| epoch.epoch),
             scheduled: self.scheduled,
             program: env!("CARGO_PKG_VERSION").to_owned(),
-            sealed_authority: seal_authority(dir, state, &readers, path)?.into(),
+            sealed_authority: seal(current)?.into(),
+            sealed_next_authority: seal(dir.next_authority()?)?.into(),
             generation: dir.generation()?.encode(),
         };
         let archive = |to: &mut dyn Write| self.job.write_to(to).map_err(BackupError::from);
@@ -75,14 +78,39 @@ impl BackupReader {
         &self,
         shares: &RecoveryKey,
     ) -> Result<Option<CertificateAuthority>, BackupError> {
-        let sealed = &self.header().sealed_authority;
+        self.open_authority(
+            &self.header().sealed_authority,
+            &self.signed_under()?,
+            shares,
+        )
+    }
+
+    /// The same for the CA with this certificate, which was replacing it.
+    pub(crate) fn next_authority(
+        &self,
+        certificate: &[u8],
+        shares: &RecoveryKey,
+    ) -> Result<Option<CertificateAuthority>, BackupError> {
+        self.open_authority(&self.header().sealed_next_authority, certificate, shares)
+    }
+
+    /// The certificate of the CA that was in use.
+    pub(crate) fn signed_under(&self) -> Result<Bytes, BackupError> {
+        Ok(self.signature()?.0.authority)
+    }
+
+    fn open_authority(
+        &self,
+        sealed: &[u8],
+        certificate: &[u8],
+        shares: &RecoveryKey,
+    ) -> Result<Option<CertificateAuthority>, BackupError> {
         if sealed.is_empty() {
             return Ok(None);
         }
-        let certificate = self.signature()?.0.authority;
         let opened = stream::open_bytes(sealed, AUTHORITY, &Unlock::Recovery(shares))
             .and_then(|key| {
-                CertificateAuthority::from_der(&certificate, key.expose()).map_err(io::Error::other)
+                CertificateAuthority::from_der(certificate, key.expose()).map_err(io::Error::other)
             })
             .map_err(|error| {
                 BackupError::damaged(self.path(), format!("the key of its CA: {error}"))
@@ -93,19 +121,19 @@ impl BackupReader {
 
 /// Only for the recovery shares: learners read the rest of the backup, and must not get the key.
 fn seal_authority(
-    dir: &NodeDir,
+    authority: Option<CertificateAuthority>,
     state: &State,
     readers: &[Reader<'_>],
     path: &Path,
 ) -> Result<Vec<u8>, BackupError> {
     let is_shares = |reader: &&Reader<'_>| matches!(reader, Reader::Holder(Recipient::Recovery, _));
-    match readers.iter().find(is_shares) {
-        Some(shares) if dir.holds_authority() => {
-            let key = dir.authority()?.key().to_der();
+    match readers.iter().find(is_shares).zip(authority) {
+        Some((shares, authority)) => {
+            let key = authority.key().to_der();
             stream::seal_bytes(&key, lineage(state).as_ref(), AUTHORITY, &[*shares])
                 .map_err(|error| BackupError::io(path, "written", error))
         }
-        _ => Ok(Vec::new()),
+        None => Ok(Vec::new()),
     }
 }
 

@@ -38,7 +38,7 @@ use self::{
 use crate::{
     backup::Content,
     context::instance::Instance,
-    dir::{NodeDir, files, replace_data::Workspace},
+    dir::{NodeDir, files, node_key, replace_data::Workspace},
     keyring::{Keys, lineage},
 };
 
@@ -83,7 +83,8 @@ impl Recovery {
         if state.member(id).is_none_or(|own| own.removed) {
             return Err(RecoverError::NotMember);
         }
-        if survivor.keys()?.epoch() != state.newest_epoch().map_or(0, |newest| newest.epoch) {
+        let opened = survivor.keys()?.map_or(0, |keys| keys.epoch());
+        if opened != state.newest_epoch().map_or(0, |newest| newest.epoch) {
             return Err(RecoverError::KeyringClosed);
         }
         let (own, later) = (dir.generation()?, dir.superseded_by()?);
@@ -177,7 +178,9 @@ pub async fn save(dir: NodeDir, path: &Path, file: File) -> Result<u64, RecoverE
     blocking(move || {
         let content = Content {
             job,
-            keyring: survivor.keys()?.opened(&survivor.state).ok(),
+            keyring: survivor
+                .keys()?
+                .and_then(|keys| keys.opened(&survivor.state).ok()),
             at_ms: generation::now().as_millis(),
             scheduled: false,
         };
@@ -208,14 +211,17 @@ impl Examined {
         })
     }
 
-    /// With the keyring, if this node can open it.
-    fn keys(&self) -> Result<Keys, RecoverError> {
+    /// With the keyring, if this node can open it. `None` without a node key.
+    fn keys(&self) -> Result<Option<Keys>, RecoverError> {
+        if !node_key::exists(&self.dir) {
+            return Ok(None);
+        }
         let keys = Keys::of(&self.dir)?;
         if let Some(lineage) = lineage(&self.state) {
             let epochs: Vec<_> = self.state.epochs().cloned().collect();
             drop(keys.open(self.dir.configuration().id, &lineage, &epochs));
         }
-        Ok(keys)
+        Ok(Some(keys))
     }
 }
 

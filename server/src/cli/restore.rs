@@ -145,6 +145,9 @@ pub(crate) fn restore_into(
     let archive = backup.archive(&lock)?;
     // Only now, so that an invalid backup or a wrong key leaves no files behind.
     let unfinished = UnfinishedDir::begin(&folder()?, Maker::Restore)?;
+    if let Some(next) = kept.as_ref().and_then(|kept| kept.next_authority.as_ref()) {
+        unfinished.keep_next_authority(next)?;
+    }
     let (cluster_id, data) = (authority.cluster_id(), unfinished.data()?);
     let advertise = options.advertise.as_ref().unwrap_or(&options.listen);
     let node_key = NodeKey::generate(&mut OsRandom);

@@ -1,5 +1,7 @@
 //! The generation of this node, and the later one that stops it.
 
+use std::time::{Duration, Instant};
+
 use holdfast_core::Role;
 use holdfast_proto::generation::SignedGeneration;
 use tokio::sync::watch;
@@ -15,6 +17,7 @@ use crate::{
 pub(crate) struct Generation {
     pub(crate) own: SignedGeneration,
     pub(crate) later: watch::Sender<Option<SignedGeneration>>,
+    started: Instant,
 }
 
 impl Generation {
@@ -22,6 +25,7 @@ impl Generation {
         Self {
             own,
             later: watch::Sender::new(None),
+            started: Instant::now(),
         }
     }
 
@@ -51,8 +55,17 @@ impl NodeContext {
 
     /// Every lock needs a lease. So none is granted or used while a client may hold a lock of an earlier generation.
     pub(crate) fn check_leases_usable(&self) -> Result<(), Status> {
-        let from_ms = self.generation.own.content.leases_from_ms;
-        if from_ms == 0 || self.replica.now_ms() >= from_ms {
+        let Generation { own, started, .. } = &self.generation;
+        let from_ms = own.content.leases_from_ms;
+        if from_ms == 0 {
+            return Ok(());
+        }
+        // The clock may have been ahead during the recovery.
+        let delay = Duration::from_millis(from_ms.saturating_sub(own.content.at_ms));
+        let left_ms = delay.saturating_sub(started.elapsed()).as_millis() as u64;
+        let now_ms = self.replica.now_ms();
+        let from_ms = from_ms.min(now_ms + left_ms);
+        if now_ms >= from_ms {
             return Ok(());
         }
         Err(Reason::NoQuorum.status(format!(

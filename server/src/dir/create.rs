@@ -17,10 +17,10 @@ use serde::{Deserialize, Serialize};
 use super::{
     CA_CERTIFICATE, CA_KEY, CONFIGURATION, CONTEXT, DATA, DATA_MARK, DirError, Found, KEYRING,
     KeyUnlock, NODE_CERTIFICATE, NODE_KEY, NodeDir, NodeKeyFileError, TLS,
-    configuration::NodeConfiguration, data_mark, files, foreign, inspect, lock::DirLock, node_key,
-    read_configuration,
+    configuration::NodeConfiguration, data_mark, files, foreign, inspect, lock::DirLock,
+    next_ca::NEXT, node_key, read_configuration,
 };
-use crate::identity::{JoinToken, NodeKey, authority::to_pem};
+use crate::identity::{CertificateAuthority, JoinToken, NodeKey, authority::to_pem};
 
 /// The command that creates a folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -146,6 +146,17 @@ impl UnfinishedDir {
         unlock: &KeyUnlock,
     ) -> Result<(), NodeKeyFileError> {
         node_key::keep(&self.path.join(KEYRING), key, protector, unlock)
+    }
+
+    /// Stores the CA that is replacing the one in use.
+    pub(crate) fn keep_next_authority(&self, next: &CertificateAuthority) -> Result<(), DirError> {
+        let folder = self.path.join(TLS).join(NEXT);
+        files::create_private_folder(&folder)?;
+        write(
+            &folder.join(CA_CERTIFICATE),
+            next.certificate_pem().as_bytes(),
+        )?;
+        write(&folder.join(CA_KEY), next.key().to_pem().as_bytes())
     }
 
     /// The folder for an operator context.

@@ -90,6 +90,10 @@ pub(crate) fn open_or_make(dir: &NodeDir, unlock: &KeyUnlock) -> Result<NodeKey,
     Ok(key)
 }
 
+pub(crate) fn exists(dir: &NodeDir) -> bool {
+    dir.keyring().join(NODE_KEY).exists()
+}
+
 /// Opens the node key of a folder, if there is one.
 pub(crate) fn open(dir: &NodeDir, unlock: &KeyUnlock) -> Result<Option<NodeKey>, NodeKeyFileError> {
     let protector = dir.configuration().key_protector;

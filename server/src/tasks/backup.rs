@@ -5,6 +5,7 @@
 use std::{sync::Arc, time::Duration};
 
 use holdfast_core::{Role, State};
+use holdfast_proto::NodeId;
 
 use crate::{
     backup::{BackupError, BackupReader, Backups, backups::blocking},
@@ -34,7 +35,10 @@ pub(crate) async fn run(context: Arc<NodeContext>, backups: Arc<Backups>) {
     loop {
         let mut wait = POLL_INTERVAL.min(every);
         // An empty backup would delay the first useful one.
-        if *quorum.borrow_and_update() && context.read(State::revision) > 0 {
+        let is_useful = *quorum.borrow_and_update() && context.read(State::revision) > 0;
+        if is_useful && !context.read(|state| has_joined(state, context.id)) {
+            wait = JOIN_INTERVAL;
+        } else if is_useful {
             let problem = match schedule.work().await {
                 Ok(until_next) => {
                     wait = until_next;
@@ -53,6 +57,12 @@ pub(crate) async fn run(context: Arc<NodeContext>, backups: Arc<Backups>) {
             () = context.closing.cancelled() => return,
         }
     }
+}
+
+/// Before that, the state is outdated, and the node could not open its own backup.
+fn has_joined(state: &State, own: NodeId) -> bool {
+    let holds_key = || state.key_holders().any(|(id, _)| id == own);
+    state.member(own).is_some() && (state.recovery().is_none() || holds_key())
 }
 
 struct Schedule {
@@ -89,12 +99,8 @@ impl Schedule {
         let own = self.scheduled().await?;
         // If the clock was set back, the newest backup is in the future and does not count.
         let now_ms = self.context.replica.now_ms();
-        let age = own.first().and_then(|newest| {
-            let is_current = newest.header().revision >= self.context.generation.revision();
-            now_ms
-                .checked_sub(newest.header().at_ms)
-                .filter(|_| is_current)
-        });
+        let newest = own.first().filter(|newest| self.is_current(newest));
+        let age = newest.and_then(|newest| now_ms.checked_sub(newest.header().at_ms));
         if let Some(wait) = age.and_then(|age| self.every.checked_sub(Duration::from_millis(age))) {
             return Ok((own, wait));
         }
@@ -109,6 +115,24 @@ impl Schedule {
         let own = self.scheduled().await?;
         self.made_at_ms = own.first().map_or(0, |newest| newest.header().at_ms);
         Ok((own, self.every))
+    }
+
+    /// False after a recovery, a new CA or the first recovery shares: the clients could not continue with its restore.
+    fn is_current(&self, backup: &BackupReader) -> bool {
+        let (context, header) = (&self.context, backup.header());
+        let (has_keyring, next) = context.read(|state| {
+            let next = state.next_authority().map(|next| next.generation);
+            (state.newest_epoch().is_some(), next)
+        });
+        let lacks_next = next.is_some_and(|next| context.ca.next(next).is_some())
+            && !header.sealed_authority.is_empty()
+            && header.sealed_next_authority.is_empty();
+        header.revision >= context.generation.revision()
+            && (header.epoch != 0 || !has_keyring)
+            && !lacks_next
+            && backup
+                .signed_under()
+                .is_ok_and(|ca| ca[..] == context.trust.own()[..])
     }
 
     async fn scheduled(&self) -> Result<Vec<BackupReader>, BackupError> {
@@ -175,4 +199,5 @@ impl Schedule {
 const COPIED: &str = "backup-copied";
 /// Also the delay after a failure.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
+const JOIN_INTERVAL: Duration = Duration::from_secs(1);
 const TEST_INTERVAL_MS: u64 = 7 * 24 * 60 * 60 * 1_000;

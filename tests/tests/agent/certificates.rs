@@ -309,7 +309,7 @@ async fn foreign_key_changes_nothing_and_is_reported() {
     until("the missing certificate", || {
         agent
             .log()
-            .contains("the certificate web is not in the cluster; store it with")
+            .contains("the certificate web is not in the cluster; create it with")
     })
     .await;
     good.store(&cluster).await;

@@ -3,9 +3,16 @@
 use std::{fs, path::PathBuf};
 
 use holdfast_client::{Client, ClientOptions, Context};
-use holdfast_tests::harness::{Agent, Cluster, program::kvctl};
+use holdfast_tests::{
+    harness::{
+        Agent, Cluster, binaries,
+        program::{self, kvctl},
+        wait,
+    },
+    releases::Release,
+};
 
-use super::{TIMEOUT, put, until};
+use super::{TIMEOUT, one_node, put, until};
 
 /// A copy of the context in a folder of its own.
 fn copied_context(cluster: &Cluster, name: &str) -> PathBuf {
@@ -96,14 +103,9 @@ async fn clients_remember_the_members() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
 async fn bulk_commands_work_through_agents_of_earlier_releases() {
-    use holdfast_tests::{
-        harness::{binaries, program, wait},
-        releases::Release,
-    };
-
-    let (cluster, client) = super::one_node().await;
-    super::put(&client, &[("app/mode", "first")]).await;
-    super::put(&client, &[("app/mode", "second")]).await;
+    let (cluster, client) = one_node().await;
+    put(&client, &[("app/mode", "first")]).await;
+    put(&client, &[("app/mode", "second")]).await;
     let user = rustix::process::geteuid().as_raw();
     let socket =
         format!("[socket]\npath = 'sock'\n[[socket.allow]]\nuser = {user}\nprefixes = ['app/']\n");
@@ -129,7 +131,7 @@ async fn bulk_commands_work_through_agents_of_earlier_releases() {
                     .contains("mode")
                     .then_some(())
             };
-            wait::until(line, super::TIMEOUT, shows).await.unwrap();
+            wait::until(line, TIMEOUT, shows).await.unwrap();
         }
     }
 }

@@ -16,10 +16,11 @@ const ENTRY: [&str; 10] = [
 ];
 
 /// Words in the rows of fields that are not fields.
-const VALUES: [&str; 8] = [
+const VALUES: [&str; 9] = [
     "null",
     "voter",
     "learner",
+    "standby",
     "witness",
     "ready",
     "rebuilding",

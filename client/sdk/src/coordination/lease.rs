@@ -76,7 +76,7 @@ impl Client {
             lease: 0,
             ttl_ms: ttl.as_millis() as u64,
         };
-        let sent_at = Instant::now();
+        let mut sent_at = Instant::now();
         let response = self
             .call(self.write_call(), |attempt| {
                 let request = attempt.request(request.clone());
@@ -85,12 +85,15 @@ impl Client {
             .await?
             .message;
         let id = LeaseId::new(response.lease).ok_or(InvalidResponse("lease"))?;
-        Ok(Lease::start(
-            self,
-            id,
-            Duration::from_millis(response.ttl_ms),
-            sent_at,
-        ))
+        let (ttl, granted_at) = (Duration::from_millis(response.ttl_ms), Instant::now());
+        // Any attempt may have been the one that was applied, so after a long wait only a renewal tells the time left.
+        if granted_at - sent_at > ttl / 2 {
+            let renewed = self.renew(id, ttl.min(self.timeout()), ttl).await;
+            if renewed.is_ok_and(|left| !left.is_zero()) {
+                sent_at = granted_at;
+            }
+        }
+        Ok(Lease::start(self, id, ttl, sent_at))
     }
 
     /// Revokes a lease and deletes its keys. Returns the number of deleted keys.

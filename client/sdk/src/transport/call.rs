@@ -95,6 +95,8 @@ struct Progress {
     untrusted: usize,
     may_be_applied: bool,
     last: String,
+    /// How much `last` explains.
+    weight: u8,
 }
 
 impl Client {
@@ -288,8 +290,16 @@ impl Client {
             _ => nodes.record_unreachable(node, started_at),
         }
         progress.may_be_applied |= class == FailureClass::RetryUnknown;
-        // A timeout says less than an earlier, specific failure.
-        if progress.last.is_empty() || !is_timeout(&status) {
+        // A node's own reason says more than a failed connection, and that more than a timeout.
+        let weight = match is_timeout(&status) {
+            true => 0,
+            false => 1 + u8::from(status.metadata().contains_key(reason::REASON)),
+        };
+        if progress.last.is_empty()
+            || weight >= progress.weight.max(1)
+            || class == FailureClass::Untrusted
+        {
+            progress.weight = weight;
             progress.last = format!("{}: {}", node.address(), describe(&status));
         }
         tracing::debug!(last = progress.last, ?class, "attempt failed");
@@ -348,6 +358,7 @@ impl Progress {
             untrusted: 0,
             may_be_applied: false,
             last: String::new(),
+            weight: 0,
         }
     }
 

@@ -18,7 +18,7 @@ use tonic::{Status, Streaming};
 use super::failed;
 use crate::{
     access::{Caller, Permit},
-    admission::records,
+    admission::{Actor, Change, Write, records},
     api::{
         convert,
         kv::rollback::{RangeWrite, write_planned},
@@ -54,6 +54,12 @@ pub(super) async fn restore(
     let reading = tokio::time::timeout_at(until.into(), receive(context, request.data, parts));
     let backup = reading.await.map_err(|_| deadline::too_late())??;
     let (backup_revision, backup_at_ms) = (backup.revision(), backup.clock().as_millis());
+    if backup.range(&range).next().is_none() {
+        return Err(Reason::KeyMissing.status(format!(
+            "the backup of revision {backup_revision} has no key with this prefix; nothing was changed; check the prefix (a \
+             single key needs 'KEY*'), or use another backup"
+        )));
+    }
     let write = RangeWrite {
         range: range.clone(),
         request: None,
@@ -71,22 +77,32 @@ pub(super) async fn restore(
     };
     let plan = move |state: &State| {
         let (operations, keys) = planner.plan(state)?.into_iter().unzip();
-        Ok((
-            if request.dry_run {
-                Vec::new()
-            } else {
-                operations
-            },
-            keys,
-        ))
+        Ok(match request.dry_run {
+            true => (Vec::new(), (keys, operations)),
+            false => (operations, (keys, Vec::new())),
+        })
     };
-    let (written, keys) = write_planned(context, caller, write, until, plan).await?;
+    let (written, (keys, then)) = write_planned(context, caller, write, until, plan).await?;
+    let mut objections = Vec::new();
+    if !then.is_empty() {
+        let change = Change::Transact(v1::Transaction {
+            then,
+            ..v1::Transaction::default()
+        });
+        let unwritten = Write {
+            ignores_schemas: request.ignore_schemas,
+            ..Write::new(Actor::Client(caller.clone()), change)
+        };
+        // This needs the right to read.
+        objections = context.preview(unwritten, until).await.unwrap_or_default();
+    }
     Ok(v1::RestoreBackupResponse {
         header: written.header,
         revision: written.revision,
         keys,
         backup_revision,
         backup_at_ms,
+        objections,
     })
 }
 
@@ -142,7 +158,14 @@ fn read(context: &NodeContext, path: &Path) -> Result<State, Status> {
         .map(|key| Unlock::Member(context.id.0, key));
     // Earlier releases encrypted only for the members of that time.
     let backup = open(keyring.as_deref().map(Unlock::Keyring)).or_else(|_| open(own));
-    let backup = backup.map_err(failed)?.state;
+    let backup = match backup {
+        Err(BackupError::OtherKey { .. }) => Err(invalid(
+            "no key of this node opens the backup, as can be with one of an earlier release; nothing was changed; restore \
+             it as a new cluster with `kvd restore`, make a backup there, and use that",
+        )),
+        backup => backup.map_err(failed),
+    };
+    let backup = backup?.state;
     match lineage(&backup) == lineage(&state) {
         true => Ok(backup),
         false => Err(foreign()),
@@ -174,16 +197,19 @@ impl Planner {
             };
             Ok::<_, Status>((key, Some(Operation::Delete(deletion))))
         });
-        let mut plan = Vec::new();
+        let (mut plan, mut bytes) = (Vec::new(), 0);
         for step in puts.chain(deletions) {
             let (key, operation @ Some(_)) = step? else {
                 continue;
             };
-            if plan.len() == limits::TRANSACTION_OPERATIONS {
+            let operation = v1::Operation { operation };
+            bytes += prost::Message::encoded_len(&operation);
+            if plan.len() == limits::TRANSACTION_OPERATIONS || bytes > limits::REQUEST_BYTES {
                 return Err(Reason::TooMany.status(format!(
-                    "more than {} keys differ from the backup, which is the most for one change; nothing was \
-                     changed; restore narrower prefixes one after the other",
-                    plan.len()
+                    "more than {} keys or {} MiB differ from the backup, which is the most for one change; nothing \
+                     was changed; restore narrower prefixes one after the other",
+                    limits::TRANSACTION_OPERATIONS,
+                    limits::REQUEST_BYTES >> 20,
                 )));
             }
             let [then, now] = [&self.backup, state].map(|state| state.get(key.as_bytes()));
@@ -195,7 +221,7 @@ impl Planner {
                     .or(now)
                     .is_some_and(|it| matches!(it.value, Value::Sealed(_))),
             };
-            plan.push((v1::Operation { operation }, described));
+            plan.push((operation, described));
         }
         Ok(plan)
     }

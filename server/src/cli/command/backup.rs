@@ -86,9 +86,9 @@ impl RestoreArguments {
         forbid_core_dumps()?;
         let protector = self.addresses.key_protector;
         let trust = self.key.trust()?;
-        let (holder, authority) = self.key.holder(&self.from)?;
+        let (holder, authorities) = self.key.holder(&self.from)?;
         let keep = self.keep_identity.then_some(KeepIdentity {
-            authority,
+            authorities,
             lock_delay: self.lock_delay,
         });
         let options = RestoreOptions {
@@ -227,19 +227,20 @@ impl BackupKey {
         Ok(Trust::Authority(certificate))
     }
 
-    /// The key that opens the backup, and the CA in a node's folder. Prompts for shares at a terminal if the backup is
+    /// The key that opens the backup, and the CAs in a node's folder. Prompts for shares at a terminal if the backup is
     /// encrypted and no key was given.
     fn holder(
         &self,
         backup: &Path,
-    ) -> Result<(Option<Holder>, Option<CertificateAuthority>), Box<dyn Error>> {
+    ) -> Result<(Option<Holder>, Vec<CertificateAuthority>), Box<dyn Error>> {
         if let Some(path) = &self.node_dir {
             let owner = AsOwner::of(path)?;
             let mut dir = NodeDir::open_without_data(owner.path())?;
             let unlock = owner.as_caller(|| node_key::unlock(&dir, None))??;
             let holder = Holder::of_node(&dir, &unlock)?;
             dir.unlock_with(unlock);
-            return Ok((Some(holder), dir.authority().ok()));
+            let authorities = [dir.authority().ok(), dir.next_authority().unwrap_or(None)];
+            return Ok((Some(holder), authorities.into_iter().flatten().collect()));
         }
         let holder = match &self.shares_file {
             Some(path) => Some(Holder::of_shares_file(path)?),
@@ -248,6 +249,6 @@ impl BackupKey {
             }
             None => None,
         };
-        Ok((holder, None))
+        Ok((holder, Vec::new()))
     }
 }

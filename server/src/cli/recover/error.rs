@@ -25,8 +25,8 @@ pub enum RecoverError {
     NotMember,
     /// The secrets would be lost.
     #[error(
-        "this node cannot open the keyring, so the secrets would be lost; nothing was changed; write a backup with \
-         `kvd recover --save FILE`, and give it to `kvd restore --keep-identity` with the recovery shares"
+        "this node cannot open the keyring, so the secrets would be lost; nothing was changed; put keyring/node.key \
+         back, or write a backup with `kvd recover --save FILE`, and give it to `kvd restore --keep-identity` with the recovery shares"
     )]
     KeyringClosed,
     /// Enough voters are left.

@@ -22,6 +22,8 @@ pub(crate) struct NewGeneration {
     pub(crate) content: v1::Generation,
     survivor: Survivor,
     term: u64,
+    /// Cluster time, which only a running cluster advances.
+    clock: Timestamp,
     /// They end, because a renewal would tell their owners that they still hold locks that were lost.
     short_leases: Vec<Expiry>,
 }
@@ -69,6 +71,7 @@ impl NewGeneration {
             },
             // Clients ignore a leader with a lower term than they have seen. Like revisions, terms follow from the time.
             term: (at.as_millis() / 1_000).max(term + 1),
+            clock: state.clock(),
             short_leases: short.collect(),
             survivor,
         }
@@ -98,7 +101,7 @@ impl NewGeneration {
             let (term, leases) = (self.term, leases.to_vec());
             Command::internal("recovery", Body::LeaseExpire { term, leases }).encode()
         });
-        let (vote, at_ms) = ((self.survivor.id, self.term), self.content.at_ms);
+        let (vote, at_ms) = ((self.survivor.id, self.term), self.clock.as_millis());
         holdfast_raft::begin_log(data, snapshot, vote, at_ms, &expiries.collect::<Vec<_>>())
             .map_err(files::failed("could not write the log in", data))?;
         let signed = sign(self.content.clone(), key, certificate)?;

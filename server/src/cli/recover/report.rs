@@ -2,7 +2,11 @@
 
 use std::fmt;
 
-use super::{Examined, Recovery, generation::lock_delay, survey::Answer};
+use super::{
+    Examined, Recovery,
+    generation::{lock_delay, now},
+    survey::Answer,
+};
 use crate::dir::generation::utc;
 
 impl fmt::Display for Recovery {
@@ -56,8 +60,11 @@ impl fmt::Display for Recovery {
         }
         write!(
             f,
-            "{name} will be the only voter, and the other nodes will stop for good. No lease or lock will be\n\
-             granted for {} s.",
+            "This machine's clock says {}. If that is wrong, set it first: of two recoveries,\n\
+             the later one counts.\n\
+             {name} will be the only voter, and the other nodes will stop for good. No lease or lock will be\n\
+             granted for {} s, and leases that are not longer than that end with their keys.",
+            utc(now().as_millis()),
             lock_delay(state, self.lock_delay).as_secs()
         )
     }

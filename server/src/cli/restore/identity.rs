@@ -16,14 +16,16 @@ use crate::{
 
 /// The wish to keep the cluster's id and CA.
 pub(crate) struct KeepIdentity {
-    /// From the folder of a former member.
-    pub(crate) authority: Option<CertificateAuthority>,
+    /// From the folder of a former member: the CA in use, and the one that is replacing it.
+    pub(crate) authorities: Vec<CertificateAuthority>,
     pub(crate) lock_delay: Option<Duration>,
 }
 
 /// The same after its checks.
 pub(super) struct Kept {
     earlier: v1::Generation,
+    /// Clients may already have certificates of this CA.
+    pub(super) next_authority: Option<CertificateAuthority>,
     lock_delay: Option<Duration>,
 }
 
@@ -37,9 +39,21 @@ impl KeepIdentity {
         now: SystemTime,
     ) -> Result<(CertificateAuthority, Kept), RestoreError> {
         let state = verify(BackupReader::open(&options.from)?, &options.trust, lock)?.state;
-        let authority = match &options.holder {
-            Some(Holder::Recovery(shares)) => backup.authority(shares)?,
-            _ => self.authority,
+        let next = state.next_authority().map(|next| &next.certificate[..]);
+        let (authority, next_authority) = match (&options.holder, next) {
+            (Some(Holder::Recovery(shares)), None) => (backup.authority(shares)?, None),
+            // The node may have had the key of a CA that was given up.
+            (Some(Holder::Recovery(shares)), Some(next)) => (
+                backup.authority(shares)?,
+                backup.next_authority(next, shares).unwrap_or(None),
+            ),
+            _ => {
+                let mut own = self.authorities.into_iter();
+                (
+                    own.next(),
+                    own.find(|ca| Some(&ca.certificate()[..]) == next),
+                )
+            }
         };
         let header = backup.header();
         let authority = authority.filter(|ca| ca.cluster_id() == header.cluster_id);
@@ -69,6 +83,7 @@ impl KeepIdentity {
         })?;
         let kept = Kept {
             earlier: earlier.content,
+            next_authority,
             lock_delay: self.lock_delay,
         };
         Ok((authority, kept))

@@ -5,16 +5,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::{Client, Context};
+use holdfast_client::{Client, Context, Role};
 use holdfast_tests::{
     harness::{
         Cluster,
         program::{kvctl, kvctl_json, kvd},
+        wait,
     },
     recovery,
 };
 
-use super::{service_context, text, until_written, value, voters};
+use super::{TIMEOUT, service_context, text, until_written, value, voters};
 
 /// One node with a secret. Returns a file with enough shares.
 async fn with_secret() -> (Cluster, PathBuf) {
@@ -85,7 +86,7 @@ async fn clients_continue_with_a_cluster_that_is_restored_with_its_identity() {
     let revealed = client.secrets().reveal("shop/secret").await.unwrap();
     assert_eq!(revealed.secret.expose(), b"hunter2");
     let follows = || mirror.get("shop/mode").unwrap().entry.value == Some("saved".into());
-    holdfast_tests::harness::wait::until_true("the mirror", super::TIMEOUT, follows)
+    wait::until_true("the mirror", TIMEOUT, follows)
         .await
         .unwrap();
     cluster.add_node().await.unwrap();
@@ -115,6 +116,15 @@ async fn one_prefix_of_a_backup_returns_as_a_normal_change() {
     };
     let refused = kvctl(&context, &restore(&foreign, &[])).await;
     refused.fails(1, &["another cluster"]);
+    let typo = [
+        "backup",
+        "restore",
+        text(&backup),
+        "--prefix",
+        "typo",
+        "--sync",
+    ];
+    kvctl(&context, &typo).await.fails(1, &["has no key"]);
     let writer = service_context(&cluster, "shop").await;
     let denied = kvctl(&writer, &restore(&backup, &[])).await;
     assert!(
@@ -142,4 +152,105 @@ async fn one_prefix_of_a_backup_returns_as_a_normal_change() {
     let synced = kvctl_json(&context, &restore(&backup, &["--sync"])).await;
     assert_eq!(synced["changed"], 1, "{synced}");
     assert_eq!(value(&client, "shop/added").await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dry_run_names_what_a_schema_would_refuse() {
+    let cluster = Cluster::start_with(voters(1)).await.unwrap();
+    let (context, client) = (cluster.context_file(), cluster.client().await.unwrap());
+    client.put("shop/limit", "none").await.unwrap();
+    let backup = back_up(&cluster).await;
+    client.put("shop/limit", 5).await.unwrap();
+    let schema = cluster.folder().join("schema.json");
+    fs::write(
+        &schema,
+        r#"{"type":"object","properties":{"limit":{"type":"integer"}}}"#,
+    )
+    .unwrap();
+    let publish = [
+        "schema",
+        "publish",
+        text(&schema),
+        "--prefix",
+        "shop",
+        "--service",
+        "web",
+    ];
+    kvctl(&context, &publish).await.success();
+    let restore = [
+        "backup",
+        "restore",
+        text(&backup),
+        "--prefix",
+        "shop",
+        "--dry-run",
+    ];
+    kvctl(&context, &restore)
+        .await
+        .fails(0, &["would be refused", "limit"]);
+    kvctl(&context, &restore[..5]).await.fails(1, &["limit"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_standby_can_restore_its_first_backup() {
+    let (mut cluster, _) = with_secret().await;
+    let standby = cluster.add_node_as(Role::Standby).await.unwrap();
+    let is_tested = || cluster.dir(standby).join("backup-drilled").exists();
+    wait::until_true("the test restore", TIMEOUT, is_tested)
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn clients_of_both_cas_continue_after_a_restore_during_the_replacement() {
+    let (mut cluster, shares) = with_secret().await;
+    let old = service_context(&cluster, "old").await;
+    let waits = kvctl(&cluster.context_file(), &["ca", "replace", "--yes"]).await;
+    assert!(format!("{waits:?}").contains("client/old"), "{waits:?}");
+    let new = service_context(&cluster, "new").await;
+    let backup = back_up(&cluster).await;
+    cluster.destroy_all().unwrap();
+    let given = [
+        "--keep-identity",
+        "--from",
+        text(&backup),
+        "--shares-file",
+        text(&shares),
+    ];
+    cluster.restore(&given).await.unwrap();
+    for context in [old, new] {
+        let reads = || async {
+            (kvctl(&context, &["get", "shop/mode"]).await.stdout == "saved\n").then_some(())
+        };
+        wait::until(context.display(), TIMEOUT, reads)
+            .await
+            .unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_ca_makes_the_scheduled_backup_due() {
+    let mut cluster = Cluster::start_with(voters(1)).await.unwrap();
+    let (context, folder) = (cluster.context_file(), cluster.dir(0).join("backups"));
+    kvctl(&context, &["put", "a", "1"]).await.success();
+    for count in [1, 2] {
+        // A node that starts looks at once, otherwise every minute.
+        cluster.stop(0).unwrap();
+        cluster.run(0).unwrap();
+        let is_made = || {
+            fs::read_dir(&folder)
+                .into_iter()
+                .flatten()
+                .flatten()
+                .filter(|file| text(&file.path()).ends_with(".backup"))
+                .count()
+                >= count
+        };
+        wait::until_true("a backup", TIMEOUT, is_made)
+            .await
+            .unwrap();
+        if count == 1 {
+            kvctl(&context, &["ca", "replace", "--yes"]).await.success();
+        }
+    }
 }

@@ -72,11 +72,12 @@ async fn a_learner_is_recovered_and_gets_a_new_ca() {
     let mut cluster = Cluster::start_with(voters(1)).await.unwrap();
     let learner = cluster.add_node_as(Role::Learner).await.unwrap();
     let (context, client) = (cluster.context_file(), cluster.client().await.unwrap());
-    kvctl(&context, &["context", "refresh"]).await.success();
+    // The context names only the first node, and `kvctl` remembers the other.
+    kvctl(&context, &["status"]).await.success();
     until_written(&client, "last", "kept").await;
     until_applied(&cluster, &client, learner).await;
     cluster.kill_all();
-    let said = cluster.recover(learner, AT_ONCE).await.success();
+    let said = cluster.recover(learner, &["--yes"]).await.success();
     assert!(said.contains("kvctl ca replace"), "{said}");
     cluster.run(learner).unwrap();
     assert_eq!(until_read(&client, "last").await, "kept");
@@ -85,6 +86,8 @@ async fn a_learner_is_recovered_and_gets_a_new_ca() {
             .await
             .contains(&"ca-key-missing".to_owned())
     );
+    let locked = kvctl(&context, &["lock", "job", "--timeout", "2s", "--", "true"]).await;
+    locked.fails(4, &["grants no leases or locks"]);
     let replace = [
         "ca",
         "replace",

@@ -64,8 +64,12 @@ async fn a_survivor_has_every_acknowledged_write_and_its_clients_continue() {
     assert!(client.access().roles().await.is_err(), "the policy stays");
     let reset = async { while !matches!(watch.next().await.unwrap(), WatchItem::Reset { .. }) {} };
     tokio::time::timeout(TIMEOUT, reset).await.unwrap();
-    let locked = || async { client.lock("job", short()).await.ok() };
-    let new_lock = wait::until("the lock", TIMEOUT, locked).await.unwrap();
+    // It waits for longer than its own time to live.
+    let brief = LockOptions {
+        ttl: LOCK_TTL / 4,
+        ..LockOptions::default()
+    };
+    let new_lock = client.lock("job", brief).await.unwrap();
     assert!(began.elapsed() >= LOCK_TTL);
     assert!(new_lock.token().get() > old_lock.token().get() + (1 << 32));
 
@@ -182,6 +186,27 @@ async fn a_recovery_that_is_killed_at_any_step_can_be_repeated() {
             }
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: needs libfaketime"]
+async fn a_clock_that_was_ahead_does_not_prolong_the_lock_delay() {
+    let mut cluster = Cluster::start_with(voters(2)).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    cluster.kill_all();
+    let mut ahead = Command::new("faketime");
+    ahead.args(["-f", "+30d"]).arg(binaries::kvd());
+    succeed(ahead.args([
+        "recover",
+        "--yes",
+        "--lock-delay",
+        "2s",
+        "--dir",
+        text(cluster.dir(1)),
+    ]))
+    .unwrap();
+    cluster.run(1).unwrap();
+    client.lock("job", LockOptions::default()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -26,6 +26,8 @@ pub struct RestoredKeys {
     pub revision: Option<Revision>,
     /// The keys that differed.
     pub keys: Vec<RestoredKey>,
+    /// After a dry run, why the write would be refused, for instance by a schema.
+    pub objections: Vec<String>,
     /// The revision of the backup.
     pub backup_revision: u64,
     /// The time of its state.
@@ -100,6 +102,7 @@ impl BackupClient {
         Ok(RestoredKeys {
             revision: Revision::new(response.revision),
             keys: keys.collect(),
+            objections: response.objections,
             backup_revision: response.backup_revision,
             backup_at: Timestamp::from_millis(response.backup_at_ms),
         })

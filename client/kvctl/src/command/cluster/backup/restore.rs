@@ -51,6 +51,11 @@ impl Restore {
         options.note = self.note.unwrap_or_default();
         let backups = session.connect_to_write(self.force).await?.backups();
         let done = backups.restore(file, self.prefix.range(), options).await?;
+        for objection in &done.objections {
+            session
+                .output
+                .warn(format_args!("this would be refused: {objection}"));
+        }
         if session.is_json() {
             let keys = done.keys.iter().map(|one| {
                 let mut fields = json!(entry::key_fields(&one.key));
@@ -74,7 +79,9 @@ impl Restore {
         let (keys, prefix) = (count(done.keys.len() as u64, "key"), &self.prefix);
         let backup = format!("the backup of {} UTC", time::short(done.backup_at));
         session.output.info(match done.revision {
-            Some(revision) => format!("{keys} restored from {backup}, as revision {revision}"),
+            Some(revision) => {
+                format!("{keys} changed according to {backup}, as revision {revision}")
+            }
             None if done.keys.is_empty() => {
                 format!("{backup} has no key below {prefix} that differs; nothing was written")
             }

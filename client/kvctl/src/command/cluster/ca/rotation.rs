@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::{Client, ClientOptions, Context, NodeId, Rotation, Timestamp};
+use holdfast_client::{Client, Context, NodeId, Rotation, Timestamp};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -94,11 +94,8 @@ async fn retire_old_ca(
     file: &Path,
     generation: u64,
 ) -> Result<Timestamp, CommandError> {
-    let options = ClientOptions {
-        request_timeout: timeout(session),
-        ..ClientOptions::default()
-    };
-    let renewed = Client::with_options(&Context::load(file)?, options).await?;
+    let renewed = session.client_of(&Context::load(file)?)?;
+    let renewed = renewed.with_timeout(timeout(session));
     Ok(renewed.cluster().retire_authority(generation).await?)
 }
 

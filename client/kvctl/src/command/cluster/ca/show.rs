@@ -34,8 +34,9 @@ impl Show {
         let Some(rotation) = &ca.rotation else {
             return Ok(());
         };
+        output.line("")?;
         output.line(format_args!(
-            "\nCA {} is replacing it, as {} requested at {} UTC. To continue: `kvctl ca replace`",
+            "CA {} is replacing it, as {} requested at {} UTC. To continue: `kvctl ca replace`",
             rotation.generation,
             rotation.asked_by,
             time::short(rotation.asked_at)
