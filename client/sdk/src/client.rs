@@ -299,6 +299,7 @@ impl Client {
         while self.inner.refreshing.load(Ordering::Acquire) && Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
+        self.nodes().save_generation();
     }
 
     /// Contacts all nodes and returns when the first has responded.
@@ -384,6 +385,7 @@ impl Client {
             self.nodes()
                 .apply_header(node, header, Some(response.leader));
         }
+        self.nodes().continue_with(node);
         self.refresh_leader(node);
         Ok(())
     }

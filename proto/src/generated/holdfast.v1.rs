@@ -3850,6 +3850,9 @@ pub struct NodeReport {
     /// its keys are protected, but that of an operator lies in its folder
     #[prost(bool, tag = "25")]
     pub exposes_context: bool,
+    /// name of a removed member that serves as this cluster after a recovery
+    #[prost(string, tag = "26")]
+    pub recovered_elsewhere: ::prost::alloc::string::String,
 }
 /// The shortest of the last round trips to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

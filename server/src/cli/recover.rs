@@ -23,11 +23,11 @@ use std::{
     fs::File,
     io::{BufReader, BufWriter, Write as _},
     path::{Path, PathBuf},
-    time::{Duration, SystemTime},
+    time::{Duration, Instant, SystemTime},
 };
 
 use holdfast_core::{State, Survivor};
-use holdfast_proto::v1;
+use holdfast_proto::{NodeId, v1};
 use holdfast_raft::Salvaged;
 
 pub use self::error::RecoverError;
@@ -48,7 +48,7 @@ pub struct Recovery {
     peers: Vec<Peer>,
     /// Its own generation, then the later one that has stopped it.
     generations: Vec<v1::Generation>,
-    is_needed: bool,
+    asked_at: Instant,
     lock_delay: Option<Duration>,
 }
 
@@ -76,9 +76,7 @@ impl Recovery {
     /// Reads the node's whole log and asks the other members. Refuses if the cluster can do better without a recovery.
     pub async fn examine(dir: NodeDir) -> Result<Self, RecoverError> {
         let survivor = Examined::read(dir).await?;
-        let Examined {
-            log, state, dir, ..
-        } = &survivor;
+        let Examined { state, dir, .. } = &survivor;
         let id = dir.configuration().id;
         if state.member(id).is_none_or(|own| own.removed) {
             return Err(RecoverError::NotMember);
@@ -87,19 +85,12 @@ impl Recovery {
         if opened != state.newest_epoch().map_or(0, |newest| newest.epoch) {
             return Err(RecoverError::KeyringClosed);
         }
-        let (own, later) = (dir.generation()?, dir.superseded_by()?);
-        let instance = Instance::new(dir.tls(SystemTime::now())?, own.revision());
-        let later = later.map(|later| later.content);
-        let survey = Survey::of(state, Some(id), later.as_ref(), &instance).await;
-        // A node that has stopped for good cannot be part of a quorum.
-        let with_own =
-            |answering: &[_]| [answering, &[id][..usize::from(later.is_none())]].concat();
-        let is_needed = !log.is_quorum(&with_own(&[]));
-        let is_quorum = |answering: &[_]| is_needed && log.is_quorum(&with_own(answering));
+        let known = [dir.generation()?].into_iter().chain(dir.superseded_by()?);
+        let generations: Vec<_> = known.map(|known| known.content).collect();
         Ok(Self {
-            peers: survey.check(log.last(), is_quorum)?,
-            generations: [own.content].into_iter().chain(later).collect(),
-            is_needed,
+            peers: survivor.ask_others(&generations).await?,
+            asked_at: Instant::now(),
+            generations,
             lock_delay: None,
             survivor,
         })
@@ -107,7 +98,7 @@ impl Recovery {
 
     /// False if the node is the only voter already, as after a recovery.
     pub fn is_needed(&self) -> bool {
-        self.is_needed
+        !self.survivor.is_quorum_with(&[], &self.generations)
     }
 
     /// How long no lease or lock is granted, because a client may still hold one that this node does not know. Default:
@@ -121,6 +112,10 @@ impl Recovery {
     /// Makes the node the only voter of a new generation. The other nodes stop for good when they learn of it.
     pub async fn apply(self) -> Result<Recovered, RecoverError> {
         let job = self.survivor.log.snapshot().await;
+        // Other nodes may have been started while the operator was reading the report.
+        if self.asked_at.elapsed() > ANSWERS_LAST {
+            self.survivor.ask_others(&self.generations).await?;
+        }
         blocking(move || {
             let Examined {
                 log,
@@ -211,6 +206,23 @@ impl Examined {
         })
     }
 
+    /// Refuses if those that answer can do better.
+    async fn ask_others(&self, generations: &[v1::Generation]) -> Result<Vec<Peer>, RecoverError> {
+        let instance = Instance::new(self.dir.tls(SystemTime::now())?, generations[0].revision);
+        let own = Some(self.dir.configuration().id);
+        let survey = Survey::of(&self.state, own, generations.get(1), &instance).await;
+        let is_alone = self.is_quorum_with(&[], generations);
+        survey.check(self.log.last(), |answering| {
+            !is_alone && self.is_quorum_with(answering, generations)
+        })
+    }
+
+    /// A node that a later generation has stopped does not count itself.
+    fn is_quorum_with(&self, others: &[NodeId], generations: &[v1::Generation]) -> bool {
+        let own = (generations.len() == 1).then_some(self.dir.configuration().id);
+        self.log.is_quorum(&[others, own.as_slice()].concat())
+    }
+
     /// With the keyring, if this node can open it. `None` without a node key.
     fn keys(&self) -> Result<Option<Keys>, RecoverError> {
         if !node_key::exists(&self.dir) {
@@ -231,3 +243,5 @@ async fn blocking<R: Send + 'static>(
     let done = tokio::task::spawn_blocking(work).await;
     done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
+
+const ANSWERS_LAST: Duration = Duration::from_secs(1);

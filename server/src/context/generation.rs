@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_core::Role;
 use holdfast_proto::generation::SignedGeneration;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tonic::{Status, metadata::MetadataMap};
 
@@ -18,6 +19,8 @@ pub(crate) struct Generation {
     pub(crate) own: SignedGeneration,
     pub(crate) later: watch::Sender<Option<SignedGeneration>>,
     started: Instant,
+    /// The node of a later generation that may not stop this one, and when it last tried.
+    rival: Mutex<Option<(String, Instant)>>,
 }
 
 impl Generation {
@@ -26,7 +29,14 @@ impl Generation {
             own,
             later: watch::Sender::new(None),
             started: Instant::now(),
+            rival: Mutex::default(),
         }
+    }
+
+    /// The name of a removed member that was recovered, and runs.
+    pub(crate) fn rival(&self) -> Option<String> {
+        let (name, heard) = self.rival.lock().clone()?;
+        (heard.elapsed() < RIVAL_SILENCE).then_some(name)
     }
 
     /// Revisions below this belong to earlier generations; 0: the cluster was never recovered.
@@ -47,7 +57,9 @@ impl NodeContext {
             let mut members = state.members().filter(|one| one.public_key == signer);
             members.any(|member| member.removal.is_some() || member.role == Role::Witness)
         });
-        if !is_untrusted && self.generation.later.borrow().is_none() {
+        if is_untrusted {
+            *self.generation.rival.lock() = Some((later.content.node, Instant::now()));
+        } else if self.generation.later.borrow().is_none() {
             self.fence.raise(&why_superseded(&later.content));
             self.generation.later.send_replace(Some(later));
         }
@@ -75,3 +87,6 @@ impl NodeContext {
         )))
     }
 }
+
+/// A recovered cluster calls every few seconds.
+const RIVAL_SILENCE: Duration = Duration::from_secs(60);

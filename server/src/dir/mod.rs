@@ -92,7 +92,7 @@ impl NodeDir {
             Found::Node => {}
         }
         let dir = Self::open_without_data(path)?;
-        replace_data::complete(&dir.data())?;
+        replace_data::clean_up(&dir.data())?;
         dir.check_data()?;
         dir.settle_if_begun()?;
         Ok(dir)

@@ -46,7 +46,7 @@ pub enum NodeKeyFileError {
     },
     /// The passphrase or credential is missing.
     #[error(
-        "the node key is protected by a {protector}, and none was given; {how}",
+        "the node key has the protector {protector}, which needs a secret, and none was given; {how}",
         how = how_to_unlock(*protector)
     )]
     Locked {

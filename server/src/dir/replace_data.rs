@@ -76,8 +76,14 @@ impl Drop for Workspace {
     }
 }
 
+/// After an interruption.
+pub(super) fn clean_up(data: &Path) -> Result<(), DirError> {
+    drop(fs::remove_dir_all(data.join(WORKSPACE)));
+    complete(data)
+}
+
 /// Completes a replacement that has begun.
-pub(super) fn complete(data: &Path) -> Result<(), DirError> {
+fn complete(data: &Path) -> Result<(), DirError> {
     let installing = data.join(INSTALLING);
     let steps = || {
         let all = names(data)?;

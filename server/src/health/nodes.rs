@@ -57,6 +57,7 @@ pub(super) fn risks(status: &v1::StatusResponse) -> Vec<Finding> {
         .collect();
     findings.extend(versions(status));
     findings.extend(keys(status));
+    findings.extend(recovered_elsewhere(status));
     if voters(status).count() == 2 {
         findings.push(Finding::new(
             "two-voters",
@@ -112,6 +113,23 @@ fn quorum(status: &v1::StatusResponse) -> Option<Finding> {
         Finding::CLUSTER,
         description,
         solution,
+    ))
+}
+
+/// A removed member cannot stop the cluster, because its disk may be in the wrong hands.
+fn recovered_elsewhere(status: &v1::StatusResponse) -> Option<Finding> {
+    let reports = rows(status).filter_map(|(_, row)| row.report.as_ref());
+    let mut names = reports.map(|report| &report.recovered_elsewhere);
+    let name = names.find(|name| !name.is_empty())?;
+    Some(Finding::new(
+        "recovered-elsewhere",
+        Critical,
+        Finding::CLUSTER,
+        format!(
+            "the removed member {name} was recovered and also serves as this cluster, and its clients refuse this side; stop \
+             this side, and to keep it instead of the other, recover one of its nodes"
+        ),
+        on("every node of this side", "systemctl stop holdfast"),
     ))
 }
 

@@ -319,6 +319,7 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         backup_drilled_at_ms: context.backups.drilled_at_ms(),
         lost_revision: context.read(|state| context.reverts.lost_revision(state)),
         lacks_authority: context.ca.newest().is_none(),
+        recovered_elsewhere: context.generation.rival().unwrap_or_default(),
         exposes_context: dir.exposes_context(),
         reads: context.traffic.reads(),
         writes: context.traffic.writes(),

@@ -117,18 +117,18 @@ impl Schedule {
         Ok((own, self.every))
     }
 
-    /// False after a recovery, a new CA or the first recovery shares: the clients could not continue with its restore.
+    /// False after a recovery, a new CA or new recovery shares: its restore would fail, or lock clients out.
     fn is_current(&self, backup: &BackupReader) -> bool {
         let (context, header) = (&self.context, backup.header());
-        let (has_keyring, next) = context.read(|state| {
+        let (shares_at_ms, next) = context.read(|state| {
             let next = state.next_authority().map(|next| next.generation);
-            (state.newest_epoch().is_some(), next)
+            (state.recovery().map_or(0, |it| it.at.as_millis()), next)
         });
         let lacks_next = next.is_some_and(|next| context.ca.next(next).is_some())
             && !header.sealed_authority.is_empty()
             && header.sealed_next_authority.is_empty();
         header.revision >= context.generation.revision()
-            && (header.epoch != 0 || !has_keyring)
+            && !(header.at_ms + 1..=context.replica.now_ms()).contains(&shares_at_ms)
             && !lacks_next
             && backup
                 .signed_under()

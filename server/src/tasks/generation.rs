@@ -1,9 +1,10 @@
-//! Stops the nodes of earlier generations: the leader tells them, and a node that is told stays down.
+//! Stops the nodes of earlier generations: the leader tells them, and a node that is told stays down and tells its peers.
 
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use holdfast_proto::{
+    generation::SignedGeneration,
     peer::v1::{ClockRequest, node_client::NodeClient},
     v1,
 };
@@ -29,7 +30,24 @@ pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
         if let Err(error) = dir.mark_superseded(&later) {
             tracing::error!(%error, "could not store that this node has stopped; do not start it again");
         }
-        context.replica.shutdown().await;
+        // The recovered cluster does not know the members that joined after its state.
+        let peers = context.read(|state| {
+            let others = state
+                .members()
+                .filter(|one| !one.removed && one.id != context.id);
+            Vec::from_iter(others.map(|member| member.to_wire()))
+        });
+        let telling = async {
+            let mut ticks = super::ticks(INTERVAL);
+            loop {
+                ticks.tick().await;
+                join_all(peers.iter().map(|peer| tell(&context, &later, peer))).await;
+            }
+        };
+        tokio::join!(
+            context.replica.shutdown(),
+            context.closing.run_until_cancelled(telling)
+        );
     }
 }
 
@@ -42,18 +60,23 @@ async fn tell_replaced_nodes(context: &NodeContext) {
             let members = context.replica.status().nodes;
             let mut replaced = Vec::from_iter(&context.generation.own.content.replaced);
             replaced.retain(|old| members.iter().all(|member| member.address != old.address));
-            join_all(replaced.into_iter().map(|old| tell(context, old))).await;
+            join_all(
+                replaced
+                    .into_iter()
+                    .map(|old| tell(context, &context.generation.own, old)),
+            )
+            .await;
         }
     }
 }
 
 /// Any request carries the news. The node refuses it.
-async fn tell(context: &NodeContext, old: &v1::Member) {
+async fn tell(context: &NodeContext, news: &SignedGeneration, old: &v1::Member) {
     let Some(channel) = context.instance.connect(&old.name, &old.address) else {
         return;
     };
     let mut request = tonic::Request::new(ClockRequest {});
-    generation::attach(&context.generation.own, request.metadata_mut());
+    generation::attach(news, request.metadata_mut());
     let mut client = NodeClient::new(channel);
     drop(tokio::time::timeout(Instance::CHECK_TIMEOUT, client.clock(request)).await);
 }

@@ -70,6 +70,7 @@ pub const IDS: &[&str] = &[
     "backup-untested",
     "recovery-unverified",
     "ca-rotation",
+    "recovered-elsewhere",
     "ca-key-missing",
     "operator-key-exposed",
     "certificate-expiring",

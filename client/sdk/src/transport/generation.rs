@@ -61,6 +61,14 @@ pub(crate) struct CheckedResponse {
 }
 
 impl Generation {
+    /// The latest one, with an empty header if only responses have named it so far.
+    pub(crate) fn latest(&self) -> Option<Proof> {
+        let revision = Some(self.revision.load(SeqCst)).filter(|revision| *revision != 0)?;
+        let signed = self.proof.load_full().filter(|it| it.revision == revision);
+        let header = signed.map_or(HeaderValue::from_static(""), |it| it.header.clone());
+        Some(Proof { revision, header })
+    }
+
     /// Returns whether the proof is new.
     pub(crate) fn learn(&self, proof: &Proof) -> bool {
         let is_latest = self.revision.fetch_max(proof.revision, SeqCst) <= proof.revision;

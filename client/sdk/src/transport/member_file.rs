@@ -61,7 +61,7 @@ impl MemberFile {
     /// The latest generation in any of the folders.
     pub(crate) fn load_generation(&self) -> Option<Proof> {
         let proofs = self.read(GENERATION).filter_map(|(_, text)| {
-            let (revision, header) = text.trim_end().split_once(' ')?;
+            let (revision, header) = text.trim_end_matches('\n').split_once(' ')?;
             Some(Proof {
                 revision: revision.parse().ok()?,
                 header: header.parse().ok()?,

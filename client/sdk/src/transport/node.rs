@@ -423,6 +423,24 @@ impl Nodes {
         self.add_addresses(addresses);
     }
 
+    /// For a program that ends before a member list of the latest generation has arrived.
+    pub(crate) fn save_generation(&self) {
+        let latest = self.dialer.as_ref().and_then(|it| it.generation.latest());
+        if let Some((file, latest)) = self.membership.lock().file.as_ref().zip(latest)
+            && file.load_generation().is_none_or(|saved| saved < latest)
+        {
+            file.save_generation(&latest);
+        }
+    }
+
+    /// Until the members are known, the first node that responds is the best guess for a near one.
+    pub(crate) fn continue_with(&self, node: &Arc<Node>) {
+        let list = self.list.load();
+        if let Some(index) = list.iter().position(|one| Arc::ptr_eq(one, node)) {
+            self.next_index.store(index, Relaxed);
+        }
+    }
+
     pub(crate) fn has_standbys(&self) -> bool {
         !self.membership.lock().standbys.is_empty()
     }

@@ -77,7 +77,9 @@ impl RecoverArguments {
         }
         anstream::println!("{recovery}\n");
         if !self.yes && !confirm()? {
-            return Err("nothing was changed; confirm at a terminal, or add --yes".into());
+            return Err(
+                "not confirmed, so nothing was changed; without a terminal, add --yes".into(),
+            );
         }
         let recovered = recovery.apply().await?;
         let old = recovered.old_data.strip_prefix(owner.path())?;

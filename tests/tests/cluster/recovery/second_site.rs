@@ -146,6 +146,61 @@ async fn a_distant_standby_shows_its_lag_and_holds_nothing_up() {
         .unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn members_that_the_survivor_never_knew_are_stopped_by_their_peers() {
+    let (mut cluster, standby) = (with_standby(1).await, 1);
+    let client = cluster.client().await.unwrap();
+    until_applied(&cluster, &client, standby).await;
+    cluster.kill(standby);
+    let later = [
+        cluster.add_node().await.unwrap(),
+        cluster.add_node().await.unwrap(),
+    ];
+    cluster.kill_all();
+    cluster.recover(standby, AT_ONCE).await.success();
+    // They start first, so that none of them asks the survivor.
+    for node in [0, later[0], later[1]] {
+        cluster.run(node).unwrap();
+    }
+    until_written(&cluster.client_of(later[0]).unwrap(), "side", "old").await;
+    for node in later {
+        cluster.fabric().isolate(standby, [node]);
+    }
+    cluster.run(standby).unwrap();
+    for node in later {
+        until_superseded(&cluster, node).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_member_that_is_recovered_is_reported_and_stops_nobody() {
+    let (mut cluster, standby) = (with_standby(1).await, 1);
+    let client = cluster.client_of(0).unwrap();
+    until_applied(&cluster, &cluster.client().await.unwrap(), standby).await;
+    cluster.kill(standby);
+    kvctl(
+        &cluster.context_file(),
+        &["member", "remove", "n2", "--yes"],
+    )
+    .await
+    .success();
+    cluster.kill(0);
+    cluster.recover(standby, AT_ONCE).await.success();
+    cluster.repair().unwrap();
+    until_written(&client, "side", "old").await;
+    let is_reported = || async {
+        findings(&client)
+            .await
+            .into_iter()
+            .find(|id| id == "recovered-elsewhere")
+    };
+    wait::until("the finding", TIMEOUT, is_reported)
+        .await
+        .unwrap();
+    until_written(&client, "side", "still old").await;
+}
+
 async fn until_read(client: &Client, key: &str) -> String {
     let answers = || async { client.get(key).await.ok() };
     wait::until("a read", TIMEOUT, answers).await.unwrap();

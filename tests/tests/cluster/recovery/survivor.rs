@@ -229,6 +229,16 @@ async fn an_embedded_replica_is_recovered() {
     first.shutdown().await;
     second.shutdown().await;
 
+    // The other one returns while the operator reads the report.
+    let outdated = replica().recover().await.unwrap();
+    let (first, _) = tokio::join!(
+        Embedded::new(folder.join("a")).start(),
+        tokio::time::sleep(READING_TIME)
+    );
+    let refused = outdated.apply().await.unwrap_err().to_string();
+    assert!(refused.contains("still has a quorum"), "{refused}");
+    first.unwrap().shutdown().await;
+
     let recovery = replica().recover().await.unwrap();
     assert!(recovery.to_string().contains("does not answer"));
     recovery.apply().await.unwrap();
@@ -244,3 +254,4 @@ async fn an_embedded_replica_is_recovered() {
 }
 
 const LOCK_TTL: Duration = Duration::from_secs(4);
+const READING_TIME: Duration = Duration::from_millis(1_100);

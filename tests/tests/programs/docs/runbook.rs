@@ -36,6 +36,7 @@ async fn follow(cluster: &mut Cluster, node: usize, page: &str, section: &str) -
     for line in lines.flat_map(|block| block.lines) {
         let line = line.split(" #").next().unwrap().trim_end();
         match line {
+            "systemctl stop holdfast" if !cluster.running().contains(&node) => {}
             "systemctl stop holdfast" => cluster.stop(node).unwrap(),
             "systemctl start holdfast" => cluster.run(node).unwrap(),
             _ => {
