@@ -281,7 +281,7 @@ fn inspect(path: &Path) -> Result<Found, DirError> {
     let mut names: Vec<String> = entries
         .filter_map(Result::ok)
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
-        .filter(|name| name != "lost+found" && name != LOCK)
+        .filter(|name| !["lost+found", LOCK, "unfinished.toml.new"].contains(&name.as_str()))
         .take(4)
         .collect();
     names.sort_unstable();

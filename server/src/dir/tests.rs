@@ -177,6 +177,7 @@ fn an_interrupted_join_continues_with_the_same_key_and_request() {
 #[test]
 fn an_incomplete_temporary_file_is_ignored() {
     let temp = tempfile::tempdir().unwrap();
+    fs::write(temp.path().join("unfinished.toml.new"), "mak").unwrap();
     drop(make(temp.path()));
     fs::write(temp.path().join("node.toml.new"), "form").unwrap();
     fs::write(temp.path().join("tls/node.crt.new"), "-----BEGIN").unwrap();
