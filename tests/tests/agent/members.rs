@@ -117,7 +117,7 @@ async fn bulk_commands_work_through_agents_of_earlier_releases() {
         for line in [
             "list app/",
             "export app/ --format env",
-            "diff --prefix app/ 1",
+            "diff --prefix app/ 1 2",
         ] {
             let shows = || async {
                 let mut command = tokio::process::Command::new(binaries::kvctl());

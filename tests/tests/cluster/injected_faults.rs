@@ -81,7 +81,7 @@ async fn local_instead_of_linearizable_reads_are_caught_as_stale() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
+#[ignore = "nightly: slow"]
 async fn repeated_requests_applied_twice_are_caught() {
     let said = caught("no-dedupe", Network::Fabric, async |scene| {
         for _ in 0..20 {
