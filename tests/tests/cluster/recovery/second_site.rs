@@ -185,6 +185,12 @@ async fn a_removed_member_that_is_recovered_is_reported_and_stops_nobody() {
     )
     .await
     .success();
+    // A node that starts believes the members in this file.
+    let members = cluster.dir(0).join("data/members");
+    let is_stored = || std::fs::read_to_string(&members).is_ok_and(|all| !all.contains("n2"));
+    wait::until_true("the stored members", TIMEOUT, is_stored)
+        .await
+        .unwrap();
     cluster.kill(0);
     cluster.recover(standby, AT_ONCE).await.success();
     cluster.repair().unwrap();
