@@ -113,7 +113,7 @@ impl Recovery {
     pub async fn apply(self) -> Result<Recovered, RecoverError> {
         let job = self.survivor.log.snapshot().await;
         // Other nodes may have been started while the operator was reading the report.
-        if self.asked_at.elapsed() > ANSWERS_LAST {
+        if self.asked_at.elapsed() > MAX_ANSWER_AGE {
             self.survivor.ask_others(&self.generations).await?;
         }
         blocking(move || {
@@ -244,4 +244,4 @@ async fn blocking<R: Send + 'static>(
     done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
 }
 
-const ANSWERS_LAST: Duration = Duration::from_secs(1);
+const MAX_ANSWER_AGE: Duration = Duration::from_secs(1);

@@ -31,7 +31,6 @@ impl Workspace {
         let this = Self {
             data: data.to_owned(),
         };
-        drop(fs::remove_dir_all(this.path()));
         files::create_private_folder(&this.new_data())?;
         for name in ["log", "archive"] {
             let (from, to) = (data.join(name), this.copy().join(name));

@@ -97,9 +97,16 @@ impl Schedule {
     /// Returns the scheduled backups, newest first, and the time until the next one.
     async fn make_if_due(&mut self) -> Result<(Vec<BackupReader>, Duration), BackupError> {
         let own = self.scheduled().await?;
+        let reading = blocking(move || {
+            let ca = own.first().and_then(|newest| newest.signed_under().ok());
+            Ok((own, ca))
+        });
+        let (own, ca) = reading.await?;
         // If the clock was set back, the newest backup is in the future and does not count.
         let now_ms = self.context.replica.now_ms();
-        let newest = own.first().filter(|newest| self.is_current(newest));
+        let newest = own
+            .first()
+            .filter(|newest| self.is_current(newest, ca.as_deref()));
         let age = newest.and_then(|newest| now_ms.checked_sub(newest.header().at_ms));
         if let Some(wait) = age.and_then(|age| self.every.checked_sub(Duration::from_millis(age))) {
             return Ok((own, wait));
@@ -118,7 +125,7 @@ impl Schedule {
     }
 
     /// False after a recovery, a new CA or new recovery shares: its restore would fail, or lock clients out.
-    fn is_current(&self, backup: &BackupReader) -> bool {
+    fn is_current(&self, backup: &BackupReader, signed_under: Option<&[u8]>) -> bool {
         let (context, header) = (&self.context, backup.header());
         let (shares_at_ms, next) = context.read(|state| {
             let next = state.next_authority().map(|next| next.generation);
@@ -130,9 +137,7 @@ impl Schedule {
         header.revision >= context.generation.revision()
             && !(header.at_ms + 1..=context.replica.now_ms()).contains(&shares_at_ms)
             && !lacks_next
-            && backup
-                .signed_under()
-                .is_ok_and(|ca| ca[..] == context.trust.own()[..])
+            && signed_under == Some(&context.trust.own()[..])
     }
 
     async fn scheduled(&self) -> Result<Vec<BackupReader>, BackupError> {
@@ -148,7 +153,7 @@ impl Schedule {
         let folder = self.backups.dir().path();
         let (commands, record) = (Commands::backups(folder), folder.join(COPIED));
         let names = commands.names().await.map_err(failed)?;
-        let last = files::read(&record).unwrap_or_default();
+        let last = tokio::fs::read_to_string(&record).await.unwrap_or_default();
         let is_pending = |backup: &&BackupReader| backup.header().at_ms.to_string() != last.trim();
         let pending: Vec<_> = own.iter().take_while(is_pending).collect();
         for backup in pending.into_iter().rev().filter(|_| !names.is_empty()) {
@@ -159,9 +164,19 @@ impl Schedule {
                 outcome = outcome.and(commands.run(name, variable, "").await.map(drop));
             }
             outcome.map_err(failed)?;
-            let text = format!("{}\n", backup.header().at_ms);
-            files::write_atomically(&record, text.as_bytes(), files::Mode::Public)
-                .map_err(|_| failed(format!("could not write {COPIED}")))?;
+            let (record, text) = (record.clone(), format!("{}\n", backup.header().at_ms));
+            let write = move || {
+                Ok(files::write_atomically(
+                    &record,
+                    text.as_bytes(),
+                    files::Mode::Public,
+                )?)
+            };
+            blocking(write).await.map_err(|_| {
+                failed(format!(
+                    "could not write {COPIED} in the node's folder; check its disk"
+                ))
+            })?;
         }
         Ok(())
     }

@@ -30,24 +30,25 @@ pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
         if let Err(error) = dir.mark_superseded(&later) {
             tracing::error!(%error, "could not store that this node has stopped; do not start it again");
         }
-        // The recovered cluster does not know the members that joined after its state.
-        let peers = context.read(|state| {
-            let others = state
-                .members()
-                .filter(|one| !one.removed && one.id != context.id);
-            Vec::from_iter(others.map(|member| member.to_wire()))
-        });
-        let telling = async {
-            let mut ticks = super::ticks(INTERVAL);
-            loop {
-                ticks.tick().await;
-                join_all(peers.iter().map(|peer| tell(&context, &later, peer))).await;
-            }
-        };
-        tokio::join!(
-            context.replica.shutdown(),
-            context.closing.run_until_cancelled(telling)
-        );
+        let telling = context
+            .closing
+            .run_until_cancelled(tell_peers(&context, &later));
+        tokio::join!(context.replica.shutdown(), telling);
+    }
+}
+
+/// The recovered cluster does not know the members that joined after its state.
+async fn tell_peers(context: &NodeContext, later: &SignedGeneration) {
+    let peers = context.read(|state| {
+        let others = state
+            .members()
+            .filter(|one| !one.removed && one.id != context.id);
+        Vec::from_iter(others.map(|member| member.to_wire()))
+    });
+    let mut ticks = super::ticks(INTERVAL);
+    loop {
+        ticks.tick().await;
+        join_all(peers.iter().map(|peer| tell(context, later, peer))).await;
     }
 }
 

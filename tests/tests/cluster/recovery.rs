@@ -43,12 +43,13 @@ async fn until_written(client: &Client, key: &str, value: &str) -> u64 {
     wait::until("a write", TIMEOUT, written).await.unwrap()
 }
 
-/// Waits until a node has applied all that was written.
+/// Waits until a node has applied all that was written, and has completed its first start: only then can it be recovered.
 async fn until_applied(cluster: &Cluster, client: &Client, node: usize) {
     let revision = client.put("applied", "").await.unwrap().revision.get();
     let has_it = || async {
         let status = client.cluster().status_local(cluster.address(node)).await;
-        (status.ok()?.revision >= revision).then_some(())
+        let has_started = cluster.dir(node).join("data/started").exists();
+        (status.ok()?.revision >= revision && has_started).then_some(())
     };
     wait::until("the node", TIMEOUT, has_it).await.unwrap();
 }

@@ -95,7 +95,10 @@ impl CertificatesClient {
         let certificate = KeyRange::single(&name.previous(fingerprint, Part::Certificate));
         let deleted = self.delete(certificate, note).await?;
         // A rollback may have copied the key meanwhile.
-        let after = self.get(name).await.map_err(WriteError::before_writing)?;
+        let after = self.get(name).await.map_err(|error| WriteError::Unknown {
+            waited: self.client.timeout(),
+            last: error.to_string(),
+        })?;
         let used = after.into_iter();
         let mut used = used.flat_map(|it| it.chain.into_iter().flatten().chain(it.next));
         if used.any(|chain| chain.info().fingerprint == fingerprint) {

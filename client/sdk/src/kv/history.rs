@@ -143,14 +143,15 @@ impl Client {
         };
         let response = self
             .call(self.read_call(), |attempt| {
-                let mut request = request.clone();
+                let request = &request;
                 async move {
                     let answer = attempt.kv().diff(attempt.request(request.clone())).await;
                     if !super::read::is_too_new(&answer, request.without_records) {
                         return answer;
                     }
-                    request.without_records = false;
-                    attempt.kv().diff(attempt.request(request)).await
+                    let mut older = request.clone();
+                    older.without_records = false;
+                    attempt.kv().diff(attempt.request(older)).await
                 }
             })
             .await?

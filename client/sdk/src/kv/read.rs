@@ -77,14 +77,15 @@ impl Client {
         };
         let response = self
             .call(call, |attempt| {
-                let mut request = request.clone();
+                let request = &request;
                 async move {
                     let answer = attempt.kv().range(attempt.request(request.clone())).await;
                     if !is_too_new(&answer, request.without_records) {
                         return answer;
                     }
-                    request.without_records = false;
-                    attempt.kv().range(attempt.request(request)).await
+                    let mut older = request.clone();
+                    older.without_records = false;
+                    attempt.kv().range(attempt.request(older)).await
                 }
             })
             .await?;

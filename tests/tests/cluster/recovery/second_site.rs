@@ -179,12 +179,9 @@ async fn a_removed_member_that_is_recovered_is_reported_and_stops_nobody() {
     let client = cluster.client_of(0).unwrap();
     until_applied(&cluster, &cluster.client().await.unwrap(), standby).await;
     cluster.kill(standby);
-    kvctl(
-        &cluster.context_file(),
-        &["member", "remove", "n2", "--yes"],
-    )
-    .await
-    .success();
+    let remove = ["member", "remove", "n2", "--yes"];
+    let report = kvctl(&cluster.context_file(), &remove).await.success();
+    assert!(report.contains("has the key of the cluster CA"), "{report}");
     // A node that starts believes the members in this file.
     let members = cluster.dir(0).join("data/members");
     let is_stored = || std::fs::read_to_string(&members).is_ok_and(|all| !all.contains("n2"));

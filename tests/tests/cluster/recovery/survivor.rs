@@ -101,6 +101,7 @@ async fn a_refused_recovery_changes_nothing() {
         assert!(files(&data) == before, "{words:?} changed the folder");
     };
     cluster.recover(0, AT_ONCE).await.fails(1, &["in use"]);
+    until_applied(&cluster, &cluster.client().await.unwrap(), standby).await;
     cluster.kill(standby);
     refuses(&cluster, standby, AT_ONCE, &["still has a quorum"]).await;
     until_written(&cluster.client().await.unwrap(), "newer", "1").await;
@@ -154,7 +155,9 @@ async fn a_refused_recovery_changes_nothing() {
 #[ignore = "nightly: needs strace"]
 async fn a_recovery_that_is_killed_at_any_step_can_be_repeated() {
     let mut cluster = Cluster::start_with(voters(2)).await.unwrap();
-    until_written(&cluster.client().await.unwrap(), "last", "kept").await;
+    let client = cluster.client().await.unwrap();
+    until_applied(&cluster, &client, 1).await;
+    until_written(&client, "last", "kept").await;
     cluster.kill_all();
     let (dir, original) = (cluster.dir(1).to_owned(), cluster.folder().join("original"));
     fs::rename(&dir, &original).unwrap();
@@ -193,6 +196,7 @@ async fn a_recovery_that_is_killed_at_any_step_can_be_repeated() {
 async fn a_clock_that_was_ahead_does_not_prolong_the_lock_delay() {
     let mut cluster = Cluster::start_with(voters(2)).await.unwrap();
     let client = cluster.client().await.unwrap();
+    until_applied(&cluster, &client, 1).await;
     cluster.kill_all();
     let mut ahead = Command::new("faketime");
     ahead.args(["-f", "+30d"]).arg(binaries::kvd());

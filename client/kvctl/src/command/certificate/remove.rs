@@ -144,8 +144,8 @@ impl Retire {
         }
         let name = &self.name;
         // The question may have been open for a long time.
-        let after = certificates.get(name).await?;
-        let shared = after.as_ref().and_then(|it| with_same_key(it, retired));
+        let after = certificates.get(name).await.ok().flatten();
+        let shared = with_same_key(after.as_ref().unwrap_or(&found), retired);
         session.output.info(match shared {
             Some(_) => format!("{id}, an older {name}, is retired"),
             None => format!("the private key of {id}, an older {name}, is destroyed"),
