@@ -72,11 +72,19 @@ pub const ROLES: usize = 256;
 /// Maximum number of rules per role.
 pub const ROLE_RULES: usize = 64;
 /// Maximum number of identities with roles.
-pub const GRANTS: usize = 4_096;
+pub const GRANTS: usize = 50_000;
 /// Maximum number of roles per identity.
 pub const GRANT_ROLES: usize = 16;
 /// Maximum number of known identities, including revoked ones.
-pub const IDENTITIES: usize = 16_384;
+pub const IDENTITIES: usize = 50_000;
+/// Maximum number of listed certificates per identity.
+pub const IDENTITY_CERTIFICATES: usize = 64;
+/// How long after its expiry a client can still renew its certificate, in ms.
+pub const RENEWAL_GRACE_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
+/// Maximum number of enrolment tokens that can still be used.
+pub const ENROLMENT_TOKENS: usize = 16_384;
+/// Maximum lifetime of an enrolment token, in ms.
+pub const ENROLMENT_TOKEN_TTL_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
 /// Number of audit log anchors kept per member. The older ones help to locate a manipulation.
 pub const AUDIT_ANCHORS: usize = 64;
 /// Default number of older versions kept regardless of their age.
@@ -88,11 +96,11 @@ pub const RETENTION_BYTES: u64 = 1024 * 1024;
 /// Minimum time for which the history of a deleted key is kept, in ms, unless retention is disabled.
 pub const DELETED_KEY_MS: u64 = 24 * 60 * 60 * 1_000;
 /// Maximum number of fleet reports. The oldest stale reports are evicted first.
-pub const FLEET_REPORTS: usize = 10_000;
+pub const FLEET_REPORTS: usize = 40_000;
 /// Maximum number of fleet reports per identity.
 pub const FLEET_REPORTS_OF_ONE: usize = 4_000;
 /// Maximum size of all fleet reports, in bytes.
-pub const FLEET_BYTES: u64 = 8 * 1024 * 1024;
+pub const FLEET_BYTES: u64 = 16 * 1024 * 1024;
 /// Maximum size of an encoded fleet report, in bytes.
 pub const FLEET_REPORT_BYTES: usize = 16 * 1024;
 /// Maximum length of names in a report (instances, sets, nodes, roles, programs), in bytes.

@@ -88,10 +88,9 @@ impl Write {
 
     fn check_access(&self, state: &State) -> Result<(), Denied> {
         match (&self.actor, &self.change) {
-            (Actor::Client(caller), Change::Put(put)) => put
-                .put
-                .iter()
-                .try_for_each(|put| caller.permit(state).put(state, put)),
+            (Actor::Client(caller), Change::Put(put)) => {
+                caller.permit(state).single_put(state, put)
+            }
             (Actor::Client(caller), Change::Delete(delete)) => delete
                 .delete
                 .iter()
@@ -188,7 +187,44 @@ impl NodeContext {
         {
             return Err(refusal.into());
         }
+        if let Err(failure) = self.admit(&write, deadline).await {
+            return Box::pin(self.write_if_new(write, failure, deadline)).await;
+        }
+        self.write_admitted(write, deadline).await
+    }
+
+    /// A client that may not write a key may still be allowed to create it. Otherwise returns `failure`.
+    async fn write_if_new(
+        self: &Arc<Self>,
+        mut write: Write,
+        failure: Failure,
+        deadline: Instant,
+    ) -> Result<Reply, Failure> {
+        let key = match (&failure, &mut write.change) {
+            (Failure::Denied(_), Change::Put(put)) if put.expected.is_none() => {
+                put.expected = Some(0);
+                put.put.as_ref().map(|put| put.key.clone())
+            }
+            _ => None,
+        };
+        let Some(key) = key.filter(|_| self.read(|state| write.check_access(state).is_ok())) else {
+            return Err(failure);
+        };
+        let replacing = Denied::replacing(write.actor.author(), &key);
         self.admit(&write, deadline).await?;
+        match self.write_admitted(write, deadline).await {
+            Err(Failure::Refused(refusal)) if refusal.reason == holdfast_core::Reason::Conflict => {
+                Err(replacing.into())
+            }
+            result => result,
+        }
+    }
+
+    async fn write_admitted(
+        self: &Arc<Self>,
+        write: Write,
+        deadline: Instant,
+    ) -> Result<Reply, Failure> {
         match write.needs_review(self) {
             true => Box::pin(self.write_reviewed(write, deadline)).await,
             false => self.submit_command(write.into_command(), deadline).await,

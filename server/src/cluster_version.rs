@@ -12,7 +12,8 @@ use tonic::Status;
 use crate::{admission::Body, context::NodeContext, health, status::Reason, tasks};
 
 pub(crate) use holdfast_model::cluster_version::{
-    APPROVED_ROLLOUTS, CERTIFICATE_OPTIONS, ETCD_COMPACTIONS, GUARDS, PLANNED_ROTATIONS, STANDBYS,
+    APPROVED_ROLLOUTS, CERTIFICATE_OPTIONS, ETCD_COMPACTIONS, GUARDS, MACHINES, PLANNED_ROTATIONS,
+    STANDBYS,
 };
 
 /// The leader raises the version as soon as every member supports it. Then this task ends.

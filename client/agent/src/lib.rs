@@ -33,6 +33,7 @@ mod agent;
 mod arguments;
 mod certificate;
 mod command;
+mod enroll;
 mod error;
 mod exec;
 mod fault;

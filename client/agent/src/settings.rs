@@ -36,6 +36,7 @@
 
 mod certificate;
 mod duration;
+mod enroll;
 mod file;
 mod guard;
 mod health;
@@ -59,6 +60,7 @@ use serde::Deserialize;
 pub(crate) use self::{
     certificate::{CertificateOutput, CertificateSettings, CertificateSource, PasswordSource},
     duration::DurationSetting,
+    enroll::EnrollSettings,
     file::{FileFormat, FileSettings},
     guard::Guard,
     health::{HealthCheck, HealthSettings},
@@ -75,8 +77,11 @@ pub(crate) use self::{
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Settings {
-    /// Context file with the connection to the cluster. Default: `$HOLDFAST_CONTEXT`, or else the user's own.
+    /// Context file with the connection to the cluster. Default: `$HOLDFAST_CONTEXT`, or else the user's own; with
+    /// `enroll`, `identity/context.toml` in `state`.
     pub(crate) context: Option<PathBuf>,
+    /// How the context is created if it does not exist.
+    pub(crate) enroll: Option<EnrollSettings>,
     /// Folder for records and the cache. No other program may use it. Default: `/var/lib/kvagent`.
     #[serde(default = "default_state")]
     pub(crate) state: PathBuf,
@@ -169,6 +174,11 @@ impl Settings {
             *context = folder.join(&context);
         }
         self.state = folder.join(&self.state);
+        if let Some(enroll) = &mut self.enroll {
+            enroll.token_file = folder.join(&enroll.token_file);
+            self.context
+                .get_or_insert_with(|| self.state.join("identity/context.toml"));
+        }
         for set in &mut self.sets {
             set.rebase(folder);
         }

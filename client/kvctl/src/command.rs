@@ -22,7 +22,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 
 use self::{
-    access::{can, grant, identity, role},
+    access::{can, enroll, grant, identity, role},
     cluster::{alert, audit, backup, ca, check, keyring, member, status},
     config::{explain, fleet, overrides, rollout, schema},
     kv::{
@@ -60,6 +60,8 @@ pub(crate) enum Command {
     Role(role::Role),
     Grant(grant::Grant),
     Identity(identity::Identity),
+    #[command(visible_alias = "enrol")]
+    Enroll(enroll::Enroll),
     Can(can::Can),
     Explain(explain::Explain),
     Schema(schema::Schema),
@@ -111,6 +113,7 @@ async fn dispatch(command: Command, session: &Session) -> Result<ExitCode, Comma
         Command::Role(command) => command.run(session).await?,
         Command::Grant(command) => command.run(session).await?,
         Command::Identity(command) => command.run(session).await?,
+        Command::Enroll(command) => command.run(session).await?,
         Command::Can(command) => return command.run(session).await,
         Command::Explain(command) => command.run(session).await?,
         Command::Schema(command) => return command.run(session).await,

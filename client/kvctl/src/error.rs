@@ -5,6 +5,7 @@ use std::{error::Error, fmt, io, process::ExitCode};
 use holdfast_client::{
     ConnectError, ContextError, LockError, OverrideError, ReadError, WatchError, WriteError,
     formats::{FormatError, ImportError, RenderError},
+    identity::EnrolmentError,
 };
 
 use crate::convert::text::escape_lines;
@@ -104,6 +105,16 @@ fn chain(error: &dyn Error) -> String {
         source = cause.source();
     }
     text
+}
+
+impl From<EnrolmentError> for CommandError {
+    fn from(error: EnrolmentError) -> Self {
+        match error {
+            EnrolmentError::Malformed(_) => Self::usage(chain(&error)),
+            EnrolmentError::Unavailable(_) => Self::unreachable(chain(&error)),
+            _ => Self::failed(chain(&error)),
+        }
+    }
 }
 
 impl From<ContextError> for CommandError {

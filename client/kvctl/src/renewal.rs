@@ -1,70 +1,43 @@
-//! Renews the certificate of the context in use before it expires.
+//! Renews the certificate of the context in use, which the SDK would not complete before a command ends.
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_client::{Capability, Client, Context, Timestamp};
-use rcgen::{CertificateParams, KeyPair};
+use holdfast_client::{Client, Context};
 
 use crate::{
     convert::{duration, time},
-    error::CommandError,
     output::Output,
 };
 
-/// Renews the certificate in the last third of its validity, if the caller may issue certificates. Others are told in
-/// time. A command never fails because of this.
+/// Says if the certificate was renewed, or expires soon. A command never fails because of this.
 pub(crate) async fn renew_if_due(output: &Output, context: &Context, client: &Client) {
-    let Some((start, end)) = context.validity() else {
+    let renewed = client.renew_certificate().await;
+    let (Some((start, before)), Some(end)) = (context.validity(), client.certificate_expiry())
+    else {
         return;
     };
-    let validity = end.duration_since(start).unwrap_or_default();
-    let left = end.duration_since(SystemTime::now()).unwrap_or_default();
-    // Somebody wanted a short one to end.
-    if left > validity / 3 || validity < MIN_VALIDITY {
-        return;
-    }
-    match renew(context, client, validity).await {
-        Ok(Some(expires_at)) => output.info(format_args!(
+    let left = before.duration_since(SystemTime::now()).unwrap_or_default();
+    let is_short = before.duration_since(start).unwrap_or_default() < MIN_VALIDITY;
+    let is_rewritten = || {
+        let file = context
+            .file
+            .as_ref()
+            .and_then(|file| Context::load(file).ok());
+        file.is_some_and(|file| file.cert != context.cert)
+    };
+    match renewed {
+        Ok(()) if end > before && is_rewritten() => output.info(format_args!(
             "this context's certificate was renewed; it is valid until {} UTC",
-            time::short(expires_at)
+            time::short(time::from_system_time(end))
         )),
-        Ok(None) if left > NOTICE => {}
-        Ok(None) => output.warn(format_args!(
-            "this context's certificate expires in {}; ask an administrator for a new one (`kvctl identity issue`)",
+        Err(why) if end > before || (left < NOTICE && !is_short) => output.warn(format_args!(
+            "this context's certificate expires in {} and could not be renewed: {why}",
             duration::show(left)
         )),
-        Err(error) => output.warn(format_args!(
-            "this context's certificate expires in {} and could not be renewed: {error}",
-            duration::show(left)
-        )),
+        _ => {}
     }
 }
 
-/// `None`: the caller may not issue certificates.
-async fn renew(
-    context: &Context,
-    client: &Client,
-    validity: Duration,
-) -> Result<Option<Timestamp>, CommandError> {
-    let Some(file) = &context.file else {
-        return Ok(None);
-    };
-    let access = client.access();
-    let own = access.can("", Capability::AdminPolicy, None).await?;
-    if !own.allowed {
-        return Ok(None);
-    }
-    Context::check_renewable(file)?;
-    let failed = |error: rcgen::Error| CommandError::failed(error.to_string());
-    let key = std::str::from_utf8(&context.key).unwrap_or_default();
-    let key = KeyPair::from_pem(key).map_err(failed)?;
-    let request = CertificateParams::default().serialize_request(&key);
-    let request = request.map_err(failed)?.der().to_vec();
-    let name = own.identity.trim_start_matches("client/");
-    let issued = access.issue(name, request, Some(validity)).await?;
-    Context::renew(file, &issued.authority_pem(), &issued.certificate_pem())?;
-    Ok(Some(issued.expires_at))
-}
-
+/// Somebody wanted a shorter one to end.
 const MIN_VALIDITY: Duration = Duration::from_secs(24 * 60 * 60);
 const NOTICE: Duration = Duration::from_secs(30 * 24 * 60 * 60);

@@ -1,8 +1,12 @@
 //! From a context file to a connected client.
 
-use std::{path::PathBuf, sync::OnceLock, time::Duration};
+use std::{
+    path::PathBuf,
+    sync::OnceLock,
+    time::{Duration, SystemTime},
+};
 
-use holdfast_client::{Client, ClientOptions, Context, MemberFile, Origin};
+use holdfast_client::{Client, ClientOptions, ConnectError, Context, MemberFile, Origin};
 
 use crate::{
     arguments::{Common, Format},
@@ -34,7 +38,22 @@ impl Session {
     pub(crate) async fn connect(&self) -> Result<Client, CommandError> {
         let context = self.context()?;
         let client = self.client_of(&context)?;
-        client.wait_for_server().await?;
+        if let Err(error) = client.wait_for_server().await {
+            // Of an expired certificate, the refusal of its renewal says more.
+            return Err(match (&error, client.certificate_expiry()) {
+                (ConnectError::Unauthorized { .. }, Some(end)) if end < SystemTime::now() => {
+                    let why = client.renew_certificate().await.err();
+                    why.map_or_else(
+                        || error.into(),
+                        |why| {
+                            CommandError::failed(why)
+                                .context("this context's certificate has expired")
+                        },
+                    )
+                }
+                _ => error.into(),
+            });
+        }
         renewal::renew_if_due(&self.output, &context, &client).await;
         Ok(client)
     }

@@ -56,8 +56,8 @@ pub(crate) struct Inner {
     /// The agent's socket, for a client that connects through one.
     agent: Option<PathBuf>,
     refreshing: AtomicBool,
-    /// Resolves `srv:` endpoints until the client is dropped.
-    discovery: OnceLock<JoinSet<()>>,
+    /// Renew the certificate and resolve `srv:` endpoints until the client is dropped.
+    tasks: OnceLock<JoinSet<()>>,
 }
 
 impl Client {
@@ -83,6 +83,7 @@ impl Client {
             return Self::through_agent(socket, &context.cluster, options);
         }
         let dialer = Dialer::new(Credentials::new(context)?, &options);
+        let renewal = Arc::clone(&dialer.renewal);
         let nodes = Nodes::from_endpoints(&context.endpoints, dialer)?;
         let key = crate::transport::tls::cache_key(context)?;
         let name_server = options.name_server;
@@ -91,8 +92,10 @@ impl Client {
             options,
             context.cluster.clone(),
             Some(key),
-            Some(ClusterCa::of(context)),
+            Some(ClusterCa::of(context).renewed_by(&renewal.credentials)),
         );
+        let mut tasks = JoinSet::new();
+        tasks.spawn(renewal.run(Arc::downgrade(&client.inner)));
         let srv_names = context.endpoints.iter().filter_map(|it| srv_name(it));
         let srv_names: Vec<String> = srv_names.map(str::to_owned).collect();
         if !srv_names.is_empty() {
@@ -101,11 +104,10 @@ impl Client {
                 name_server,
                 client: Arc::downgrade(&client.inner),
             };
-            let mut tasks = JoinSet::new();
             tasks.spawn(discovery.run());
-            // Cannot fail: the client is not shared yet.
-            let _ = client.inner.discovery.set(tasks);
         }
+        // Cannot fail: nothing else sets it.
+        let _ = client.inner.tasks.set(tasks);
         Ok(client)
     }
 
@@ -157,32 +159,36 @@ impl Client {
         ))
     }
 
-    fn new(
+    pub(crate) fn new(
         nodes: Nodes,
         options: ClientOptions,
         cluster: String,
         cache_key: Option<SymmetricKey>,
         cluster_ca: Option<ClusterCa>,
     ) -> Self {
+        Self::of(Arc::new(Inner {
+            nodes,
+            sessions: Sessions::new(),
+            options,
+            cluster: match cluster.is_empty() {
+                true => OnceLock::new(),
+                false => OnceLock::from(cluster),
+            },
+            cache_key,
+            cluster_ca,
+            agent: None,
+            refreshing: AtomicBool::new(false),
+            tasks: OnceLock::new(),
+        }))
+    }
+
+    pub(crate) fn of(inner: Arc<Inner>) -> Self {
         Self {
-            timeout: options.request_timeout.min(MAX_TIMEOUT),
+            timeout: inner.options.request_timeout.min(MAX_TIMEOUT),
             ignores_schemas: false,
             hides_records: false,
             needs_secret: |_| true,
-            inner: Arc::new(Inner {
-                nodes,
-                sessions: Sessions::new(),
-                options,
-                cluster: match cluster.is_empty() {
-                    true => OnceLock::new(),
-                    false => OnceLock::from(cluster),
-                },
-                cache_key,
-                cluster_ca,
-                agent: None,
-                refreshing: AtomicBool::new(false),
-                discovery: OnceLock::new(),
-            }),
+            inner,
         }
     }
 
@@ -306,6 +312,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn wait_for_server(&self) -> Result<(), ConnectError> {
         let started = Instant::now();
+        self.renew_if_expired(self.timeout).await;
         let mut rejected = None;
         let mut last = String::new();
         let mut pause = BACKOFF.pauses();

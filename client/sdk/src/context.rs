@@ -225,13 +225,13 @@ impl Context {
         Self::check_renewable(path.as_ref())?;
         let others = Self::load(path.as_ref()).map(|context| context.other_cas());
         let ca = others.unwrap_or_default() + ca;
-        Self::with_certificate_files(path.as_ref(), [cert, &ca], |file, pem| {
+        Self::with_certificate_files(path.as_ref(), [&ca, cert], |file, pem| {
             file.replace(pem.as_bytes())
         })
     }
 
     /// The certificates in `ca` that do not belong to this cluster, with the text before each.
-    fn other_cas(&self) -> String {
+    pub(crate) fn other_cas(&self) -> String {
         let is_other = |pem: &str| {
             let der = CertificateDer::from_pem_slice(pem.as_bytes()).ok()?;
             let (_, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
@@ -253,12 +253,13 @@ impl Context {
 
     fn with_certificate_files(
         path: &Path,
-        [cert, ca]: [&str; 2],
+        [ca, cert]: [&str; 2],
         run: impl Fn(Location, &str) -> io::Result<()>,
     ) -> Result<(), ContextError> {
         let context = ContextFile::read(path)?.direct(path)?;
         let folder = path.parent().unwrap_or(Path::new(""));
-        for (field, name, pem) in [("cert", &context.cert, cert), ("ca", &context.ca, ca)] {
+        // The CA first: a client with the old certificate is still known to need a new one.
+        for (field, name, pem) in [("ca", &context.ca, ca), ("cert", &context.cert, cert)] {
             let file = folder.join(name);
             let location = Location::named_by(&context.writers, &file, Access::Entry);
             let done = location.and_then(|location| run(location, pem));

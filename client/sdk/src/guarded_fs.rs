@@ -124,7 +124,9 @@ impl Location {
             file.sync_all()?;
             fs::rename(&new, &self.path)
         };
-        write().inspect_err(|_| drop(fs::remove_file(&new)))
+        write().inspect_err(|_| drop(fs::remove_file(&new)))?;
+        sync_parent(&self.path);
+        Ok(())
     }
 }
 
@@ -195,6 +197,11 @@ pub fn write(path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> io::Result<()
 /// Like [`fs::rename`].
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     fs::rename(entry(from)?, entry(to)?)
+}
+
+/// Makes a new name durable, on systems that can sync a folder.
+pub(crate) fn sync_parent(path: &Path) {
+    drop(File::open(path.with_file_name(".")).and_then(|folder| folder.sync_all()));
 }
 
 /// Like [`fs::create_dir_all`], with the Unix mode of new folders.

@@ -60,7 +60,7 @@
 //! * `blocking`: a wrapper for programs without an async runtime
 //! * `formats`: configuration files as typed parameters
 //! * `dns`: endpoints from DNS SRV records
-//! * `identities`: keys and certificates for new clients
+//! * `identities`: keys and certificates for new clients, and enrolment with a token
 //! * `figment`: keys as a source of figment
 //! * `hsm`: private keys of certificates in hardware security modules
 //! * `keystore`: certificates in PKCS#12 files, and encrypted private keys
@@ -82,6 +82,7 @@ mod error;
 pub mod formats;
 #[doc(hidden)]
 pub mod guarded_fs;
+pub mod identity;
 mod kv;
 mod options;
 mod reason;

@@ -33,6 +33,8 @@ pub enum Capability {
     AdminAudit,
     /// Compact, and configure retention.
     AdminHistory,
+    /// Write keys that do not exist yet. Implied by `Write`.
+    Create,
 }
 
 /// A set of capabilities.
@@ -41,7 +43,7 @@ pub struct Capabilities(u16);
 
 impl Capability {
     /// All capabilities in declaration order.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::List,
         Self::Read,
         Self::Reveal,
@@ -54,11 +56,12 @@ impl Capability {
         Self::AdminBackup,
         Self::AdminAudit,
         Self::AdminHistory,
+        Self::Create,
     ];
 
     /// Whether it concerns the cluster instead of keys.
     pub fn is_admin(self) -> bool {
-        self >= Self::AdminMembers
+        (Self::AdminMembers..=Self::AdminHistory).contains(&self)
     }
 
     /// The name used in rules.
@@ -68,6 +71,7 @@ impl Capability {
             Self::Read => "read",
             Self::Reveal => "reveal",
             Self::Write => "write",
+            Self::Create => "create",
             Self::Delete => "delete",
             Self::Lock => "lock",
             Self::AdminMembers => "admin:members",
@@ -91,6 +95,7 @@ impl Capability {
             Self::Read => v1::Capability::Read,
             Self::Reveal => v1::Capability::Reveal,
             Self::Write => v1::Capability::Write,
+            Self::Create => v1::Capability::Create,
             Self::Delete => v1::Capability::Delete,
             Self::Lock => v1::Capability::Lock,
             Self::AdminMembers => v1::Capability::AdminMembers,

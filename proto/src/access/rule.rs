@@ -1,5 +1,6 @@
 //! Rules in text form: `CAPABILITY[,CAPABILITY…][+reason]:PREFIX` for keys, or `admin:…` names without a prefix
 //! (`admin:*` for all of them). `read,write:app/` applies to keys that begin with `app/`, and `read:` to all keys.
+//! In a prefix, `{identity}` stands for the name of the caller.
 
 use std::{fmt, str::FromStr};
 
@@ -23,7 +24,7 @@ pub struct Rule {
 pub enum RuleError {
     /// Unknown capability.
     #[error(
-        "{0:?} is not a capability; use list, read, reveal, write, delete, lock, admin:members, \
+        "{0:?} is not a capability; use list, read, reveal, write, create, delete, lock, admin:members, \
          admin:policy, admin:keyring, admin:backup, admin:audit or admin:history"
     )]
     Capability(String),
@@ -45,6 +46,9 @@ pub enum RuleError {
     /// The rule begins with neither `allow` nor `deny`.
     #[error("a rule begins with allow or deny, as in allow read:app/")]
     Effect,
+    /// `create` is denied, but not `write`, which would still allow it.
+    #[error("create cannot be denied alone, because write includes it; deny write")]
+    DeniedCreate,
 }
 
 impl Rule {
@@ -67,6 +71,12 @@ impl Rule {
         }
         if reason_required && (deny || !capabilities.contains(Capability::Reveal)) {
             return Err(RuleError::ReasonWithoutReveal);
+        }
+        if deny
+            && capabilities.contains(Capability::Create)
+            && !capabilities.contains(Capability::Write)
+        {
+            return Err(RuleError::DeniedCreate);
         }
         Ok(Self {
             deny,
@@ -112,6 +122,21 @@ impl Rule {
     /// Prefix of the keys. Empty: all keys.
     pub fn prefix(&self) -> &Bytes {
         &self.prefix
+    }
+
+    /// The prefix for the identity with this name.
+    pub fn prefix_for(&self, name: &str) -> Bytes {
+        match std::str::from_utf8(&self.prefix) {
+            Ok(prefix) if prefix.contains(IDENTITY) => prefix.replace(IDENTITY, name).into(),
+            _ => self.prefix.clone(),
+        }
+    }
+
+    /// The text after each `{identity}` in the prefix.
+    #[doc(hidden)]
+    pub fn after_identities(&self) -> impl Iterator<Item = &str> {
+        let prefix = std::str::from_utf8(&self.prefix).unwrap_or_default();
+        prefix.split(IDENTITY).skip(1)
     }
 
     /// Whether `reveal` requires a reason.
@@ -188,4 +213,5 @@ fn parse_capabilities(text: &str) -> Result<Capabilities, RuleError> {
 
 const ADMIN: &str = "admin:";
 const ADMIN_ALL: &str = "admin:*";
+const IDENTITY: &str = "{identity}";
 const REASON: &str = "+reason";

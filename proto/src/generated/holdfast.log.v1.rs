@@ -23,7 +23,7 @@ pub struct Command {
     pub guard: ::core::option::Option<Guard>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 50, 51, 52, 53, 54, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
+        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 50, 51, 52, 53, 54, 55, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -82,6 +82,8 @@ pub mod command {
         IdentityIssued(super::IdentityIssued),
         #[prost(message, tag = "54")]
         IdentityRevoke(super::IdentityRevoke),
+        #[prost(message, tag = "55")]
+        IdentityChange(super::IdentityChange),
         #[prost(message, tag = "60")]
         NodeKeySet(super::NodeKeySet),
         #[prost(message, tag = "61")]
@@ -179,7 +181,7 @@ pub struct GrantChange {
     #[prost(string, repeated, tag = "3")]
     pub remove: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// A client certificate was issued.
+/// A client certificate was issued, before cluster version 2.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentityIssued {
     #[prost(string, tag = "1")]
@@ -191,6 +193,56 @@ pub struct IdentityIssued {
 pub struct IdentityRevoke {
     #[prost(string, tag = "1")]
     pub identity: ::prost::alloc::string::String,
+}
+/// Changes certificates of clients, or enrolment tokens. Requires cluster version 2.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdentityChange {
+    #[prost(oneof = "identity_change::Change", tags = "1, 2, 3, 4")]
+    pub change: ::core::option::Option<identity_change::Change>,
+}
+/// Nested message and enum types in `IdentityChange`.
+pub mod identity_change {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(message, tag = "1")]
+        Certify(super::Certify),
+        #[prost(message, tag = "2")]
+        CertificateRevoke(super::CertificateRevoke),
+        #[prost(message, tag = "3")]
+        TokenCreate(super::DigestedToken),
+        #[prost(fixed64, tag = "4")]
+        TokenRevoke(u64),
+    }
+}
+/// A client certificate was issued, renewed or enrolled.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Certify {
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub certificate: ::core::option::Option<super::super::v1::IdentityCertificate>,
+    /// when the certificate that it renews was issued; 0: not a renewal
+    #[prost(uint64, tag = "3")]
+    pub renews_issued_at_ms: u64,
+    /// empty: not an enrolment
+    #[prost(bytes = "bytes", tag = "4")]
+    pub token_digest: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateRevoke {
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    /// 0: all
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DigestedToken {
+    /// BLAKE3-256 of the token's secret
+    #[prost(bytes = "bytes", tag = "1")]
+    pub digest: ::prost::bytes::Bytes,
+    #[prost(message, optional, tag = "2")]
+    pub token: ::core::option::Option<super::super::v1::EnrolmentToken>,
 }
 /// Sets the public key of a node, and how the private key is protected on its disk.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -714,7 +766,7 @@ pub struct SnapshotMeta {
 pub struct StateRow {
     #[prost(
         oneof = "state_row::Row",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 30, 31, 32, 33, 40, 50"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 20, 21, 22, 23, 30, 31, 32, 33, 40, 50"
     )]
     pub row: ::core::option::Option<state_row::Row>,
 }
@@ -753,6 +805,8 @@ pub mod state_row {
         Grant(super::super::super::v1::AccessGrant),
         #[prost(message, tag = "22")]
         Identity(super::super::super::v1::AccessIdentity),
+        #[prost(message, tag = "23")]
+        EnrolmentToken(super::DigestedToken),
         #[prost(message, tag = "30")]
         NodeKey(super::NodeKeyRow),
         #[prost(message, tag = "31")]

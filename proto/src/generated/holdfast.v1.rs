@@ -78,6 +78,9 @@ pub struct Header {
     /// Rises with each change of the members, so that clients know when to ask for the list again; 0: unknown.
     #[prost(uint64, tag = "7")]
     pub members_version: u64,
+    /// During a planned rotation, the generation of the CA from which clients may get new certificates; 0: none.
+    #[prost(uint64, tag = "8")]
+    pub next_authority: u64,
 }
 /// A current or older version of a key.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3853,6 +3856,21 @@ pub struct NodeReport {
     /// name of a removed member that serves as this cluster after a recovery
     #[prost(string, tag = "26")]
     pub recovered_elsewhere: ::prost::alloc::string::String,
+    /// only for nodes and administrators
+    #[prost(message, repeated, tag = "27")]
+    pub refused_clients: ::prost::alloc::vec::Vec<RefusedClient>,
+}
+/// A client whose certificate was refused in the last minutes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RefusedClient {
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub why: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub at_ms: u64,
 }
 /// The shortest of the last round trips to a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7983,7 +8001,7 @@ pub struct AccessRule {
     pub deny: bool,
     #[prost(enumeration = "Capability", repeated, tag = "2")]
     pub capabilities: ::prost::alloc::vec::Vec<i32>,
-    /// key prefix; empty: all keys. Always empty for ADMIN capabilities
+    /// key prefix, in which {identity} stands for the caller's name; empty: all keys. Always empty for ADMIN capabilities
     #[prost(bytes = "bytes", tag = "3")]
     pub prefix: ::prost::bytes::Bytes,
     /// for REVEAL: requires a reason
@@ -8009,7 +8027,7 @@ pub struct AccessGrant {
     #[prost(string, repeated, tag = "2")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AccessIdentity {
     #[prost(string, tag = "1")]
     pub identity: ::prost::alloc::string::String,
@@ -8021,6 +8039,68 @@ pub struct AccessIdentity {
     pub expires_at_ms: u64,
     /// 0: not revoked
     #[prost(uint64, tag = "4")]
+    pub revoked_at_ms: u64,
+    /// without those of earlier releases and of `kvd`, until they are renewed
+    #[prost(message, repeated, tag = "5")]
+    pub certificates: ::prost::alloc::vec::Vec<IdentityCertificate>,
+    /// other certificates that were issued until then are revoked; 0: none
+    #[prost(uint64, tag = "6")]
+    pub unlisted_revoked_at_ms: u64,
+}
+/// A client's certificate and its renewals, which all have the same key.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdentityCertificate {
+    /// the first 8 bytes of the BLAKE3-256 of its SubjectPublicKeyInfo
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    /// during a rotation of the CA: of the one that the client has stored
+    #[prost(uint64, tag = "2")]
+    pub issued_at_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub expires_at_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub validity_ms: u64,
+    #[prost(enumeration = "Renewal", tag = "5")]
+    pub renewal: i32,
+    /// 0: not revoked
+    #[prost(uint64, tag = "6")]
+    pub revoked_at_ms: u64,
+    /// the token that it was enrolled with; 0: none
+    #[prost(fixed64, tag = "7")]
+    pub token: u64,
+    /// by the client itself
+    #[prost(bool, tag = "8")]
+    pub renewed: bool,
+}
+/// What a token for machines allows. Never contains its secret.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EnrolmentToken {
+    /// the first 8 bytes of the digest of its secret
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(string, repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// pattern of the names, in which * stands for any text
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "4")]
+    pub uses: u32,
+    #[prost(uint32, tag = "5")]
+    pub used: u32,
+    #[prost(uint64, tag = "6")]
+    pub expires_at_ms: u64,
+    /// of the certificates; 0 in a request: one year
+    #[prost(uint64, tag = "7")]
+    pub validity_ms: u64,
+    /// the certificates are not renewed
+    #[prost(bool, tag = "8")]
+    pub temporary: bool,
+    #[prost(string, tag = "9")]
+    pub author: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "10")]
+    pub created_at_ms: u64,
+    /// 0: not revoked
+    #[prost(uint64, tag = "11")]
     pub revoked_at_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -8096,6 +8176,8 @@ pub struct IdentityIssueRequest {
     /// 0: one year
     #[prost(uint64, tag = "4")]
     pub validity_ms: u64,
+    #[prost(enumeration = "Renewal", tag = "5")]
+    pub renewal: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentityIssueResponse {
@@ -8109,6 +8191,108 @@ pub struct IdentityIssueResponse {
     pub authority: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
     pub expires_at_ms: u64,
+    /// as requested; older versions ignore the request
+    #[prost(enumeration = "Renewal", tag = "5")]
+    pub renewal: i32,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdentityRenewRequest {
+    /// the client would use this certificate again after a restart
+    #[prost(bool, tag = "1")]
+    pub stored: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdentityRenewResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// DER; empty: not due
+    #[prost(bytes = "bytes", tag = "2")]
+    pub certificate: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub authority: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateRevokeRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    #[prost(string, tag = "2")]
+    pub identity: ::prost::alloc::string::String,
+    /// 0: all that were issued so far
+    #[prost(fixed64, tag = "3")]
+    pub id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CertificateRevokeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenCreateRequest {
+    /// only roles, name, uses, validity_ms and temporary
+    #[prost(message, optional, tag = "1")]
+    pub token: ::core::option::Option<EnrolmentToken>,
+    #[prost(uint64, tag = "2")]
+    pub ttl_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenCreateResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    #[prost(message, optional, tag = "2")]
+    pub token: ::core::option::Option<EnrolmentToken>,
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenListRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TokenListResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// oldest first
+    #[prost(message, repeated, tag = "2")]
+    pub tokens: ::prost::alloc::vec::Vec<EnrolmentToken>,
+    /// cluster time
+    #[prost(uint64, tag = "3")]
+    pub now_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenRevokeRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    #[prost(fixed64, tag = "2")]
+    pub id: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenRevokeResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EnrollRequest {
+    /// of the token
+    #[prost(bytes = "bytes", tag = "1")]
+    pub secret: ::prost::bytes::Bytes,
+    /// becomes client/NAME
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// PKCS #10 (DER); only its public key is used
+    #[prost(bytes = "bytes", tag = "3")]
+    pub certificate_request: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EnrollResponse {
+    /// DER
+    #[prost(bytes = "bytes", tag = "1")]
+    pub certificate: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub authority: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub expires_at_ms: u64,
+    #[prost(string, repeated, tag = "4")]
+    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "5")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentityRevokeRequest {
@@ -8122,8 +8306,12 @@ pub struct IdentityRevokeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct IdentityListRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdentityListRequest {
+    /// only this identity, with its certificates; empty: all, without
+    #[prost(string, tag = "1")]
+    pub certificates_of: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentityListResponse {
     #[prost(message, optional, tag = "1")]
@@ -8143,7 +8331,7 @@ pub struct CanRequest {
     #[prost(message, optional, tag = "3")]
     pub range: ::core::option::Option<KeyRange>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CanResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -8166,6 +8354,9 @@ pub struct CanResponse {
     /// the identity that the decision is about
     #[prost(string, tag = "8")]
     pub identity: ::prost::alloc::string::String,
+    /// all keys for which it has the capability; sorted and disjoint
+    #[prost(message, repeated, tag = "9")]
+    pub ranges: ::prost::alloc::vec::Vec<KeyRange>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -8181,6 +8372,8 @@ pub enum Capability {
     Delete = 5,
     /// locks and elections
     Lock = 6,
+    /// new keys only; implied by WRITE
+    Create = 7,
     AdminMembers = 20,
     /// roles, grants, identities
     AdminPolicy = 21,
@@ -8204,6 +8397,7 @@ impl Capability {
             Self::Write => "CAPABILITY_WRITE",
             Self::Delete => "CAPABILITY_DELETE",
             Self::Lock => "CAPABILITY_LOCK",
+            Self::Create => "CAPABILITY_CREATE",
             Self::AdminMembers => "CAPABILITY_ADMIN_MEMBERS",
             Self::AdminPolicy => "CAPABILITY_ADMIN_POLICY",
             Self::AdminKeyring => "CAPABILITY_ADMIN_KEYRING",
@@ -8222,12 +8416,44 @@ impl Capability {
             "CAPABILITY_WRITE" => Some(Self::Write),
             "CAPABILITY_DELETE" => Some(Self::Delete),
             "CAPABILITY_LOCK" => Some(Self::Lock),
+            "CAPABILITY_CREATE" => Some(Self::Create),
             "CAPABILITY_ADMIN_MEMBERS" => Some(Self::AdminMembers),
             "CAPABILITY_ADMIN_POLICY" => Some(Self::AdminPolicy),
             "CAPABILITY_ADMIN_KEYRING" => Some(Self::AdminKeyring),
             "CAPABILITY_ADMIN_BACKUP" => Some(Self::AdminBackup),
             "CAPABILITY_ADMIN_AUDIT" => Some(Self::AdminAudit),
             "CAPABILITY_ADMIN_HISTORY" => Some(Self::AdminHistory),
+            _ => None,
+        }
+    }
+}
+/// Whether a client may renew its own certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Renewal {
+    /// if it is valid for a year; that of an administrator, for a day
+    Unspecified = 0,
+    Allowed = 1,
+    Temporary = 2,
+}
+impl Renewal {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "RENEWAL_UNSPECIFIED",
+            Self::Allowed => "RENEWAL_ALLOWED",
+            Self::Temporary => "RENEWAL_TEMPORARY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RENEWAL_UNSPECIFIED" => Some(Self::Unspecified),
+            "RENEWAL_ALLOWED" => Some(Self::Allowed),
+            "RENEWAL_TEMPORARY" => Some(Self::Temporary),
             _ => None,
         }
     }
@@ -8522,6 +8748,150 @@ pub mod access_client {
                 .insert(GrpcMethod::new("holdfast.v1.Access", "IdentityList"));
             self.inner.unary(req, path, codec).await
         }
+        /// Renews the certificate of the connection, for the same key, if that is due. The only method that accepts an expired one.
+        pub async fn identity_renew(
+            &mut self,
+            request: impl tonic::IntoRequest<super::IdentityRenewRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IdentityRenewResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/IdentityRenew",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Access", "IdentityRenew"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revokes certificates of an identity. It keeps its name and its roles.
+        pub async fn certificate_revoke(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CertificateRevokeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CertificateRevokeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/CertificateRevoke",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Access", "CertificateRevoke"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Creates a token with which machines get identities.
+        pub async fn token_create(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TokenCreateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TokenCreateResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/TokenCreate",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Access", "TokenCreate"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn token_list(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TokenListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TokenListResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/TokenList",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Access", "TokenList"));
+            self.inner.unary(req, path, codec).await
+        }
+        pub async fn token_revoke(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TokenRevokeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TokenRevokeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/TokenRevoke",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Access", "TokenRevoke"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Called by a new machine, which authenticates with a token. Repeating it with the same key uses the token once.
+        pub async fn enroll(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EnrollRequest>,
+        ) -> std::result::Result<tonic::Response<super::EnrollResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/Enroll",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Access", "Enroll"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Explains whether an identity has access, and which rule decides. Every identity can ask about itself.
         pub async fn can(
             &mut self,
@@ -8616,6 +8986,49 @@ pub mod access_server {
             tonic::Response<super::IdentityListResponse>,
             tonic::Status,
         >;
+        /// Renews the certificate of the connection, for the same key, if that is due. The only method that accepts an expired one.
+        async fn identity_renew(
+            &self,
+            request: tonic::Request<super::IdentityRenewRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::IdentityRenewResponse>,
+            tonic::Status,
+        >;
+        /// Revokes certificates of an identity. It keeps its name and its roles.
+        async fn certificate_revoke(
+            &self,
+            request: tonic::Request<super::CertificateRevokeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CertificateRevokeResponse>,
+            tonic::Status,
+        >;
+        /// Creates a token with which machines get identities.
+        async fn token_create(
+            &self,
+            request: tonic::Request<super::TokenCreateRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TokenCreateResponse>,
+            tonic::Status,
+        >;
+        async fn token_list(
+            &self,
+            request: tonic::Request<super::TokenListRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TokenListResponse>,
+            tonic::Status,
+        >;
+        async fn token_revoke(
+            &self,
+            request: tonic::Request<super::TokenRevokeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TokenRevokeResponse>,
+            tonic::Status,
+        >;
+        /// Called by a new machine, which authenticates with a token. Repeating it with the same key uses the token once.
+        async fn enroll(
+            &self,
+            request: tonic::Request<super::EnrollRequest>,
+        ) -> std::result::Result<tonic::Response<super::EnrollResponse>, tonic::Status>;
         /// Explains whether an identity has access, and which rule decides. Every identity can ask about itself.
         async fn can(
             &self,
@@ -9035,6 +9448,272 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = IdentityListSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/IdentityRenew" => {
+                    #[allow(non_camel_case_types)]
+                    struct IdentityRenewSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::IdentityRenewRequest>
+                    for IdentityRenewSvc<T> {
+                        type Response = super::IdentityRenewResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::IdentityRenewRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::identity_renew(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IdentityRenewSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/CertificateRevoke" => {
+                    #[allow(non_camel_case_types)]
+                    struct CertificateRevokeSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::CertificateRevokeRequest>
+                    for CertificateRevokeSvc<T> {
+                        type Response = super::CertificateRevokeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CertificateRevokeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::certificate_revoke(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CertificateRevokeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/TokenCreate" => {
+                    #[allow(non_camel_case_types)]
+                    struct TokenCreateSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::TokenCreateRequest>
+                    for TokenCreateSvc<T> {
+                        type Response = super::TokenCreateResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TokenCreateRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::token_create(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TokenCreateSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/TokenList" => {
+                    #[allow(non_camel_case_types)]
+                    struct TokenListSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::TokenListRequest>
+                    for TokenListSvc<T> {
+                        type Response = super::TokenListResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TokenListRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::token_list(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TokenListSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/TokenRevoke" => {
+                    #[allow(non_camel_case_types)]
+                    struct TokenRevokeSvc<T: Access>(pub Arc<T>);
+                    impl<
+                        T: Access,
+                    > tonic::server::UnaryService<super::TokenRevokeRequest>
+                    for TokenRevokeSvc<T> {
+                        type Response = super::TokenRevokeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::TokenRevokeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::token_revoke(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TokenRevokeSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/Enroll" => {
+                    #[allow(non_camel_case_types)]
+                    struct EnrollSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::EnrollRequest>
+                    for EnrollSvc<T> {
+                        type Response = super::EnrollResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EnrollRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::enroll(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = EnrollSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

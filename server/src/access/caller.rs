@@ -7,7 +7,7 @@ use holdfast_core::{
     State,
     access::{EMBEDDED, PLAINTEXT},
 };
-use tonic::{Request, Status};
+use tonic::{Request, Status, transport::server::Connected as _};
 
 use crate::{
     access::{CachedRights, Denied, Permit},
@@ -15,7 +15,7 @@ use crate::{
     context::NodeContext,
     identity::{
         Identity,
-        tls::{CertificateStatus, Peer, Trust, Verified},
+        tls::{CertificateStatus, ClientCertificate, Peer, PeerStream, Trust, Verified},
     },
 };
 
@@ -25,6 +25,7 @@ pub(crate) struct Caller(Arc<Known>);
 
 struct Known {
     peer: Peer,
+    certificate: Option<ClientCertificate>,
     author: Arc<str>,
     /// Cached for the newest policy that a request has used.
     held: ArcSwapOption<CachedRights>,
@@ -33,17 +34,22 @@ struct Known {
 impl Caller {
     /// A caller without a verified certificate.
     fn new(identity: Option<Identity>) -> Self {
-        Self::of_peer(Peer(identity, None, Verified::none()))
+        Self::of_peer(Peer(identity, None, Verified::none()), None)
     }
 
     /// The peer of a TLS connection.
-    pub(crate) fn of_peer(peer: Peer) -> Self {
+    pub(crate) fn of_stream(stream: &PeerStream) -> Self {
+        Self::of_peer(stream.connect_info(), stream.certificate().cloned())
+    }
+
+    fn of_peer(peer: Peer, certificate: Option<ClientCertificate>) -> Self {
         let author = match &peer.0 {
             Some(identity) => identity.to_string().into(),
             None => NOBODY.into(),
         };
         Self(Arc::new(Known {
             peer,
+            certificate,
             author,
             held: ArcSwapOption::empty(),
         }))
@@ -85,6 +91,11 @@ impl Caller {
         self.0.peer.0.as_ref()
     }
 
+    /// The certificate of a client. If it has expired, the caller has no identity.
+    pub(crate) fn certificate(&self) -> Option<&ClientCertificate> {
+        self.0.certificate.as_ref()
+    }
+
     /// The status of the certificate's issuer.
     pub(crate) fn certificate_status(&self, trust: &Trust) -> CertificateStatus {
         trust.certificate_status(&self.0.peer)
@@ -97,7 +108,8 @@ impl Caller {
 
     /// The caller for the audit log.
     pub(crate) fn who(&self) -> Who {
-        Who::new(self.0.author.to_string(), self.0.peer.1)
+        let named = self.certificate().map(|one| one.identity.as_str());
+        Who::new(named.unwrap_or(&self.0.author).to_owned(), self.0.peer.1)
     }
 
     /// The caller's rights according to `state`.
@@ -121,7 +133,10 @@ impl Caller {
         }
         let held = Arc::new(CachedRights {
             version,
-            rights: access.rights(&self.0.author),
+            rights: match self.certificate() {
+                Some(certificate) => access.rights_with(&self.0.author, certificate.shown),
+                None => access.rights(&self.0.author),
+            },
         });
         self.0.held.store(Some(held.clone()));
         held

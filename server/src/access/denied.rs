@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdfast_core::access::{Capability, Decision, Target};
+use holdfast_core::access::{Capability, Decision, Rights, Target};
 use holdfast_proto::{Key, KeyRange};
 use tonic::Status;
 
@@ -42,9 +42,22 @@ impl Denied {
     }
 
     /// Creates the error for a revoked identity.
-    pub(super) fn revoked(author: &str) -> Self {
+    pub(crate) fn revoked(author: &str, rights: &Rights) -> Self {
+        Self(match rights.is_only_certificate_revoked() {
+            true => format!(
+                "this certificate of {author} was revoked; ask an administrator for a new one, or for a token"
+            ),
+            false => format!(
+                "{author} was revoked; ask an administrator for a certificate with another name"
+            ),
+        })
+    }
+
+    /// Creates the error for a put of an existing key by a caller who may only create it.
+    pub(crate) fn replacing(author: &str, key: &[u8]) -> Self {
         Self(format!(
-            "{author} was revoked; ask an administrator for a certificate with another name"
+            "{author} may not replace {}: its rules allow only new keys; nothing was changed, use another key",
+            DisplayKey(key)
         ))
     }
 

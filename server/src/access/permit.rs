@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::access::{Capability, Decision, PolicyVersion, Rights, Target};
+use holdfast_core::access::{APPROVALS, Capability, Decision, PolicyVersion, Rights, Target};
 use holdfast_proto::KeyRange;
 use tonic::Status;
 
@@ -34,13 +34,14 @@ impl Permit {
     pub(crate) fn meets(&self, required: Required) -> Result<(), Denied> {
         let rights = self.rights();
         if rights.is_revoked() && !matches!(required, Required::Open) {
-            return Err(Denied::revoked(&self.author));
+            return Err(Denied::revoked(&self.author, rights));
         }
         match required {
             Required::Open | Required::Certificate | Required::Node => Ok(()),
             Required::Keys(any) if rights.has_any(any) => Ok(()),
             Required::Keys(any) => {
-                let names: Vec<&str> = any.iter().map(Capability::as_str).collect();
+                let named = any.iter().filter(|one| *one != Capability::Create);
+                let names: Vec<&str> = named.map(Capability::as_str).collect();
                 Err(Denied::anywhere(&self.author, names.join(" or ")))
             }
             Required::Cluster(capability) => self.check(capability, Target::Cluster),
@@ -79,6 +80,15 @@ impl Permit {
     /// Checks writing a key.
     pub(crate) fn write(&self, key: &[u8]) -> Result<(), Denied> {
         self.check(Capability::Write, Target::Key(key))
+    }
+
+    /// Checks writing a key on condition that it does not exist.
+    pub(crate) fn create(&self, key: &[u8]) -> Result<(), Denied> {
+        // Writing `approvals/KEY` has conditions of its own.
+        match self.allows(Capability::Create, Target::Key(key)) && !key.starts_with(APPROVALS) {
+            true => Ok(()),
+            false => self.write(key),
+        }
     }
 
     /// Checks writing any key of a range.
@@ -161,7 +171,7 @@ impl Permit {
         decision: &Decision<'_>,
     ) -> Denied {
         match self.rights().is_revoked() {
-            true => Denied::revoked(&self.author),
+            true => Denied::revoked(&self.author, self.rights()),
             false => Denied::by(&self.author, capability, target, decision),
         }
     }

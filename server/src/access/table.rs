@@ -4,7 +4,7 @@ use holdfast_core::access::{
     Capabilities,
     Capability::{
         self, AdminAudit, AdminBackup, AdminHistory, AdminKeyring, AdminMembers, AdminPolicy,
-        Delete, List, Lock, Read, Reveal, Write,
+        Create, Delete, List, Lock, Read, Reveal, Write,
     },
 };
 
@@ -43,7 +43,7 @@ pub(crate) const fn cluster(capability: Capability) -> Required {
 /// Every method by its full name.
 pub(crate) const METHODS: &[(&str, Required)] = &[
     ("holdfast.v1.Kv/Range", keys(&[List, Read])),
-    ("holdfast.v1.Kv/Put", keys(&[Write])),
+    ("holdfast.v1.Kv/Put", keys(&[Write, Create])),
     ("holdfast.v1.Kv/Delete", keys(&[Delete])),
     (
         "holdfast.v1.Kv/Transact",
@@ -92,7 +92,7 @@ pub(crate) const METHODS: &[(&str, Required)] = &[
     ),
     ("holdfast.v1.Keyring/VerifyRecovery", cluster(AdminKeyring)),
     ("holdfast.v1.Keyring/Rotate", cluster(AdminKeyring)),
-    ("holdfast.v1.Secrets/Put", keys(&[Write])),
+    ("holdfast.v1.Secrets/Put", keys(&[Write, Create])),
     ("holdfast.v1.Secrets/Reveal", keys(&[Reveal])),
     ("holdfast.v1.Secrets/Destroy", keys(&[Delete])),
     ("holdfast.v1.Certificates/Import", keys(&[Write])),
@@ -116,6 +116,14 @@ pub(crate) const METHODS: &[(&str, Required)] = &[
     ("holdfast.v1.Access/IdentityIssue", cluster(AdminPolicy)),
     ("holdfast.v1.Access/IdentityRevoke", cluster(AdminPolicy)),
     ("holdfast.v1.Access/IdentityList", cluster(AdminPolicy)),
+    ("holdfast.v1.Access/CertificateRevoke", cluster(AdminPolicy)),
+    ("holdfast.v1.Access/TokenCreate", cluster(AdminPolicy)),
+    ("holdfast.v1.Access/TokenList", cluster(AdminPolicy)),
+    ("holdfast.v1.Access/TokenRevoke", cluster(AdminPolicy)),
+    // Authenticated by the token.
+    ("holdfast.v1.Access/Enroll", Required::Open),
+    // Checks the certificate itself, because it may have expired.
+    ("holdfast.v1.Access/IdentityRenew", Required::Open),
     // Without further rights only for the caller itself.
     ("holdfast.v1.Access/Can", Required::Certificate),
     ("holdfast.v1.Fleet/Report", keys(&[Read])),
@@ -165,12 +173,14 @@ mod tests {
     }
 
     #[test]
-    fn only_joining_is_open_and_peer_methods_are_for_nodes() {
+    fn only_methods_that_issue_certificates_are_open_and_peer_methods_are_for_nodes() {
         for (name, required) in METHODS {
             let is_peer = name.starts_with("holdfast.peer.");
             assert_eq!(is_peer, *required == Required::Node, "{name}");
             let is_open = *required == Required::Open;
-            assert_eq!(is_open, *name == "holdfast.v1.Cluster/Join", "{name}");
+            let issuing = ["Cluster/Join", "Access/Enroll", "Access/IdentityRenew"];
+            let issues = issuing.iter().any(|end| name.ends_with(end));
+            assert_eq!(is_open, issues, "{name}");
         }
     }
 

@@ -6,7 +6,7 @@ use holdfast_core::{
 };
 use holdfast_model::rollout::{self, Rollout};
 use holdfast_proto::{
-    KeyRange,
+    KeyRange, log,
     v1::{self, compare::Target as Compared, operation::Operation as Kind},
 };
 
@@ -22,6 +22,17 @@ impl Permit {
         match put.lease {
             0 => Ok(()),
             lease => self.use_lease(state, lease),
+        }
+    }
+
+    /// Checks a put outside of a transaction. With a lease, the caller could end the key and create it again.
+    pub(crate) fn single_put(&self, state: &State, single: &log::v1::Put) -> Result<(), Denied> {
+        match &single.put {
+            Some(put) if single.expected == Some(0) && put.lease == 0 && !put.previous => {
+                self.create(&put.key)
+            }
+            Some(put) => self.put(state, put),
+            None => Ok(()),
         }
     }
 

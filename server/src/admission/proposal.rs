@@ -51,7 +51,7 @@ bodies! {
     Compact, SetRetention, LeaseGrant, LeaseRevoke, LeaseExpire, TokenCreate,
     MemberAdmit, MemberUpdate, MemberRemove, ClusterInit, ClusterVersion, AuthorityWanted,
     AuthorityBegin, AuthorityTaken, AuthorityRetire, Tick, RoleRemove, GrantChange,
-    IdentityIssued, IdentityRevoke, NodeKeySet, RecoverySet, RecoveryVerified, EpochBegin,
+    IdentityIssued, IdentityRevoke, IdentityChange, NodeKeySet, RecoverySet, RecoveryVerified, EpochBegin,
     EpochWrap, Rewrap, AuditAnchor, FleetReports, FleetForget
 }
 

@@ -1,8 +1,12 @@
 //! `holdfast.v1.Access`: roles, grants, identities, and test decisions.
 
-use std::{sync::Arc, time::Duration};
+mod attempts;
+mod enrolment;
+mod issue;
+mod renewal;
 
-use bytes::Bytes;
+use std::sync::Arc;
+
 use holdfast_core::{
     State,
     access::{APPROVALS, Capability, Decision, EMERGENCY, Rights, Role, Target, check_identity},
@@ -11,7 +15,7 @@ use holdfast_core::{
 use holdfast_model::schema::ConfigSchema;
 use holdfast_proto::{
     Key, KeyRange,
-    log::v1 as log,
+    log::v1::{self as log, identity_change::Change},
     v1::{self, access_server::Access},
 };
 use tonic::{Request, Response, Status};
@@ -19,21 +23,25 @@ use tonic::{Request, Response, Status};
 use crate::{
     access::{Caller, Required},
     admission::{Body, Proposal},
-    api::{certificates, convert},
+    api::convert,
     changes::schemas,
+    cluster_version,
     context::{NodeContext, deadline},
-    identity::{PublicKey, is_client_name},
     status::invalid,
 };
 
 /// `holdfast.v1.Access` of one node.
 pub(crate) struct AccessService {
     context: Arc<NodeContext>,
+    attempts: attempts::FailedAttempts,
 }
 
 impl AccessService {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
-        Self { context }
+        Self {
+            context,
+            attempts: attempts::FailedAttempts::default(),
+        }
     }
 
     /// Proposes a change of the policy and returns the response header.
@@ -52,6 +60,19 @@ impl AccessService {
         };
         let reply = self.context.propose(proposal, deadline).await?;
         Ok(self.context.header(reply.revision))
+    }
+
+    /// Like [`Self::change`], for certificates and tokens.
+    async fn change_identity(
+        &self,
+        caller: &Caller,
+        id: Option<v1::RequestId>,
+        change: Change,
+        deadline: std::time::Instant,
+    ) -> Result<Option<v1::Header>, Status> {
+        cluster_version::require(&self.context, cluster_version::MACHINES, "this", deadline)
+            .await?;
+        self.change(caller, id, body_of(change), deadline).await
     }
 
     /// Returns a state that contains every change acknowledged before the call.
@@ -73,6 +94,11 @@ impl Access for AccessService {
         let request = request.into_inner();
         let role = request.role.unwrap_or_default();
         let role = Role::try_from(role).map_err(invalid)?;
+        if needs_new_version(&role)? {
+            let what = "a rule with create or {identity}";
+            cluster_version::require(&self.context, cluster_version::MACHINES, what, deadline)
+                .await?;
+        }
         let body = Body::RoleSet(role.to_wire());
         let header = self
             .change(&caller, request.request, body, deadline)
@@ -143,37 +169,82 @@ impl Access for AccessService {
         request: Request<v1::IdentityIssueRequest>,
     ) -> Result<Response<v1::IdentityIssueResponse>, Status> {
         let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let issued = issue::issue(self, &caller, request.into_inner(), deadline);
+        issued.await.map(Response::new)
+    }
+
+    async fn identity_renew(
+        &self,
+        request: Request<v1::IdentityRenewRequest>,
+    ) -> Result<Response<v1::IdentityRenewResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let renewed =
+            renewal::renew(&self.context, &caller, request.get_ref().stored, deadline).await;
+        renewed
+            .map(Response::new)
+            .inspect_err(|_| self.context.note_if_refused(&caller))
+    }
+
+    async fn certificate_revoke(
+        &self,
+        request: Request<v1::CertificateRevokeRequest>,
+    ) -> Result<Response<v1::CertificateRevokeResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
         let request = request.into_inner();
-        if !is_client_name(&request.name) {
-            return Err(invalid(
-                "the name of an identity has 1 to 63 characters of a-z, A-Z, 0-9, '.', '_' and '-'",
-            ));
-        }
-        let validity = validity(request.validity_ms)?;
-        let public_key = PublicKey::from_request(&request.certificate_request).map_err(invalid)?;
-        let authority = certificates::held(&self.context)?;
-        let now = self.context.now();
-        // Signed first, but returned only after the cluster has recorded it.
-        let certificate = authority
-            .sign_client_for(&request.name, &public_key, now, validity)
-            .map_err(invalid)?;
-        let ends = now + validity;
-        let expires_at_ms = ends
-            .duration_since(std::time::SystemTime::UNIX_EPOCH)
-            .map_or(0, |since| since.as_millis() as u64);
-        let body = Body::IdentityIssued(log::IdentityIssued {
-            identity: format!("client/{}", request.name),
-            expires_at_ms,
+        let change = Change::CertificateRevoke(log::CertificateRevoke {
+            identity: request.identity,
+            id: request.id,
         });
         let header = self
-            .change(&caller, request.request, body, deadline)
+            .change_identity(&caller, request.request, change, deadline)
             .await?;
-        Ok(Response::new(v1::IdentityIssueResponse {
-            header,
-            certificate: Bytes::copy_from_slice(&certificate),
-            authority: Bytes::copy_from_slice(authority.certificate()),
-            expires_at_ms,
+        Ok(Response::new(v1::CertificateRevokeResponse { header }))
+    }
+
+    async fn token_create(
+        &self,
+        request: Request<v1::TokenCreateRequest>,
+    ) -> Result<Response<v1::TokenCreateResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let created =
+            enrolment::create_token(&self.context, &caller, request.into_inner(), deadline);
+        created.await.map(Response::new)
+    }
+
+    async fn token_list(
+        &self,
+        request: Request<v1::TokenListRequest>,
+    ) -> Result<Response<v1::TokenListResponse>, Status> {
+        let state = self.newest(&request).await?;
+        let mut tokens: Vec<_> = state.access().tokens().cloned().collect();
+        tokens.sort_by_key(|token| token.created_at_ms);
+        Ok(Response::new(v1::TokenListResponse {
+            header: self.context.header(state.revision()),
+            tokens,
+            now_ms: self.context.replica.now_ms(),
         }))
+    }
+
+    async fn token_revoke(
+        &self,
+        request: Request<v1::TokenRevokeRequest>,
+    ) -> Result<Response<v1::TokenRevokeResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let request = request.into_inner();
+        let change = Change::TokenRevoke(request.id);
+        let header = self
+            .change_identity(&caller, request.request, change, deadline)
+            .await?;
+        Ok(Response::new(v1::TokenRevokeResponse { header }))
+    }
+
+    async fn enroll(
+        &self,
+        request: Request<v1::EnrollRequest>,
+    ) -> Result<Response<v1::EnrollResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let enrolled = enrolment::enroll(self, &caller, request.into_inner(), deadline);
+        enrolled.await.map(Response::new)
     }
 
     async fn identity_revoke(
@@ -196,8 +267,15 @@ impl Access for AccessService {
         request: Request<v1::IdentityListRequest>,
     ) -> Result<Response<v1::IdentityListResponse>, Status> {
         let state = self.newest(&request).await?;
+        let only = &request.get_ref().certificates_of;
         let identities = state.access().identities();
-        let identities = identities.map(|(identity, known)| known.to_wire(identity));
+        let identities = identities
+            .filter(|(identity, _)| only.is_empty() || identity[..] == *only)
+            .map(|(identity, known)| {
+                let mut wire = known.to_wire(identity);
+                wire.certificates.retain(|_| !only.is_empty());
+                wire
+            });
         Ok(Response::new(v1::IdentityListResponse {
             header: self.context.header(state.revision()),
             identities: identities.collect(),
@@ -257,6 +335,11 @@ impl Access for AccessService {
             reason_required: decision.reason_required,
             revoked: rights.is_revoked(),
             identity: identity.to_owned(),
+            ranges: rights
+                .ranges(capability)
+                .into_iter()
+                .map(Into::into)
+                .collect(),
         }))
     }
 }
@@ -302,20 +385,28 @@ fn decide<'a>(
     decision
 }
 
-fn validity(ms: u64) -> Result<Duration, Status> {
-    let validity = match ms {
-        0 => DEFAULT_VALIDITY,
-        ms => Duration::from_millis(ms),
-    };
-    if !(MIN_VALIDITY..=MAX_VALIDITY).contains(&validity) {
-        return Err(invalid(
-            "the validity of a certificate must be between one minute and ten years",
-        ));
-    }
-    Ok(validity)
+fn body_of(change: Change) -> Body {
+    Body::IdentityChange(log::IdentityChange {
+        change: Some(change),
+    })
 }
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-const DEFAULT_VALIDITY: Duration = DAY.saturating_mul(365);
-const MIN_VALIDITY: Duration = Duration::from_secs(60);
-const MAX_VALIDITY: Duration = DAY.saturating_mul(3_650);
+/// Whether older nodes would misread a role. Refuses an `{identity}` that would also match longer names.
+fn needs_new_version(role: &Role) -> Result<bool, Status> {
+    let ends_name = |c: char| !c.is_ascii_alphanumeric() && !"._-{".contains(c);
+    let mut is_new = false;
+    for rule in role.rules() {
+        if !rule
+            .after_identities()
+            .all(|after| after.starts_with(ends_name))
+        {
+            return Err(invalid(format!(
+                "{rule} would also apply to the keys of identities with a longer name; nothing was changed, \
+                 write {{identity}}/"
+            )));
+        }
+        is_new |= rule.capabilities().contains(Capability::Create)
+            || rule.after_identities().next().is_some();
+    }
+    Ok(is_new)
+}

@@ -7,6 +7,7 @@ use tonic::Status;
 
 use crate::{
     access::{Caller, Required},
+    context::refused,
     identity::Identity,
     status::Reason,
 };
@@ -22,7 +23,7 @@ pub(crate) fn admit(
     if required == Required::Open {
         return Ok(());
     }
-    let identity = admit_identity(caller.identity(), cluster, is_removed)?;
+    let identity = admit_identity(caller, cluster, is_removed)?;
     if matches!(identity, Identity::Client { .. }) && required == Required::Node {
         return Err(Reason::NotAllowed
             .status("only nodes of the cluster may call this method; use the public API"));
@@ -32,11 +33,21 @@ pub(crate) fn admit(
 
 /// Checks that a caller has a certificate of `cluster` and is not a removed member.
 pub(crate) fn admit_identity<'a>(
-    identity: Option<&'a Identity>,
+    caller: &'a Caller,
     cluster: &str,
     is_removed: impl FnOnce(&[u8]) -> bool,
 ) -> Result<&'a Identity, Status> {
-    let Some(identity) = identity else {
+    let Some(identity) = caller.identity() else {
+        if let Some(certificate) = caller.certificate() {
+            // Without a reason, clients take it like a failed handshake, and try again later.
+            return Err(Status::unauthenticated(format!(
+                "{}; if it is not renewed by itself, ask an administrator for a new one (`kvctl identity issue`)",
+                refused::expiry(
+                    &format!("the certificate of {}", certificate.identity),
+                    certificate.expires
+                )
+            )));
+        }
         return Err(Reason::Unauthenticated
             .status("a certificate of the cluster is required; use the files of a context"));
     };

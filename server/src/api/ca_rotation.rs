@@ -1,8 +1,8 @@
 //! What clients may do during a rotation of the cluster CA, depending on who issued their certificate.
 //!
 //! Clients continue with certificates of the old CA, because services must not stop. Someone with the old
-//! CA's key could create such certificates too. So they allow no administration and cannot be exchanged
-//! for new ones. The exception is the operator who started the rotation: the key of that certificate is
+//! CA's key could create such certificates too. So they allow no administration, and are exchanged
+//! for new ones only in a planned rotation. The exception is the operator who started the rotation: the key of that certificate is
 //! certified by the new CA, and may repeat the request that started the rotation.
 
 use tonic::Status;
@@ -23,7 +23,8 @@ pub(crate) fn refusal(context: &NodeContext, path: &str, caller: &Caller) -> Opt
             None
         }
         CertificateStatus::FromOldCa => {
-            context.ca.note_client_to_renew(caller.author());
+            let id = caller.certificate().map_or(0, |one| one.shown.id);
+            context.ca.note_client_to_renew(caller.author(), id);
             let is_admin =
                 matches!(Class::of(path), Class::Admin(_)) && !REPEATABLE.contains(&path);
             is_admin.then(|| Reason::NotAllowed.status(LEAVING))
@@ -35,7 +36,7 @@ pub(crate) fn refusal(context: &NodeContext, path: &str, caller: &Caller) -> Opt
 pub(crate) const LEAVING: &str = "the cluster CA is being replaced: administration requires a certificate \
     of the new CA; nothing was changed. The operator who started this receives one with `kvctl ca replace` \
     and issues others with `kvctl identity issue`";
-const RETIRED: &str = "the CA that issued this certificate was replaced and is retired; ask an operator for a \
+pub(crate) const RETIRED: &str = "the CA that issued this certificate was replaced and is retired; ask an operator for a \
     new certificate (`kvctl identity issue`)";
 /// The services check who repeats them.
 const REPEATABLE: [&str; 2] = [

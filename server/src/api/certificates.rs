@@ -63,7 +63,8 @@ pub(crate) fn held(context: &NodeContext) -> Result<Arc<CertificateAuthority>, S
     held_by_generation(context, 0)
 }
 
-fn held_by_generation(
+/// Like [`held`], for the CA of a generation.
+pub(crate) fn held_by_generation(
     context: &NodeContext,
     generation: u64,
 ) -> Result<Arc<CertificateAuthority>, Status> {

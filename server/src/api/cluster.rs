@@ -75,6 +75,9 @@ pub(super) fn visible(mut status: v1::StatusResponse, permit: &Permit) -> v1::St
         .is_err()
     {
         status.notices.clear();
+        for report in status.members.iter_mut().flat_map(|row| &mut row.report) {
+            report.refused_clients.clear();
+        }
     }
     match permit.is_empty() {
         true => status::for_strangers(status),

@@ -25,6 +25,7 @@ use crate::{
     admission::{Body, Proposal},
     api::kv,
     context::{NodeContext, deadline},
+    health::refused::Refused,
     status::invalid,
 };
 
@@ -100,7 +101,9 @@ impl Fleet for FleetService {
         self.context.permit(&caller, deadline, check).await?;
         let state = self.context.replica.store().view();
         let now = self.now(&state);
-        let listed = kv::on_blocking_thread(move || Ok(list(&state, &request.prefix, now)));
+        let refused = self.context.refused.all(&state, now.as_millis());
+        let listed =
+            kv::on_blocking_thread(move || Ok(list(&state, &request.prefix, refused, now)));
         let mut answer = listed.await?;
         answer.header = self.context.header_now();
         Ok(Response::new(answer))
@@ -147,7 +150,8 @@ impl Fleet for FleetService {
         self.context
             .barrier(deadline::of(request.metadata()))
             .await?;
-        let administrators = self.context.read(|state| state.access().administrators());
+        let state = self.context.replica.store().view();
+        let administrators = state.access().administrators(self.now(&state));
         Ok(Response::new(v1::FleetAdministratorsResponse {
             header: self.context.header_now(),
             identities: administrators.iter().map(ToString::to_string).collect(),
@@ -186,11 +190,39 @@ impl FleetService {
     }
 }
 
-fn list(state: &State, prefix: &[u8], now: Timestamp) -> v1::FleetListResponse {
-    let reports = state.fleet().reports(prefix);
-    let entries: Vec<_> = reports
-        .map(|(key, reported)| reported.to_wire(&key.identity))
-        .collect();
+/// The reason why a client is refused replaces the detail of its last report.
+fn list(
+    state: &State,
+    prefix: &[u8],
+    refused: Vec<v1::RefusedClient>,
+    now: Timestamp,
+) -> v1::FleetListResponse {
+    let refused = Refused::new(state, refused, now);
+    let reports = state.fleet().reports(prefix).map(|(key, reported)| {
+        let mut entry = reported.to_wire(&key.identity);
+        let why = refused.since_report(&key.identity, reported);
+        if let Some((report, why)) = entry.report.as_mut().zip(why) {
+            report.set_state(v1::FleetState::Applied);
+            report.detail = why;
+        }
+        entry
+    });
+    let mut entries: Vec<_> = reports.collect();
+    if prefix.is_empty() {
+        entries.extend(refused.without_report().map(|client| v1::FleetEntry {
+            report: Some(v1::FleetReport {
+                instance: client.host,
+                state: v1::FleetState::Applied.into(),
+                revision: state.revision(),
+                detail: client.why,
+                ..v1::FleetReport::default()
+            }),
+            identity: client.identity,
+            heard_at_ms: now.as_millis(),
+            since_ms: client.at_ms,
+            ..v1::FleetEntry::default()
+        }));
+    }
     let reports = state.fleet().reports(prefix);
     let prefixes: BTreeSet<&Bytes> = reports.map(|(key, _)| &key.prefix).collect();
     let prefixes = prefixes.into_iter().map(|prefix| v1::FleetPrefix {

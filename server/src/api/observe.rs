@@ -87,6 +87,7 @@ impl Observe {
     ) -> http::Response<Body> {
         let audit = &self.context.audit;
         audit.note_refusal(|| caller.who(), path, refusal);
+        self.context.note_if_refused(caller);
         count(method.name, refusal.code());
         let mut response = refusal.clone().into_http();
         generation::name(&self.context, response.headers_mut());

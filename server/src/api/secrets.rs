@@ -60,7 +60,7 @@ impl Secrets for SecretsService {
         }
         let key = convert::key(request.key.clone())?;
         let check = |state: &State, permit: &Permit| {
-            permit.write(key.as_bytes())?;
+            permit.create(key.as_bytes())?;
             permit.use_lease(state, request.lease)
         };
         self.context.permit(&caller, deadline, check).await?;

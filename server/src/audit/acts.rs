@@ -211,6 +211,34 @@ const ADMIN: &[Act] = &[
         |entry, it| entry.target(it.identity).request(it.request.as_ref())
     ),
     act!(
+        "holdfast.v1.Access/CertificateRevoke",
+        v1::CertificateRevokeRequest,
+        |entry, it| entry
+            .target(match it.id {
+                0 => format!("{}: all certificates", it.identity),
+                id => format!("{}: certificate {id:016x}", it.identity),
+            })
+            .request(it.request.as_ref())
+    ),
+    act!(
+        "holdfast.v1.Access/TokenCreate",
+        v1::TokenCreateRequest,
+        |entry, it| {
+            let token = it.token.unwrap_or_default();
+            let (uses, name, roles) = (token.uses, token.name, token.roles.join(", "));
+            entry.target(format!(
+                "a token for {uses} of {name} with the roles {roles}"
+            ))
+        }
+    ),
+    act!(
+        "holdfast.v1.Access/TokenRevoke",
+        v1::TokenRevokeRequest,
+        |entry, it| entry
+            .target(format!("token {:016x}", it.id))
+            .request(it.request.as_ref())
+    ),
+    act!(
         "etcdserverpb.KV/Compact",
         etcd::CompactionRequest,
         |entry, it| entry.target(format!("history before revision {}", it.revision))
@@ -258,6 +286,8 @@ mod tests {
 
     /// Recorded by their services, which know the details.
     const BY_THEIR_SERVICE: &[&str] = &[
+        "holdfast.v1.Access/Enroll",
+        "holdfast.v1.Access/IdentityRenew",
         "holdfast.v1.Backup/Restore",
         "holdfast.v1.Cluster/Join",
         "holdfast.v1.Kv/Approve",
@@ -290,6 +320,7 @@ mod tests {
         "holdfast.v1.Access/RoleList",
         "holdfast.v1.Access/GrantList",
         "holdfast.v1.Access/IdentityList",
+        "holdfast.v1.Access/TokenList",
         "holdfast.v1.Access/Can",
         "holdfast.v1.Fleet/",
         "holdfast.peer.v1.",

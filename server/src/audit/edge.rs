@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use holdfast_proto::limits;
 use http_body_util::{BodyExt as _, Full, Limited};
-use tonic::{Code, Status, body::Body};
+use tonic::{Code, Status, body::Body, metadata::MetadataValue};
 
 use super::{
     Audit, Entry,
@@ -85,13 +85,43 @@ impl Audit {
         if matches!(
             status.code(),
             Code::PermissionDenied | Code::Unauthenticated
-        ) {
+        ) && !status.metadata().contains_key(RECORDED)
+        {
             let entry = who().entry(path.trim_start_matches('/'));
             let why = status.metadata().get(WHY);
             let why = why.and_then(|why| why.to_str().ok());
             self.note_denied(entry.denied(why.unwrap_or(status.message())));
         }
     }
+}
+
+impl Audit {
+    /// Records that an act was refused, unless its outcome is unknown or it may be repeated. Returns the error.
+    pub(crate) fn note_failure(&self, entry: Entry, mut status: Status) -> Status {
+        if is_final(&status) {
+            self.note_denied(entry.denied(status.message()));
+            let metadata = status.metadata_mut();
+            metadata.insert(RECORDED, MetadataValue::from_static("true"));
+        }
+        status
+    }
+}
+
+/// Whether a request certainly had no effect, and is not repeated at another node.
+fn is_final(status: &Status) -> bool {
+    use Code as C;
+    matches!(
+        status.code(),
+        C::PermissionDenied
+            | C::Unauthenticated
+            | C::InvalidArgument
+            | C::FailedPrecondition
+            | C::NotFound
+            | C::AlreadyExists
+            | C::OutOfRange
+            | C::ResourceExhausted
+            | C::DataLoss
+    )
 }
 
 /// Returns the message of a unary request, which follows a flag and its length.
@@ -102,6 +132,8 @@ fn message_of(bytes: &Bytes) -> Option<Bytes> {
 
 /// Metadata with the reason, for APIs whose messages are fixed.
 pub(crate) const WHY: &str = "holdfast-why";
+/// Metadata of a refusal that its service has recorded.
+const RECORDED: &str = "holdfast-recorded";
 const MESSAGE_AT: usize = 5;
 /// Recorded as the rule for methods that need only a certificate.
 const CERTIFICATE: &str = "holds a certificate of the cluster";

@@ -110,6 +110,21 @@ impl Audit {
         }
     }
 
+    /// Records an act that has happened. Waits a moment for the disk, and then leaves the record in the queue.
+    pub(crate) async fn record_done(&self, entry: Entry) {
+        let (done, answer) = oneshot::channel();
+        let Some(jobs) = self.jobs.lock().clone() else {
+            return;
+        };
+        let queued = tokio::spawn(async move {
+            let sending = jobs.send(Job::Record { entry, done });
+            drop(tokio::time::timeout(TIMEOUT, sending).await);
+            drop(jobs);
+            drop(answer.await);
+        });
+        drop(tokio::time::timeout(SHORT_TIMEOUT, queued).await);
+    }
+
     /// Records a denied attempt without waiting. At a high rate only some are recorded, with the number
     /// of those left out.
     pub(crate) fn note_denied(&self, entry: Entry) {
@@ -205,6 +220,7 @@ impl Denied {
 const DENIED_PER_SECOND: u32 = 16;
 /// Records queued for the disk. Further callers wait.
 const QUEUE_LENGTH: usize = 1_024;
+const SHORT_TIMEOUT: Duration = Duration::from_millis(250);
 /// A disk that needs longer counts as failed.
 const TIMEOUT: Duration = Duration::from_secs(5);
 

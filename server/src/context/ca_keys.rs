@@ -1,8 +1,9 @@
 //! The keys of the cluster's CA that this node holds, and which clients a rotation of the CA concerns.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc};
 
 use arc_swap::ArcSwapOption;
+use holdfast_core::State;
 use parking_lot::Mutex;
 
 use crate::identity::CertificateAuthority;
@@ -12,8 +13,8 @@ pub(crate) struct CaKeys {
     current: ArcSwapOption<CertificateAuthority>,
     /// Only during a rotation.
     next: ArcSwapOption<Next>,
-    /// Clients seen with a certificate of the current CA since the rotation began.
-    clients_to_renew: Mutex<BTreeSet<String>>,
+    /// Clients seen with a certificate of the current CA since the rotation began, and its id.
+    clients_to_renew: Mutex<BTreeMap<String, u64>>,
 }
 
 struct Next {
@@ -75,10 +76,10 @@ impl CaKeys {
     }
 
     /// Remembers a client that has to renew its certificate before the rotation ends.
-    pub(crate) fn note_client_to_renew(&self, name: &str) {
+    pub(crate) fn note_client_to_renew(&self, name: &str, certificate: u64) {
         let mut clients = self.clients_to_renew.lock();
-        if clients.len() < MAX_CLIENTS_TO_RENEW && !clients.contains(name) {
-            clients.insert(name.to_owned());
+        if clients.len() < MAX_CLIENTS_TO_RENEW && clients.get(name) != Some(&certificate) {
+            clients.insert(name.to_owned(), certificate);
         }
     }
 
@@ -87,8 +88,19 @@ impl CaKeys {
         self.clients_to_renew.lock().remove(name);
     }
 
-    pub(crate) fn clients_to_renew(&self) -> Vec<String> {
-        self.clients_to_renew.lock().iter().cloned().collect()
+    /// A client that has renewed its certificate, or lost it, may never call this node again.
+    pub(crate) fn clients_to_renew(&self, state: &State) -> Vec<String> {
+        let cause = state.next_authority().and_then(|next| next.cause.as_ref());
+        let mut clients = self.clients_to_renew.lock();
+        clients.retain(|name, id| {
+            let known = state.access().identity(name);
+            let listed = known.and_then(|known| known.certificate(*id)).zip(cause);
+            let is_done = listed.is_some_and(|(listed, cause)| {
+                listed.revoked_at_ms != 0 || listed.issued_at_ms >= cause.at.as_millis()
+            });
+            !is_done && !state.access().is_revoked(name)
+        });
+        clients.keys().cloned().collect()
     }
 }
 

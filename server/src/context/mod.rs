@@ -16,6 +16,7 @@ pub(crate) mod leader;
 pub(crate) mod outage;
 pub(crate) mod peers;
 pub(crate) mod range_counts;
+pub(crate) mod refused;
 pub(crate) mod renewals;
 pub(crate) mod reverts;
 pub(crate) mod session;
@@ -67,6 +68,7 @@ pub(crate) struct NodeContext {
     pub(crate) instance: Instance,
     pub(crate) generation: generation::Generation,
     pub(crate) clones: RefusedClones,
+    pub(crate) refused: refused::RefusedClients,
     pub(crate) failures: Failures,
     pub(crate) ledgers: UnrecordedLedgers,
     pub(crate) session: Session,
@@ -115,6 +117,7 @@ impl NodeContext {
             // A recovery may continue from an earlier index than clients have seen.
             members_version: self.generation.revision()
                 + self.members_version.load(Ordering::Relaxed),
+            next_authority: self.trust.next_for_clients(),
             ..v1::Header::default()
         })
     }

@@ -79,8 +79,7 @@ impl AuthLayer {
         }
         let context = &self.inner.api.context;
         let is_removed = |key: &[u8]| context.is_removed(key);
-        let admitted =
-            authentication::admit_identity(caller.identity(), &context.cluster, is_removed);
+        let admitted = authentication::admit_identity(caller, &context.cluster, is_removed);
         if let Err(refusal) = admitted {
             return Some(refusal);
         }
@@ -113,6 +112,7 @@ impl AuthLayer {
         refusal: Status,
     ) -> http::Response<Body> {
         self.audit().note_refusal(|| caller.who(), path, &refusal);
+        self.inner.api.context.note_if_refused(caller);
         count_refused(method, refusal.code());
         refusal.into_http()
     }

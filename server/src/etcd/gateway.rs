@@ -167,7 +167,7 @@ where
                     "requests of web pages are refused; send no Origin header",
                 ));
             }
-            authentication::admit_identity(caller.identity(), &context.cluster, |key: &[u8]| {
+            authentication::admit_identity(&caller, &context.cluster, |key: &[u8]| {
                 context.is_removed(key)
             })?;
             ca_rotation::refusal(context, path, &caller).map_or(Ok(()), Err)?;

@@ -98,7 +98,7 @@ fn is_from_here(address: SocketAddr) -> bool {
 impl Connection {
     fn of_peer(stream: PeerStream) -> Self {
         Self {
-            caller: Caller::of_peer(stream.connect_info()),
+            caller: Caller::of_stream(&stream),
             filter: AuthorityFilter::default(),
             stream: Inner::Tls(Box::new(stream)),
         }

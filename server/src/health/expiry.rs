@@ -10,6 +10,7 @@ use holdfast_model::{
     finding::Severity,
 };
 use holdfast_pki::CertificateChain;
+use holdfast_proto::v1;
 use rustls_pki_types::CertificateDer;
 
 use crate::{
@@ -125,7 +126,7 @@ pub(crate) fn counts(context: &NodeContext, days: [u32; 3]) -> [usize; 3] {
 /// What somebody has to renew, the most urgent first. `ca` is the certificate of the cluster CA.
 fn expiring(state: &State, ca: &CertificateDer<'static>, now: SystemTime) -> Vec<Expiring> {
     let now_ms = since_1970(now);
-    let mut expiring = identities(state);
+    let mut expiring = identities(state, now_ms);
     expiring.extend(cluster_ca(ca));
     let services = stored::names(state).into_iter();
     expiring.extend(services.filter_map(|name| service(state, &name, now)));
@@ -145,17 +146,32 @@ fn cluster_ca(certificate: &CertificateDer<'static>) -> Option<Expiring> {
     })
 }
 
-/// Certificates of operators and services that connect to the cluster.
-fn identities(state: &State) -> Vec<Expiring> {
+/// Certificates of operators and services that connect to the cluster. A temporary one is meant to end, and one that
+/// renews itself counts only when that is overdue.
+fn identities(state: &State, now_ms: u64) -> Vec<Expiring> {
     let identities = state.access().identities();
-    let valid = identities.filter(|(_, known)| known.revoked.is_none());
+    let valid = identities.filter(|(_, known)| known.newest_revoked().is_none());
     let valid = valid.filter_map(|(identity, known)| {
-        let name = identity.trim_start_matches("client/");
-        Some(Expiring {
-            at: known.expires?.as_millis(),
+        let notice = match known
+            .certificates
+            .last()
+            .map(|one| (one.renewal(), one.validity_ms))
+        {
+            Some((v1::Renewal::Temporary, _)) => return None,
+            Some((v1::Renewal::Allowed, validity_ms)) => {
+                NOTICE.min(Duration::from_millis(validity_ms / 6))
+            }
+            _ => NOTICE,
+        };
+        let at = known.expires?.as_millis();
+        (at < now_ms + millis(notice)).then(|| Expiring {
+            at,
             what: identity.to_string(),
-            command: format!("kvctl identity issue {name}"),
-            notice: NOTICE,
+            command: format!(
+                "kvctl identity issue {}",
+                identity.trim_start_matches("client/")
+            ),
+            notice,
             visibility: Visibility::Administrators,
         })
     });

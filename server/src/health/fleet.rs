@@ -10,14 +10,22 @@ use holdfast_model::{
 };
 use holdfast_proto::{KeyRange, Timestamp, v1};
 
-use super::MINUTE_MS;
+use super::{MINUTE_MS, refused::Refused};
 use crate::context::findings::{Finding, Visibility};
 
-pub(super) fn findings(state: &State, now: Timestamp, has_quorum: bool) -> Vec<Finding> {
+pub(super) fn findings(
+    state: &State,
+    refused: Vec<v1::RefusedClient>,
+    now: Timestamp,
+    has_quorum: bool,
+) -> Vec<Finding> {
+    let refused = Refused::new(state, refused, now);
     let mut due = BTreeMap::new();
-    let mut groups: BTreeMap<(&Bytes, &str), Vec<String>> = BTreeMap::new();
+    let mut groups: BTreeMap<(Bytes, &str), Vec<String>> = BTreeMap::new();
     for (key, stored) in state.fleet().reports(b"") {
-        let problems = if !stored.is_stale(now) {
+        let problems = if let Some(why) = refused.since_report(&key.identity, stored) {
+            vec![(REFUSED, why)]
+        } else if !stored.is_stale(now) {
             let due = due
                 .entry(&key.prefix)
                 .or_insert_with(|| due_revision(state, &key.prefix, now));
@@ -30,13 +38,20 @@ pub(super) fn findings(state: &State, now: Timestamp, has_quorum: bool) -> Vec<F
             continue;
         };
         for (id, problem) in problems {
-            let instances = groups.entry((&key.prefix, id)).or_default();
+            let instances = groups.entry((key.prefix.clone(), id)).or_default();
             instances.push(format!("{} ({}) {problem}", key.instance, key.identity));
         }
     }
+    for client in refused.without_report() {
+        let instances = groups.entry((Bytes::new(), REFUSED)).or_default();
+        instances.push(format!(
+            "{} ({}) {}",
+            client.host, client.identity, client.why
+        ));
+    }
     let groups = groups.into_iter();
     groups
-        .map(|((prefix, id), instances)| finding(id, prefix, &instances))
+        .map(|((prefix, id), instances)| finding(id, &prefix, &instances))
         .collect()
 }
 
@@ -138,12 +153,16 @@ fn finding(id: &'static str, prefix: &Bytes, instances: &[String]) -> Finding {
     };
     let solution = match id {
         SILENT => format!("kvctl fleet forget{argument} --stale # if they are gone for good"),
+        REFUSED => format!(
+            "kvctl fleet{argument} # then enrol or issue them again, or forget those that are gone for good"
+        ),
         _ => format!("kvctl fleet{argument}"),
     };
     Finding::new(id, Warning, subject, description, solution)
         .visible_to(Visibility::Prefix(prefix.clone()))
 }
 
+const REFUSED: &str = "client-refused";
 const SILENT: &str = "client-silent";
 const MAX_DELAY_MS: u64 = 3 * MINUTE_MS;
 const MAX_NAMED: usize = 3;

@@ -10,6 +10,7 @@ pub(crate) mod expiry;
 mod fleet;
 mod nodes;
 mod processes;
+pub(crate) mod refused;
 pub(crate) mod replication;
 pub(crate) mod status;
 
@@ -50,7 +51,14 @@ pub(crate) async fn check(
         );
         findings.extend(fleet::reverted(&status));
         findings.extend(expiry::findings(&context, &state));
-        findings.extend(fleet::findings(&state, now, *context.quorum.borrow()));
+        context.refused.observe(&status);
+        let refused = context.refused.all(&state, now.as_millis());
+        findings.extend(fleet::findings(
+            &state,
+            refused,
+            now,
+            *context.quorum.borrow(),
+        ));
         findings.extend(processes::findings(&status));
         findings.extend(capacity::findings(&state));
         findings.extend(changes::findings(&context, &state, now));

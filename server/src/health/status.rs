@@ -272,7 +272,7 @@ fn own_row(
         keyring_problem: context.keys.problem(),
         backup_at_ms: context.backups.newest_at_ms(),
         backup_problem: context.backups.problem(),
-        clients_to_renew: context.ca.clients_to_renew(),
+        clients_to_renew: context.read(|state| context.ca.clients_to_renew(state)),
         commands_version: COMMANDS_VERSION,
         report: Some(own_report(context)),
     }
@@ -320,6 +320,10 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         lost_revision: context.read(|state| context.reverts.lost_revision(state)),
         lacks_authority: context.ca.newest().is_none(),
         recovered_elsewhere: context.generation.rival().unwrap_or_default(),
+        refused_clients: {
+            let now_ms = replica.now_ms();
+            context.read(|state| context.refused.own(state, now_ms))
+        },
         exposes_context: dir.exposes_context(),
         reads: context.traffic.reads(),
         writes: context.traffic.writes(),

@@ -5,12 +5,13 @@
 //! A node trusts certificates of the cluster CA and the keys of members: see [`trust`].
 //!
 //! Invariants: (1) Clients without a certificate can connect, because a new node has none. [`Peer`] says so, and only
-//! `Join`, health and reflection accept them. (2) An invalid certificate fails the handshake. (3) A dialled peer must
-//! be the expected node by the identity in its certificate, whatever its address. (4) During a rotation of the CA a
+//! `Join`, `Enroll`, health and reflection accept them. (2) An invalid certificate fails the handshake; a client's
+//! expired one counts as none. (3) A dialled peer must be the expected node by the identity in its certificate, whatever its address. (4) During a rotation of the CA a
 //! node has a certificate of each CA. It presents the new one to clients that name the new CA and the old one to all
 //! others, so that both can verify it.
 
 mod addresses;
+mod client;
 pub mod dial;
 pub mod listen;
 mod own;
@@ -30,7 +31,7 @@ use rustls::{ClientConfig, ServerConfig, crypto::CryptoProvider, sign::Certified
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-pub(crate) use self::listen::incoming_with;
+pub(crate) use self::{client::ClientCertificate, listen::incoming_with};
 pub use addresses::PeerAddresses;
 pub use dial::PeerDialer;
 pub use listen::{PeerStream, incoming};

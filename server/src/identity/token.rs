@@ -1,14 +1,12 @@
 //! Join tokens: what a new node needs to find a cluster, to trust it, and to join once.
 //!
-//! `hf1-` followed by the unpadded URL-safe base64 of: the length of the cluster id (1 byte), the id, the secret
-//! (16 bytes), the pin of the cluster CA (32 bytes), the endpoints joined by commas, and the CRC-32 (big-endian) of
-//! everything before it. The checksum tells a truncated token from an invalid one.
+//! [`holdfast_model::token`] describes their text.
 //!
 //! The cluster stores the role, the expiry and whether a token was used, under its [digest](JoinToken::digest).
 
 use std::{fmt, str::FromStr};
 
-use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use holdfast_model::token::{JOIN as PREFIX, TokenText};
 use zeroize::{Zeroize, Zeroizing};
 
 use super::CaPin;
@@ -82,18 +80,13 @@ impl JoinToken {
 
     /// The token as text. Show it only to the operator who created it.
     pub fn reveal(&self) -> Zeroizing<String> {
-        let mut bytes = Zeroizing::new(Vec::with_capacity(128));
-        bytes.push(u8::try_from(self.cluster_id.len()).expect("a cluster id is 32 digits"));
-        bytes.extend_from_slice(self.cluster_id.as_bytes());
-        bytes.extend_from_slice(&self.secret);
-        bytes.extend_from_slice(self.ca_pin.as_bytes());
-        bytes.extend_from_slice(self.endpoints.join(",").as_bytes());
-        let checksum = crc32fast::hash(&bytes);
-        bytes.extend_from_slice(&checksum.to_be_bytes());
-        Zeroizing::new(format!(
-            "{PREFIX}{}",
-            URL_SAFE_NO_PAD.encode(bytes.as_slice())
-        ))
+        let text = TokenText {
+            cluster: self.cluster_id.clone(),
+            secret: Zeroizing::new(self.secret),
+            pins: [*self.ca_pin.as_bytes()],
+            fields: self.endpoints.clone(),
+        };
+        text.encode(PREFIX)
     }
 }
 
@@ -105,38 +98,14 @@ impl FromStr for JoinToken {
             .trim()
             .strip_prefix(PREFIX)
             .ok_or(TokenError::Foreign)?;
-        let bytes = Zeroizing::new(
-            URL_SAFE_NO_PAD
-                .decode(body)
-                .map_err(|_| TokenError::Damaged)?,
-        );
-        let (content, checksum) = bytes.split_last_chunk::<4>().ok_or(TokenError::Damaged)?;
-        if crc32fast::hash(content).to_be_bytes() != *checksum {
-            return Err(TokenError::Damaged);
-        }
-        parse_content(content).ok_or(TokenError::Damaged)
+        let text = TokenText::<1>::decode(body).ok_or(TokenError::Damaged)?;
+        Ok(Self {
+            cluster_id: text.cluster,
+            secret: *text.secret,
+            ca_pin: CaPin::from_bytes(text.pins[0]),
+            endpoints: text.fields,
+        })
     }
-}
-
-fn parse_content(content: &[u8]) -> Option<JoinToken> {
-    let (&length, rest) = content.split_first()?;
-    let (cluster_id, rest) = rest.split_at_checked(usize::from(length))?;
-    let (secret, rest) = rest.split_first_chunk::<SECRET_BYTES>()?;
-    let (pin, rest) = rest.split_first_chunk::<32>()?;
-    let endpoints: Vec<String> = std::str::from_utf8(rest)
-        .ok()?
-        .split(',')
-        .map(str::to_owned)
-        .collect();
-    if cluster_id.is_empty() || endpoints.iter().any(String::is_empty) {
-        return None;
-    }
-    Some(JoinToken {
-        cluster_id: std::str::from_utf8(cluster_id).ok()?.to_owned(),
-        secret: *secret,
-        ca_pin: CaPin::from_bytes(*pin),
-        endpoints,
-    })
 }
 
 impl fmt::Debug for JoinToken {
@@ -153,7 +122,6 @@ impl Drop for JoinToken {
     }
 }
 
-const PREFIX: &str = "hf1-";
 const SECRET_BYTES: usize = 16;
 
 #[cfg(test)]

@@ -69,7 +69,7 @@ impl Connected for Connection {
 
     fn connect_info(&self) -> Caller {
         match self {
-            Self::Network(stream) => Caller::of_peer(stream.connect_info()),
+            Self::Network(stream) => Caller::of_stream(stream),
             Self::Local(local) => local.caller.clone(),
         }
     }

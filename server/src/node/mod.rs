@@ -184,6 +184,7 @@ impl Node {
             instance,
             generation,
             clones: RefusedClones::default(),
+            refused: Default::default(),
             failures: Failures::default(),
             ledgers: UnrecordedLedgers::default(),
             session: Session::new(),

@@ -1,4 +1,4 @@
-//! Access policy: roles, grants and revoked identities.
+//! Access policy: roles, grants, identities with their certificates, and enrolment tokens.
 //!
 //! Access is denied by default, and deny overrides allow. Admin capabilities imply neither `read` nor
 //! `reveal`; `read` implies `list`. Until the first change of a grant or the first revocation, the grants
@@ -11,6 +11,8 @@
 //! 3. A revoked identity stays revoked. The one exception is the first administrator of a restored
 //!    cluster, which has a new CA.
 
+mod enrolment;
+mod identity;
 mod rights;
 mod role;
 mod row;
@@ -18,16 +20,20 @@ mod row;
 use std::sync::Arc;
 
 pub use holdfast_proto::access::{Capabilities, Capability, Rule};
-use holdfast_proto::{Timestamp, access::RuleError, limits};
+use holdfast_proto::{Timestamp, access::RuleError, limits, v1};
 use imbl::OrdMap;
 
 pub use self::{
+    enrolment::check_name_pattern,
+    identity::{IdentityChange, IdentityInfo, Origin, ShownCertificate},
     rights::{APPROVALS, Decision, EMERGENCY, GrantedRule, Rights, Target},
     role::{ADMIN, BUILT_IN, OPERATOR, READER, REVEALER, Role, built_in, is_built_in},
 };
 use crate::{
     hash::RollingHash,
+    limits::Limits,
     reply::{Reason, Refusal},
+    token::TokenDigest,
 };
 
 /// Why a role, rule or identity is invalid.
@@ -57,22 +63,16 @@ pub enum PolicyError {
         limits::GRANT_ROLES
     )]
     TooManyRoles,
+    /// The pattern of a token's names is invalid.
+    #[error(
+        "a pattern of names has 1 to 63 characters of a-z, A-Z, 0-9, '.', '_', '-' and '*', as in pc-*"
+    )]
+    NamePattern,
 }
 
 /// Identifies a state of the policy: equal versions have equal roles, grants and identities.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PolicyVersion(RollingHash);
-
-/// Certificate and revocation state of an identity.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct IdentityInfo {
-    /// When the newest certificate was issued. `None`: not by the cluster's service.
-    pub issued: Option<Timestamp>,
-    /// When the newest certificate expires.
-    pub expires: Option<Timestamp>,
-    /// When the identity was revoked.
-    pub revoked: Option<Timestamp>,
-}
 
 /// Roles to grant to an identity and roles to withdraw from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,6 +91,7 @@ pub struct Access {
     roles: OrdMap<Arc<str>, Arc<Role>>,
     grants: OrdMap<Arc<str>, Arc<[Arc<str>]>>,
     identities: OrdMap<Arc<str>, IdentityInfo>,
+    tokens: OrdMap<TokenDigest, v1::EnrolmentToken>,
     pub(crate) hash: RollingHash,
 }
 
@@ -102,7 +103,7 @@ impl Access {
         }
         let roles = self.roles_of(identity);
         let roles: Vec<Role> = roles.iter().filter_map(|name| self.role(name)).collect();
-        Rights::of(&roles)
+        Rights::of(short_name(identity), &roles)
     }
 
     /// The names of the roles granted to an identity.
@@ -153,16 +154,33 @@ impl Access {
             .collect()
     }
 
-    /// Identities that can change the policy and can have a certificate.
-    pub fn administrators(&self) -> Vec<Arc<str>> {
-        let identities = self.grants().into_iter().map(|(identity, _)| identity);
-        let may = |identity: &Arc<str>| {
+    /// Identities that can change the policy and can have a certificate. One whose revoked certificate has not expired
+    /// is left out: clients know only the names when they check a signature.
+    pub fn administrators(&self, now: Timestamp) -> Vec<Arc<str>> {
+        let is_trusted = |identity: &Arc<str>| {
+            let known = self.identities.get(identity);
+            !is_local(identity) && known.is_none_or(|known| !known.has_revoked_certificate(now))
+        };
+        self.policy_administrators().filter(is_trusted).collect()
+    }
+
+    /// Computes the rights only of the few identities whose roles mention the policy.
+    fn policy_administrators(&self) -> impl Iterator<Item = Arc<str>> {
+        let mentions = |rule: &Rule| rule.capabilities().contains(Capability::AdminPolicy);
+        let roles = self
+            .roles()
+            .filter(|role| role.rules().iter().any(mentions));
+        let roles: Vec<Arc<str>> = roles.map(|role| role.name().clone()).collect();
+        let granted = self
+            .grants
+            .iter()
+            .filter(move |(_, granted)| granted.iter().any(|role| roles.contains(role)))
+            .map(|(identity, _)| identity.clone());
+        let by_default = self.has_default_grants().then(|| FIRST_ADMIN.into());
+        granted.chain(by_default).filter(|identity| {
             let rights = self.rights(identity);
             rights.allow(Capability::AdminPolicy, Target::Cluster)
-        };
-        identities
-            .filter(|identity| !is_local(identity) && may(identity))
-            .collect()
+        })
     }
 
     /// Whether grants are as a cluster begins with them.
@@ -200,6 +218,13 @@ impl Access {
             );
             return Err(Refusal::new(Reason::Invalid, message));
         }
+        if let Some(token) = self.token_with_role(name, now) {
+            let message = format!(
+                "a token grants {name}; nothing was changed; revoke it first with `kvctl identity token revoke \
+                 {token:016x}`"
+            );
+            return Err(Refusal::new(Reason::Invalid, message));
+        }
         self.change(now, |access| access.drop_role(name))
     }
 
@@ -208,6 +233,7 @@ impl Access {
         &mut self,
         grant: GrantChange,
         now: Timestamp,
+        capacity: &Limits,
     ) -> Result<(), Refusal> {
         let GrantChange {
             identity,
@@ -233,51 +259,12 @@ impl Access {
             return Err(too_many("roles of this identity", limits::GRANT_ROLES));
         }
         let new = !roles.is_empty() && !self.grants.contains_key(&identity);
-        if new && self.grants.len() >= limits::GRANTS {
-            return Err(too_many("identities with roles", limits::GRANTS));
+        if new && self.grants.len() >= capacity.grants {
+            return Err(too_many("identities with roles", capacity.grants));
         }
         self.change(now, |access| {
             access.store_default_grants();
             access.insert_grant(identity, roles.into());
-        })
-    }
-
-    /// Records that a certificate was issued.
-    pub(crate) fn issue(
-        &mut self,
-        identity: &str,
-        expires: Timestamp,
-        now: Timestamp,
-    ) -> Result<(), Refusal> {
-        if self.is_revoked(identity) {
-            let message = format!("{identity} was revoked, and stays so; issue another name");
-            return Err(Refusal::new(Reason::Invalid, message));
-        }
-        if is_local(identity) {
-            let message = format!(
-                "{identity} is who calls from within a node, and has no certificate; nothing was \
-                 issued; choose another name"
-            );
-            return Err(Refusal::new(Reason::Invalid, message));
-        }
-        self.check_capacity(identity)?;
-        let known = IdentityInfo {
-            issued: Some(now),
-            expires: Some(expires),
-            revoked: None,
-        };
-        self.change(now, |access| access.insert_identity(identity.into(), known))
-    }
-
-    /// Revokes an identity and withdraws its roles.
-    pub(crate) fn revoke(&mut self, identity: &str, now: Timestamp) -> Result<(), Refusal> {
-        self.check_capacity(identity)?;
-        self.change(now, |access| {
-            access.store_default_grants();
-            access.insert_grant(identity.into(), Arc::default());
-            let mut known = access.identities.get(identity).copied().unwrap_or_default();
-            known.revoked.get_or_insert(now);
-            access.insert_identity(identity.into(), known);
         })
     }
 
@@ -312,29 +299,8 @@ impl Access {
     }
 
     fn has_admin(&self, now: Timestamp) -> bool {
-        let may = |identity: &str| {
-            self.can_authenticate(identity, now)
-                && self
-                    .rights(identity)
-                    .allow(Capability::AdminPolicy, Target::Cluster)
-        };
-        may(FIRST_ADMIN) || self.grants.keys().any(|identity| may(identity))
-    }
-
-    /// Whether the identity can hold a valid certificate. The first administrator's certificate is issued
-    /// when the cluster is created and has no row here.
-    fn can_authenticate(&self, identity: &str, now: Timestamp) -> bool {
-        let known = self.identities.get(identity).copied().unwrap_or_default();
-        let holds = identity == FIRST_ADMIN || known.expires.is_some_and(|end| end > now);
-        holds && known.revoked.is_none()
-    }
-
-    fn check_capacity(&self, identity: &str) -> Result<(), Refusal> {
-        let new = !self.identities.contains_key(identity);
-        if new && self.identities.len() >= limits::IDENTITIES {
-            return Err(too_many("identities", limits::IDENTITIES));
-        }
-        Ok(())
+        let mut administrators = self.policy_administrators();
+        administrators.any(|identity| self.can_authenticate(&identity, now))
     }
 
     /// Stores the default grants as rows, so that a change can start from them.

@@ -81,6 +81,7 @@ pub fn apply(state: &mut State, context: Context, command: Command) -> Outcome {
         effects.discard_transient();
         state.sessions.remove_idle(state.clock.steady_ms);
         state.tokens.remove_expired(state.clock.now);
+        state.access.remove_old_tokens(state.clock.now);
         state.fleet.remove_old(state.clock.now);
     }
     Outcome {
@@ -143,7 +144,7 @@ fn perform(
         Some(guard) => guard.check(state)?,
         None => Spared::default(),
     };
-    let now = state.clock.now;
+    let (now, limits) = (state.clock.now, state.limits.at_version(state.version));
     let stamp = Stamp {
         revision: Revision::after(Revision::new(state.revision)),
         author: state.authors.intern(command.author),
@@ -264,6 +265,9 @@ fn perform(
         }
         Body::AuthorityRetire(generation) => {
             state.retire_authority(generation)?;
+            if let Some(before) = state.retired_before() {
+                state.access.revoke_tokens(before, now);
+            }
             Ok(ReplyBody::Done)
         }
         Body::ClusterInit(init) => {
@@ -279,15 +283,19 @@ fn perform(
             Ok(ReplyBody::Done)
         }
         Body::GrantChange(grant) => {
-            state.access.change_grant(grant, now)?;
+            state.access.change_grant(grant, now, &limits)?;
             Ok(ReplyBody::Done)
         }
         Body::IdentityIssued { identity, expires } => {
-            state.access.issue(&identity, expires, now)?;
+            state.access.issue(&identity, expires, now, &limits)?;
             Ok(ReplyBody::Done)
         }
         Body::IdentityRevoke(identity) => {
-            state.access.revoke(&identity, now)?;
+            state.access.revoke(&identity, now, &limits)?;
+            Ok(ReplyBody::Done)
+        }
+        Body::IdentityChange(change) => {
+            state.access.perform(*change, now, &limits)?;
             Ok(ReplyBody::Done)
         }
         Body::AuditAnchor {
@@ -300,7 +308,7 @@ fn perform(
             Ok(ReplyBody::Done)
         }
         Body::FleetReports(reports) => {
-            let refused = state.fleet.store(reports, now, &state.limits);
+            let refused = state.fleet.store(reports, now, &limits);
             Ok(ReplyBody::FleetTaken { refused })
         }
         Body::FleetForget(keys) => Ok(ReplyBody::Delete(DeleteResult {

@@ -101,6 +101,14 @@ pub(crate) struct Authorities {
 }
 
 impl State {
+    /// Certificates and tokens from before this time are of a retired CA.
+    pub fn retired_before(&self) -> Option<Timestamp> {
+        let retired = self.authorities().rfind(|one| one.retired.is_some())?;
+        let mut later = self.authorities();
+        let next = later.find(|one| one.generation > retired.generation)?;
+        Some(next.cause.as_ref()?.at)
+    }
+
     /// All CAs by generation. Empty: the CA was never rotated.
     pub fn authorities(&self) -> impl DoubleEndedIterator<Item = &Arc<Authority>> {
         self.authorities.all.values()

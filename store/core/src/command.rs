@@ -14,7 +14,7 @@ use holdfast_proto::{
 use prost::Message as _;
 
 use crate::{
-    access::{GrantChange, PolicyError, Role as AccessRole},
+    access::{GrantChange, IdentityChange, PolicyError, Role as AccessRole},
     audit::AnchorHash,
     authority::{AuthorityBegin, AuthorityTaken, AuthorityWanted},
     entry::VersionId,
@@ -150,6 +150,8 @@ pub enum Body {
     },
     /// Revokes an identity permanently.
     IdentityRevoke(Arc<str>),
+    /// Changes certificates of clients, or enrolment tokens.
+    IdentityChange(Box<IdentityChange>),
     /// Anchors the audit log of a member.
     AuditAnchor {
         /// The member.

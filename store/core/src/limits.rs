@@ -29,6 +29,26 @@ pub struct Limits {
     pub fleet_reports_per_identity: u64,
     /// Size of all fleet reports, in bytes.
     pub fleet_bytes: u64,
+    /// Number of identities with roles.
+    pub grants: usize,
+    /// Number of known identities.
+    pub identities: usize,
+}
+
+impl Limits {
+    /// The limits at a cluster version: members before version 2 have lower ones.
+    pub(crate) fn at_version(self, version: u32) -> Self {
+        match version {
+            0 | 1 => Self {
+                fleet_reports: self.fleet_reports.min(10_000),
+                fleet_bytes: self.fleet_bytes.min(8 * 1024 * 1024),
+                grants: self.grants.min(4_096),
+                identities: self.identities.min(16_384),
+                ..self
+            },
+            _ => self,
+        }
+    }
 }
 
 impl Default for Limits {
@@ -46,6 +66,8 @@ impl Default for Limits {
             fleet_reports: limits::FLEET_REPORTS as u64,
             fleet_reports_per_identity: limits::FLEET_REPORTS_OF_ONE as u64,
             fleet_bytes: limits::FLEET_BYTES,
+            grants: limits::GRANTS,
+            identities: limits::IDENTITIES,
         }
     }
 }

@@ -93,6 +93,9 @@ impl State {
             removal: None,
         });
         self.tokens = Tokens::default();
+        // Their uses may be among the lost changes.
+        self.access
+            .revoke_tokens(Timestamp::from_millis(u64::MAX), self.clock.now);
     }
 }
 

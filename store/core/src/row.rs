@@ -30,6 +30,7 @@ use crate::{
     wire::{
         field::{anchor_to_wire, parse_anchor, parse_grant, parse_identity},
         fleet::parse_entry,
+        identity::parse_token,
     },
 };
 
@@ -143,6 +144,7 @@ impl State {
             .chain(self.access.role_rows().map(Row::Role))
             .chain(self.access.grant_rows().map(Row::Grant))
             .chain(self.access.identity_rows().map(Row::Identity))
+            .chain(self.access.token_rows().map(Row::EnrolmentToken))
             .chain(self.fleet.rows().map(Row::Fleet))
             .map(row)
     }
@@ -275,6 +277,10 @@ impl State {
                 let known = IdentityInfo::from_wire(&row);
                 self.access
                     .insert_identity(parse_identity(row.identity)?, known);
+            }
+            Row::EnrolmentToken(row) => {
+                let (digest, token) = parse_token(row)?;
+                self.access.insert_token(digest, token);
             }
             Row::Fleet(row) => {
                 let (identity, reported) = parse_entry(row)?;

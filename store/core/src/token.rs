@@ -135,6 +135,11 @@ impl TokenDigest {
         Self(bytes)
     }
 
+    /// Names the token without giving access.
+    pub fn id(&self) -> u64 {
+        u64::from_be_bytes(std::array::from_fn(|place| self.0[place]))
+    }
+
     /// The bytes of the digest.
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0

@@ -13,7 +13,7 @@ use crate::{
 /// | version | adds |
 /// |---|---|
 /// | 1 | [`Body::AuthorityWanted`](crate::Body::AuthorityWanted) without a member |
-/// | 2 | the stored version, [guards](crate::Guard), compaction only for etcd clients, rollouts of proposals, options of certificates, standbys, recoveries |
+/// | 2 | the stored version, [guards](crate::Guard), compaction only for etcd clients, rollouts of proposals, options of certificates, standbys, recoveries, enrolment, certificates of identities, `create` and `{identity}` in rules, higher limits for identities and reports |
 pub const COMMANDS_VERSION: u32 = 2;
 
 impl State {

@@ -3,5 +3,6 @@
 pub(crate) mod command;
 pub(crate) mod field;
 pub(crate) mod fleet;
+pub(crate) mod identity;
 mod operation;
 mod reply;

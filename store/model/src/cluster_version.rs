@@ -12,3 +12,5 @@ pub const APPROVED_ROLLOUTS: u32 = 2;
 pub const CERTIFICATE_OPTIONS: u32 = 2;
 /// Members with the role of a standby.
 pub const STANDBYS: u32 = 2;
+/// Enrolment, renewal and revocation of single certificates, and `create` and `{identity}` in rules.
+pub const MACHINES: u32 = 2;

@@ -78,6 +78,7 @@ pub const IDS: &[&str] = &[
     "certificate-not-served",
     "service-ca-changing",
     "cluster-reverted",
+    "client-refused",
     "client-silent",
     "client-stale",
     "client-rejected",

@@ -27,8 +27,10 @@ pub mod finding;
 pub mod layer;
 pub mod proposal;
 pub mod record;
+pub mod renewal;
 pub mod rollout;
 pub mod schema;
+pub mod token;
 pub mod transaction;
 
 mod format;

@@ -16,6 +16,7 @@ use crate::{
 
 pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
     let settings = Settings::load(&check.config)?;
+    crate::enroll::pending(&settings)?;
     let mut problems: Vec<String> = settings.sets.iter().flat_map(check_set).collect();
     problems.extend(settings.socket.iter().flat_map(check_socket));
     if check.online && problems.is_empty() {

@@ -17,6 +17,9 @@ use crate::{
 pub(crate) async fn run(render: &Render) -> Result<ExitCode, CommandError> {
     let mut settings = Settings::load(&render.config)?;
     let sets = select_sets(&mut settings, &render.sets)?;
+    if !render.dry_run {
+        crate::enroll::if_pending(&settings, !render.once).await?;
+    }
     let mut agent = Agent::new(&settings, render.dry_run)?;
     if render.dry_run || render.once {
         // A single run must use the cluster's current values, or fail.

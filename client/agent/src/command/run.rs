@@ -9,6 +9,7 @@ use crate::{
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
     let mut settings = Settings::load(&run.config)?;
+    crate::enroll::if_pending(&settings, true).await?;
     let agent = Agent::new(&settings, false)?;
     let sets = std::mem::take(&mut settings.sets);
     let sets: Vec<_> = sets.into_iter().map(Arc::new).collect();

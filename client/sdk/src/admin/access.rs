@@ -9,7 +9,7 @@ use holdfast_proto::{
     v1,
 };
 
-use crate::{Client, ReadError, WriteError};
+use crate::{Client, ReadError, WriteError, identity::Renewal};
 
 /// Reads and changes the access policy. Created by [`Client::access`].
 ///
@@ -31,7 +31,7 @@ use crate::{Client, ReadError, WriteError};
 /// ```
 #[derive(Clone, Debug)]
 pub struct AccessClient {
-    client: Client,
+    pub(crate) client: Client,
 }
 
 /// A named set of rules.
@@ -218,33 +218,16 @@ impl AccessClient {
     }
 
     /// Issues a certificate for `client/NAME` and the public key of a certificate request (PKCS
-    /// #10, DER). All other fields of the request are ignored. `validity: None`: one year.
+    /// #10, DER). All other fields of the request are ignored. `validity: None`: one year. A shorter one is
+    /// [not renewed](Renewal::ByValidity).
     pub async fn issue(
         &self,
         name: impl Into<String>,
         certificate_request: impl Into<Bytes>,
         validity: Option<Duration>,
     ) -> Result<IssuedCertificate, WriteError> {
-        let write = self.client.begin_write();
-        let request = v1::IdentityIssueRequest {
-            request: Some(write.id().into()),
-            name: name.into(),
-            certificate_request: certificate_request.into(),
-            validity_ms: validity.map_or(0, |validity| validity.as_millis() as u64),
-        };
-        let response = self
-            .client
-            .call(self.client.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.access().identity_issue(request).await }
-            })
-            .await?
-            .message;
-        Ok(IssuedCertificate {
-            certificate: response.certificate,
-            authority: response.authority,
-            expires_at: Timestamp::from_millis(response.expires_at_ms),
-        })
+        self.issue_with(name, certificate_request, validity, Renewal::ByValidity)
+            .await
     }
 
     /// Permanently revokes an identity (`client/NAME`): its certificates are rejected, its roles
@@ -269,7 +252,7 @@ impl AccessClient {
         let response = self
             .client
             .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(v1::IdentityListRequest {});
+                let request = attempt.request(v1::IdentityListRequest::default());
                 async move { attempt.access().identity_list(request).await }
             })
             .await?;
@@ -293,19 +276,7 @@ impl AccessClient {
         capability: Capability,
         range: Option<KeyRange>,
     ) -> Result<AccessDecision, ReadError> {
-        let request = v1::CanRequest {
-            identity: identity.into(),
-            capability: capability.to_wire().into(),
-            range: range.map(Into::into),
-        };
-        let response = self
-            .client
-            .call(self.client.read_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.access().can(request).await }
-            })
-            .await?
-            .message;
+        let response = self.ask(identity.into(), capability, range).await?;
         let by = (!response.role.is_empty()).then_some(DecidingRule {
             role: response.role,
             place: response.rule,
@@ -318,6 +289,49 @@ impl AccessClient {
             reason_required: response.reason_required,
             revoked: response.revoked,
         })
+    }
+
+    /// The parts of a range in which this client has a capability, in order. Each can be requested as a whole.
+    pub async fn allowed(
+        &self,
+        capability: Capability,
+        range: impl Into<KeyRange>,
+    ) -> Result<Vec<KeyRange>, ReadError> {
+        let range = range.into();
+        let response = self
+            .ask(String::new(), capability, Some(range.clone()))
+            .await?;
+        if response.allowed {
+            return Ok(vec![range]);
+        }
+        let parts = response.ranges.into_iter().map(KeyRange::from);
+        let parts = parts.filter(|part| part.overlaps(&range)).map(|part| {
+            let start = part.start().max(range.start()).clone();
+            let (one, other) = (
+                part.continue_from(start.clone()),
+                range.continue_from(start),
+            );
+            if one.is_within(&other) { one } else { other }
+        });
+        Ok(parts.collect())
+    }
+
+    async fn ask(
+        &self,
+        identity: String,
+        capability: Capability,
+        range: Option<KeyRange>,
+    ) -> Result<v1::CanResponse, ReadError> {
+        let request = v1::CanRequest {
+            identity,
+            capability: capability.to_wire().into(),
+            range: range.map(Into::into),
+        };
+        let response = self.client.call(self.client.read_call(), |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.access().can(request).await }
+        });
+        Ok(response.await?.message)
     }
 }
 
@@ -334,6 +348,6 @@ fn role(wire: v1::AccessRole) -> Result<AccessRole, ReadError> {
 }
 
 /// 0 means never.
-fn time(millis: u64) -> Option<Timestamp> {
+pub(crate) fn time(millis: u64) -> Option<Timestamp> {
     (millis != 0).then(|| Timestamp::from_millis(millis))
 }

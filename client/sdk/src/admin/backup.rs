@@ -15,7 +15,8 @@ use crate::{
     reason::{FailureClass, describe},
     transport::{
         attempt::Attempt,
-        call::{Call, CallResponse, HasHeader},
+        call::{Call, CallResponse},
+        header::HasHeader,
         node::{Needs, Route},
     },
 };

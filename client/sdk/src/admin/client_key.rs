@@ -28,8 +28,16 @@ impl ClientKey {
     pub fn generate() -> Self {
         let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
             .expect("the system provides random numbers");
+        Self::of(&pair)
+    }
+
+    pub(crate) fn from_pem(pem: &str) -> Option<Self> {
+        KeyPair::from_pem(pem).ok().as_ref().map(Self::of)
+    }
+
+    fn of(pair: &KeyPair) -> Self {
         let request = CertificateParams::default()
-            .serialize_request(&pair)
+            .serialize_request(pair)
             .expect("an empty request has a form");
         Self {
             pem: Secret::new(pair.serialize_pem()),

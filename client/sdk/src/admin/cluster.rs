@@ -385,7 +385,7 @@ impl ClusterClient {
     /// Makes a call that changes membership or leadership. It may take long, and is not hedged.
     async fn change<T, A, F>(&self, attempt: A) -> Result<CallResponse<T>, WriteError>
     where
-        T: crate::transport::call::HasHeader,
+        T: crate::transport::header::HasHeader,
         A: Fn(Attempt) -> F,
         F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
     {

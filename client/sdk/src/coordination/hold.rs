@@ -24,7 +24,8 @@ use crate::{
     reason::Reason,
     transport::{
         attempt::Attempt,
-        call::{Call, CallResponse, HasHeader},
+        call::{Call, CallResponse},
+        header::HasHeader,
         node::{Needs, Route},
     },
 };

@@ -281,7 +281,12 @@ impl Watch {
             self.avoid = Some(Arc::clone(&node));
             self.connecting_since = Instant::now();
             let create = self.create();
-            self.connection = Some(Connection::open(node, create, self.opening_timeout()));
+            self.connection = Some(Connection::open(
+                self.client.clone(),
+                node,
+                create,
+                self.opening_timeout(),
+            ));
         }
         self.connection
             .as_mut()

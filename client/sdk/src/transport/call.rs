@@ -19,7 +19,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_proto::v1;
 use tonic::{Response, Status};
 
 use crate::{
@@ -29,6 +28,7 @@ use crate::{
     transport::{
         attempt::Attempt,
         circuit::jittered,
+        header::HasHeader,
         node::{Needs, Node, Route},
         response_meta::{Origin, ResponseMeta},
     },
@@ -69,11 +69,6 @@ pub(crate) struct CallResponse<T> {
     pub(crate) age: Duration,
 }
 
-/// A response message with a header.
-pub(crate) trait HasHeader {
-    fn header(&self) -> Option<&v1::Header>;
-}
-
 /// An attempt in progress.
 #[derive(Clone)]
 struct AttemptInfo {
@@ -102,6 +97,21 @@ struct Progress {
 impl Client {
     /// Makes a call; `attempt` must send the same message each time.
     pub(crate) async fn call<T, A, F>(
+        &self,
+        call: Call,
+        attempt: A,
+    ) -> Result<CallResponse<T>, Failure>
+    where
+        T: HasHeader,
+        A: Fn(Attempt) -> F,
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        self.renew_if_expired(call.timeout).await;
+        self.call_as_is(call, attempt).await
+    }
+
+    /// Like [`Client::call`], with the certificate as it is.
+    pub(crate) async fn call_as_is<T, A, F>(
         &self,
         call: Call,
         attempt: A,
@@ -402,80 +412,6 @@ fn is_timeout(status: &Status) -> bool {
         tonic::Code::Cancelled | tonic::Code::DeadlineExceeded
     )
 }
-
-macro_rules! impl_has_header {
-    ($($message:ident),* $(,)?) => {$(
-        impl HasHeader for v1::$message {
-            fn header(&self) -> Option<&v1::Header> {
-                self.header.as_ref()
-            }
-        }
-    )*};
-}
-
-impl_has_header!(
-    RangeResponse,
-    PutResponse,
-    DeleteResponse,
-    TransactResponse,
-    HistoryResponse,
-    DiffResponse,
-    RollbackResponse,
-    ApproveResponse,
-    CheckResponse,
-    CompactResponse,
-    SetRetentionResponse,
-    LeaseGrantResponse,
-    LeaseRevokeResponse,
-    LeaseKeepAliveResponse,
-    LeaseTimeToLiveResponse,
-    LeaseListResponse,
-    LockAcquireResponse,
-    LockReleaseResponse,
-    CampaignResponse,
-    ProclaimResponse,
-    LeaderResponse,
-    StatusResponse,
-    MemberListResponse,
-    CreateTokenResponse,
-    PromoteResponse,
-    DemoteResponse,
-    RestoreBackupResponse,
-    RemoveResponse,
-    AuthorityStatusResponse,
-    ReplaceAuthorityResponse,
-    RetireAuthorityResponse,
-    TransferLeaderResponse,
-    CreateBackupResponse,
-    ListBackupsResponse,
-    VerifyBackupResponse,
-    SecretPutResponse,
-    RevealResponse,
-    SecretDestroyResponse,
-    CertificateResponse,
-    KeyringStatusResponse,
-    InitRecoveryResponse,
-    AuditVerifyResponse,
-    ChallengeRecoveryResponse,
-    VerifyRecoveryResponse,
-    RotateResponse,
-    RoleSetResponse,
-    RoleRemoveResponse,
-    RoleListResponse,
-    GrantChangeResponse,
-    GrantListResponse,
-    IdentityIssueResponse,
-    IdentityRevokeResponse,
-    IdentityListResponse,
-    CanResponse,
-    FleetReportResponse,
-    FleetListResponse,
-    FleetForgetResponse,
-    FleetAdministratorsResponse,
-    HealthResponse,
-    ListReceiversResponse,
-    TestAlertResponse,
-);
 
 /// Added to an attempt's limit before it is cancelled locally.
 const CANCEL_GRACE: Duration = Duration::from_millis(50);

@@ -32,13 +32,14 @@ use crate::{
         connection_pool::ConnectionPool,
         credentials::Credentials,
         generation::{Generation, NodeGeneration, OUTDATED},
+        renewal::Renewal,
     },
 };
 
 /// Creates channels to the nodes of one cluster.
 #[derive(Clone)]
 pub(crate) struct Dialer {
-    credentials: Arc<Credentials>,
+    pub(crate) renewal: Arc<Renewal>,
     pub(crate) generation: Arc<Generation>,
     connect_timeout: Duration,
     keep_alive: Duration,
@@ -48,7 +49,7 @@ pub(crate) struct Dialer {
 impl Dialer {
     pub(crate) fn new(credentials: Arc<Credentials>, options: &ClientOptions) -> Self {
         Self {
-            credentials,
+            renewal: Arc::new(Renewal::new(credentials)),
             generation: Arc::default(),
             connect_timeout: options.connect_timeout,
             keep_alive: options.keep_alive,
@@ -74,11 +75,12 @@ impl Dialer {
             alert: alert.clone(),
             address: Arc::from(address),
             name: server_name(address).ok_or_else(malformed)?,
-            credentials: Arc::clone(&self.credentials),
+            credentials: Arc::clone(&self.renewal.credentials),
             timeout: self.connect_timeout,
         };
         let channel = move || endpoint.connect_with_connector_lazy(connector.clone());
-        let pool = ConnectionPool::new(self.max_connections, channel);
+        let pool = ConnectionPool::new(self.max_connections, channel)
+            .renewed_by(self.renewal.credentials.changes());
         Ok(NodeConnections {
             pool,
             alert,

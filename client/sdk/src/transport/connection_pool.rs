@@ -8,18 +8,28 @@
 //! same connection. Streams that a program may stop reading therefore get [connections of their
 //! own](ConnectionPool::isolated).
 
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{
+    Arc,
+    atomic::{
+        AtomicU64, AtomicUsize,
+        Ordering::{Acquire, Relaxed},
+    },
+};
 
+use arc_swap::ArcSwap;
 use tonic::transport::Channel;
 
 /// All connections to one node.
 pub(crate) struct ConnectionPool {
     shared: Box<[PooledConnection]>,
     connect: Box<dyn Fn() -> Channel + Send + Sync>,
+    /// Counts the changes of the client's credentials.
+    changes: Arc<AtomicU64>,
 }
 
 struct PooledConnection {
-    channel: Channel,
+    /// With the number of changes before it was created.
+    channel: ArcSwap<(u64, Channel)>,
     /// Calls in progress.
     calls: AtomicUsize,
 }
@@ -28,13 +38,19 @@ impl ConnectionPool {
     /// Up to `count` connections for calls, at least one. `connect` creates a channel that connects on first use.
     pub(crate) fn new(count: usize, connect: impl Fn() -> Channel + Send + Sync + 'static) -> Self {
         let connection = |_| PooledConnection {
-            channel: connect(),
+            channel: ArcSwap::from_pointee((0, connect())),
             calls: AtomicUsize::new(0),
         };
         Self {
             shared: (0..count.max(1)).map(connection).collect(),
             connect: Box::new(connect),
+            changes: Arc::default(),
         }
+    }
+
+    /// Uses new connections whenever this number has changed.
+    pub(crate) fn renewed_by(self, changes: Arc<AtomicU64>) -> Self {
+        Self { changes, ..self }
     }
 
     /// A new connection for one stream.
@@ -68,7 +84,11 @@ impl ConnectionPool {
 
     /// The channel of a connection.
     pub(crate) fn channel(&self, index: usize) -> Channel {
-        self.shared[index].channel.clone()
+        let (slot, changes) = (&self.shared[index].channel, self.changes.load(Acquire));
+        if slot.load().0 != changes {
+            slot.store(Arc::new((changes, (self.connect)())));
+        }
+        slot.load().1.clone()
     }
 }
 

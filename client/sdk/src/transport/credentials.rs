@@ -1,26 +1,51 @@
-//! The client's TLS credentials, reloaded when their files change.
+//! The client's TLS credentials: those of its context, reloaded when their files change, or a renewal of them.
 //!
-//! A renewed certificate or CA is used for new connections; open ones continue. If the changed
-//! files cannot be read or do not match, the previous credentials stay in use.
+//! Calls use new connections after a change; open streams continue. If the changed files cannot be read or do not match,
+//! the previous credentials stay in use.
+//!
+//! A renewed certificate replaces that of the context. If those files are read-only, it is kept beside the
+//! [members](MemberFile), or else in memory.
 
-use std::{path::PathBuf, sync::Arc, time::SystemTime};
+use std::{
+    path::Path,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::SystemTime,
+};
 
 use arc_swap::ArcSwap;
+use aws_lc_rs::hmac;
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
 
-use crate::{ConnectError, Context, transport::tls};
+use crate::{ConnectError, Context, MemberFile, transport::tls};
 
 /// The TLS configuration of a context.
 pub(crate) struct Credentials {
-    config: ArcSwap<ClientConfig>,
-    /// `None`: the context was not loaded from a file.
-    files: Option<WatchedFiles>,
+    in_use: ArcSwap<InUse>,
+    /// Counts the changes of the certificate or the CA.
+    changes: Arc<AtomicU64>,
+    /// Locked while the credentials change.
+    seen: Mutex<FileStamps>,
+    fallback: OnceLock<MemberFile>,
 }
 
-struct WatchedFiles {
-    context: PathBuf,
-    seen: Mutex<FileStamps>,
+pub(crate) struct InUse {
+    pub(crate) context: Context,
+    pub(crate) validity: Option<(SystemTime, SystemTime)>,
+    pub(crate) source: Source,
+    config: Arc<ClientConfig>,
+}
+
+/// Where the certificate in use is kept.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Context,
+    Fallback,
+    Memory,
 }
 
 /// Modification time and length of each file; `None` if the file is not readable.
@@ -28,46 +53,163 @@ type FileStamps = Vec<Option<(SystemTime, u64)>>;
 
 impl Credentials {
     pub(crate) fn new(context: &Context) -> Result<Arc<Self>, ConnectError> {
-        let files = context.file.as_ref().map(|file| WatchedFiles {
-            context: file.clone(),
+        Ok(Self::with_config(context, tls::client_config(context)?))
+    }
+
+    pub(crate) fn with_config(context: &Context, config: Arc<ClientConfig>) -> Arc<Self> {
+        Arc::new(Self {
+            in_use: ArcSwap::from_pointee(InUse {
+                context: context.clone(),
+                validity: context.validity(),
+                source: Source::Context,
+                config,
+            }),
+            changes: Arc::default(),
             // Empty, since the files may have changed after the context was loaded.
             seen: Mutex::default(),
-        });
-        Ok(Arc::new(Self {
-            config: ArcSwap::new(tls::client_config(context)?),
-            files,
-        }))
+            fallback: OnceLock::new(),
+        })
     }
 
     /// The configuration for the next connection.
     pub(crate) fn current(&self) -> Arc<ClientConfig> {
-        if let Some(files) = &self.files {
-            let now = file_stamps(&files.context);
-            let mut seen = files.seen.lock();
+        self.reloaded().config.clone()
+    }
+
+    pub(crate) fn in_use(&self) -> arc_swap::Guard<Arc<InUse>> {
+        self.in_use.load()
+    }
+
+    pub(crate) fn changes(&self) -> Arc<AtomicU64> {
+        Arc::clone(&self.changes)
+    }
+
+    /// What is in use after a look at the context's files.
+    pub(crate) fn reloaded(&self) -> Arc<InUse> {
+        let mut seen = self.seen.lock();
+        let in_use = self.in_use.load_full();
+        if let Some(file) = &in_use.context.file {
+            let now = file_stamps(file);
             if *seen != now {
-                match self.reload(files) {
+                match self.reload(file, &in_use) {
                     Ok(()) => *seen = now,
                     // Possibly half written. The next connection tries again.
                     Err(why) => tracing::warn!(%why, "the changed context files cannot be used"),
                 }
             }
         }
-        self.config.load_full()
+        self.in_use.load_full()
     }
 
-    fn reload(&self, files: &WatchedFiles) -> Result<(), String> {
-        let context = Context::load(&files.context).map_err(|error| error.to_string())?;
-        let config = tls::client_config(&context).map_err(|error| error.to_string())?;
-        self.config.store(config);
+    fn reload(&self, file: &Path, in_use: &InUse) -> Result<(), String> {
+        let context = Context::load(file).map_err(|error| error.to_string())?;
+        match in_use.source != Source::Context && is_renewal(&in_use.context, &context) {
+            true => Ok(()),
+            false => self.replace(context, Source::Context),
+        }
+    }
+
+    /// Uses and stores a renewed certificate (PEM). An error: it is not in the context's files. Blocks on the disk.
+    pub(crate) fn renew(&self, renews: &InUse, ca: &str, cert: &str) -> Result<(), String> {
+        let context = Context {
+            ca: (renews.context.other_cas() + ca).into_bytes(),
+            cert: cert.into(),
+            ..renews.context.clone()
+        };
+        tls::client_config(&context).map_err(|error| error.to_string())?;
+        // Someone has replaced the files meanwhile.
+        if self.reloaded().context.key != context.key {
+            return Ok(());
+        }
+        let written = context
+            .file
+            .iter()
+            .try_for_each(|file| Context::renew(file, ca, cert));
+        let source = match (&context.file, &written) {
+            (Some(_), Ok(())) => Source::Context,
+            _ if self.save_fallback(&context) => Source::Fallback,
+            _ => Source::Memory,
+        };
+        let _changing = self.seen.lock();
+        self.replace(context, source)?;
+        written.map_err(|error| match std::error::Error::source(&error) {
+            Some(source) => format!("{error}: {source}"),
+            None => error.to_string(),
+        })
+    }
+
+    /// Continues with a renewal in this file's folders, and keeps later ones there.
+    pub(crate) fn remember_in(&self, file: MemberFile) {
+        let _changing = self.seen.lock();
+        let own = self.in_use().context.clone();
+        let name = fallback_name(&own);
+        let saved = file.read(&name).filter_map(|(_, text)| {
+            let (tag, content) = text.split_once('\n')?;
+            let (cert, ca) = content.split_once(SEPARATOR)?;
+            (tag == authenticate(&own, content)).then(|| Context {
+                ca: ca.into(),
+                cert: cert.into(),
+                ..own.clone()
+            })
+        });
+        let newest = saved.filter(|saved| is_renewal(saved, &own));
+        if let Some(context) = newest.max_by_key(Context::validity) {
+            drop(self.replace(context, Source::Fallback));
+        }
+        drop(self.fallback.set(file));
+    }
+
+    fn save_fallback(&self, context: &Context) -> bool {
+        let content = [&context.cert, &context.ca].map(|pem| String::from_utf8_lossy(pem));
+        let content = content.join(SEPARATOR);
+        let text = format!("{}\n{content}", authenticate(context, &content));
+        let fallback = self.fallback.get();
+        fallback.is_some_and(|file| file.write_durably(&fallback_name(context), &text))
+    }
+
+    fn replace(&self, context: Context, source: Source) -> Result<(), String> {
+        let in_use = Arc::new(InUse {
+            config: tls::client_config(&context).map_err(|error| error.to_string())?,
+            validity: context.validity(),
+            context,
+            source,
+        });
+        let before = self.in_use.swap(Arc::clone(&in_use));
+        if (&before.context.cert, &before.context.ca) != (&in_use.context.cert, &in_use.context.ca)
+        {
+            self.changes.fetch_add(1, Ordering::Release);
+        }
         Ok(())
     }
 }
 
-fn file_stamps(context: &std::path::Path) -> FileStamps {
+/// Whether `later` has the key of `earlier`, and another certificate that is not older.
+fn is_renewal(later: &Context, earlier: &Context) -> bool {
+    later.key == earlier.key && later.cert != earlier.cert && later.validity() >= earlier.validity()
+}
+
+/// The file names a CA to trust, so it counts only if the holder of the private key has written it.
+fn authenticate(context: &Context, content: &str) -> String {
+    let tag = hmac::sign(
+        &hmac::Key::new(hmac::HMAC_SHA256, &context.key),
+        content.as_bytes(),
+    );
+    BASE64_URL_SAFE_NO_PAD.encode(tag)
+}
+
+/// Several identities may share a folder.
+fn fallback_name(context: &Context) -> String {
+    format!("certificate-{}", &authenticate(context, "name")[..12])
+}
+
+fn file_stamps(context: &Path) -> FileStamps {
     let files = Context::files(context).unwrap_or_default();
-    let look = |file: &PathBuf| {
+    let look = |file| {
         let meta = std::fs::metadata(file).ok()?;
         Some((meta.modified().ok()?, meta.len()))
     };
     files.iter().map(look).collect()
 }
+
+/// Between the certificate and the CA in the fallback file.
+const SEPARATOR: &str = "\nCA\n";

@@ -26,8 +26,9 @@ use crate::{
     error::Failure,
     transport::{
         attempt::Attempt,
-        call::{Call, HasHeader},
+        call::Call,
         generation::CheckedChannel,
+        header::HasHeader,
         node::{Needs, Route},
     },
 };

@@ -13,7 +13,7 @@ use std::{
 use crate::{context::is_host_and_port, guarded_fs, transport::generation::Proof};
 
 /// A file with one address per line, in one of several folders.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct MemberFile {
     paths: Vec<PathBuf>,
     is_writable: bool,
@@ -76,7 +76,7 @@ impl MemberFile {
     }
 
     /// The files with this extension, and their times.
-    fn read(&self, extension: &str) -> impl Iterator<Item = (SystemTime, String)> {
+    pub(crate) fn read(&self, extension: &str) -> impl Iterator<Item = (SystemTime, String)> {
         self.paths.iter().filter_map(move |path| {
             let path = path.with_extension(extension);
             let meta = fs::symlink_metadata(&path)
@@ -89,30 +89,46 @@ impl MemberFile {
         })
     }
 
+    /// Not synced: a lost file is written again.
     fn write(&self, extension: &str, text: &str) {
+        self.write_first(extension, text, false);
+    }
+
+    /// Returns whether the text is on the disk.
+    pub(crate) fn write_durably(&self, extension: &str, text: &str) -> bool {
+        self.write_first(extension, text, true)
+    }
+
+    fn write_first(&self, extension: &str, text: &str, syncs: bool) -> bool {
         let paths = self.paths.iter().map(|path| path.with_extension(extension));
         // Root leaves no files where another user could redirect them.
-        for path in paths.filter(|path| self.is_writable && !guarded_fs::is_shared(path)) {
-            match replace(&path, text) {
-                Ok(()) => return,
-                Err(error) => tracing::debug!(%error, "the members could not be saved"),
-            }
-        }
+        let mut paths = paths.filter(|path| self.is_writable && !guarded_fs::is_shared(path));
+        paths.any(|path| {
+            replace(&path, text, syncs)
+                .inspect_err(|error| tracing::debug!(%error, ?path, "a file could not be saved"))
+                .is_ok()
+        })
     }
 }
 
-/// Atomic, also among concurrent processes. Not synced: a lost file is written again.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
+/// Atomic, also among concurrent processes.
+fn replace(path: &Path, text: &str, syncs: bool) -> io::Result<()> {
     guarded_fs::create_dir_all(&path.with_file_name(""), 0o755)?;
     let new = path.with_extension(format!("{:x}", rand::random::<u64>()));
-    let written = fs::File::create_new(&new)?.write_all(text.as_bytes());
+    let mut file = fs::File::create_new(&new)?;
+    let written = file.write_all(text.as_bytes());
+    let written = written.and_then(|()| if syncs { file.sync_all() } else { Ok(()) });
     let replaced = written.and_then(|()| fs::rename(&new, path));
-    replaced.inspect_err(|_| drop(fs::remove_file(&new)))
+    replaced.inspect_err(|_| drop(fs::remove_file(&new)))?;
+    if syncs {
+        guarded_fs::sync_parent(path);
+    }
+    Ok(())
 }
 
 /// The extension of the file with the generation of a recovered cluster.
 const GENERATION: &str = "generation";
-const MAX_BYTES: u64 = 16 * 1024;
+const MAX_BYTES: u64 = 1024 * 1024;
 
 #[cfg(all(test, unix))]
 mod tests {

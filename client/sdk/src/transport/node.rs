@@ -331,6 +331,9 @@ impl Nodes {
         if node.member.load(Relaxed) != header.member && header.member != 0 {
             node.member.store(header.member, Relaxed);
         }
+        if let Some(renewal) = self.renewal() {
+            renewal.observe(header);
+        }
         let known = self.term.load(Relaxed);
         if header.term < known {
             // The member list shows whether this node lags or the whole cluster went back.
@@ -348,6 +351,11 @@ impl Nodes {
             _ => header.term > known,
         };
         has_old_leader || (has_old_list && self.dialer.is_some())
+    }
+
+    /// `None`: the client has no certificate of its own.
+    pub(crate) fn renewal(&self) -> Option<&Arc<super::renewal::Renewal>> {
+        self.dialer.as_ref().map(|dialer| &dialer.renewal)
     }
 
     /// The newest known term.

@@ -41,22 +41,39 @@ pub(crate) fn client_config(context: &Context) -> Result<Arc<ClientConfig>, Conn
     let chain = certificates(&context.cert).map_err(|e| invalid_cert(&e))?;
     let key = PrivateKeyDer::from_pem_slice(&context.key).map_err(|e| invalid_key(&e))?;
 
+    let config = builder(&context.cluster, roots, Vec::new()).with_client_auth_cert(chain, key);
+    Ok(with_http2(config.map_err(|e| invalid_key(&e))?))
+}
+
+/// The TLS configuration of a client that has no certificate yet, and knows the CA by the hash of its key.
+#[cfg(feature = "identities")]
+pub(crate) fn pinned_config(cluster: &str, pins: &[[u8; 32]]) -> Arc<ClientConfig> {
+    with_http2(builder(cluster, RootCertStore::empty(), pins.to_vec()).with_no_client_auth())
+}
+
+fn builder(
+    cluster: &str,
+    roots: RootCertStore,
+    pins: Vec<[u8; 32]>,
+) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let verifier = NodeVerifier {
         subjects: roots.subjects(),
         roots,
-        node_prefix: format!("holdfast://{}/node/", context.cluster),
+        pins,
+        node_prefix: format!("holdfast://{cluster}/node/"),
         provider: Arc::clone(&provider),
     };
-    let mut config = ClientConfig::builder_with_provider(provider)
+    ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
-        .map_err(|e| invalid_key(&e))?
+        .expect("the provider knows TLS 1.3")
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_client_auth_cert(chain, key)
-        .map_err(|e| invalid_key(&e))?;
+}
+
+fn with_http2(mut config: ClientConfig) -> Arc<ClientConfig> {
     config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(Arc::new(config))
+    Arc::new(config)
 }
 
 fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
@@ -73,6 +90,8 @@ fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
 #[derive(Debug)]
 struct NodeVerifier {
     roots: RootCertStore,
+    /// SHA-256 of the keys of further CAs, whose certificates the server sends.
+    pins: Vec<[u8; 32]>,
     /// Sent to the server, which has two certificates while the cluster CA is rotated.
     subjects: Vec<DistinguishedName>,
     node_prefix: String,
@@ -88,9 +107,16 @@ impl ServerCertVerifier for NodeVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let is_pinned = |der: &&CertificateDer<'_>| {
+            let key = parse_x509_certificate(der).map(|(_, it)| it.tbs_certificate.subject_pki.raw);
+            let pin = key.map(|key| ::aws_lc_rs::digest::digest(&::aws_lc_rs::digest::SHA256, key));
+            pin.is_ok_and(|pin| self.pins.iter().any(|one| one == pin.as_ref()))
+        };
+        let mut roots = self.roots.clone();
+        roots.add_parsable_certificates(intermediates.iter().filter(is_pinned).cloned());
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(end_entity)?,
-            &self.roots,
+            &roots,
             intermediates,
             now,
             self.provider.signature_verification_algorithms.all,
@@ -130,7 +156,7 @@ impl ServerCertVerifier for NodeVerifier {
     }
 
     fn root_hint_subjects(&self) -> Option<&[DistinguishedName]> {
-        Some(&self.subjects)
+        Some(&self.subjects[..]).filter(|subjects| !subjects.is_empty())
     }
 }
 

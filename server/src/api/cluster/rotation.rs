@@ -123,14 +123,20 @@ pub(super) async fn progress(
     }
 }
 
-/// Clients whose newest certificate is valid and was issued before this time.
+/// Clients with a valid certificate from before this time. One that an administrator has issued counts only while it is
+/// the newest: issuing a name again is how it is replaced by hand.
 fn certified_before(state: &State, at: Timestamp) -> Vec<String> {
     let now = state.clock();
     let known = state.access().identities();
     let outdated = known.filter(|(_, known)| {
-        known.revoked.is_none()
+        let is_newest_outdated = known.newest_revoked().is_none()
             && known.issued.is_some_and(|issued| issued < at)
-            && known.expires.is_some_and(|expires| expires > now)
+            && known.expires.is_some_and(|expires| expires > now);
+        let mut unattended = known
+            .valid_certificates(now)
+            .filter(|one| one.renewed || one.token != 0);
+        known.revoked.is_none()
+            && (is_newest_outdated || unattended.any(|one| one.issued_at_ms < at.as_millis()))
     });
     outdated.map(|(identity, _)| identity.to_string()).collect()
 }

@@ -21,22 +21,37 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::server::Connected;
 
-use super::{CertificateStatus, NodeTls, Peer, Trust, TrustSource, Verified};
+use super::{
+    CertificateStatus, ClientCertificate, NodeTls, Peer, Trust, TrustSource, Verified, client,
+};
 use crate::identity::{Identity, public_key_of};
 
 /// A connection with the verified identity of its client.
 ///
-/// It is closed when the CA that signed the client's certificate is retired. A connection that is opened with such a
+/// It is closed when the client's certificate expires or its CA is retired. A connection that is opened with such a
 /// certificate later stays open for a moment, so that the client receives the reason.
 pub struct PeerStream {
     stream: CoalescingWriter<TlsStream<TcpStream>>,
     peer: Peer,
+    certificate: Option<ClientCertificate>,
     trust: Arc<Trust>,
     since: Instant,
 }
 
 impl PeerStream {
+    pub(crate) fn certificate(&self) -> Option<&ClientCertificate> {
+        self.certificate.as_ref()
+    }
+
     fn check(&self) -> io::Result<()> {
+        let has_ended = |certificate: &ClientCertificate| match certificate.had_expired {
+            true => self.since.elapsed() > RENEWAL_TIMEOUT,
+            false => UnixTime::now().as_secs() > certificate.expires.as_millis() / 1_000,
+        };
+        if self.certificate.as_ref().is_some_and(has_ended) {
+            let why = "the client's certificate has expired";
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, why));
+        }
         let may_receive_reason = || match self.peer.2.by {
             // Every request on it is answered with the reason.
             TrustSource::Retired(_) => self.since.elapsed() < REASON_TIMEOUT,
@@ -128,10 +143,15 @@ async fn handshake(
     let retired_before = trust.retired();
     let stream = acceptor.accept(stream).await?;
     let certificates = stream.get_ref().1.peer_certificates();
-    let peer = match certificates.and_then(<[_]>::split_first) {
-        Some((certificate, others)) => verified_peer(&trust, certificate, others, address)?,
-        None => Peer(None, Some(address), Verified::none()),
-    };
+    let (mut peer, mut certificate) = (Peer(None, Some(address), Verified::none()), None);
+    if let Some((der, others)) = certificates.and_then(<[_]>::split_first) {
+        let now = UnixTime::now();
+        let holder = verified_peer(&trust, der, others, address, now)?;
+        certificate = ClientCertificate::new(&holder, der, now);
+        if !certificate.as_ref().is_some_and(|one| one.had_expired) {
+            peer = holder;
+        }
+    }
     // The CA was retired during the handshake. The client may already have a new certificate: let it reconnect.
     if matches!(peer.2.by, TrustSource::Retired(_)) && trust.retired() != retired_before {
         return Err(retired());
@@ -139,6 +159,7 @@ async fn handshake(
     Ok(PeerStream {
         stream: CoalescingWriter::new(stream),
         peer,
+        certificate,
         trust,
         since: Instant::now(),
     })
@@ -150,13 +171,18 @@ fn verified_peer(
     certificate: &CertificateDer<'_>,
     others: &[CertificateDer<'_>],
     address: SocketAddr,
+    now: UnixTime,
 ) -> io::Result<Peer> {
     let denied = |error: Box<dyn std::error::Error + Send + Sync>| {
         io::Error::new(io::ErrorKind::PermissionDenied, error)
     };
     let identity = Identity::from_certificate(certificate).map_err(|error| denied(error.into()))?;
     let by = trust
-        .source(certificate, others, UnixTime::now())
+        .source(
+            certificate,
+            others,
+            client::verification_time(certificate, now),
+        )
         .map_err(|error| denied(error.into()))?;
     let public_key = public_key_of(certificate).map_err(|error| denied(error.into()))?;
     Ok(Peer(
@@ -218,5 +244,7 @@ const BACKLOG: usize = 64;
 const MAX_HANDSHAKES: usize = 512;
 /// How long a client with a certificate of a retired CA may receive the reason.
 const REASON_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a client with an expired certificate may take to renew it.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(30);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

@@ -13,7 +13,7 @@ use std::{collections::HashMap, sync::Arc};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use holdfast_core::State;
+use holdfast_core::{Role, State};
 use holdfast_proto::NodeName;
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
@@ -27,7 +27,7 @@ use rustls::{
 use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::{Peer, provider, signature, verify::verify_chain};
+use super::{Peer, client, provider, signature, verify::verify_chain};
 use crate::identity::{CaPin, Identity};
 
 /// Why the certificate at the other end of a connection is trusted.
@@ -71,6 +71,7 @@ struct View {
     retired: Vec<Root>,
     /// Which of `trusted` will be retired at the end of the current rotation.
     old_ca: Option<CaPin>,
+    next_for_clients: u64,
     members: HashMap<NodeName, Bytes>,
 }
 
@@ -127,6 +128,15 @@ impl Trust {
             let of_it = |root: &&Root| root.certificate[..] == old.certificate[..];
             view.trusted.iter().find(of_it).map(|root| root.pin)
         });
+        let planned = state.next_authority().filter(|next| {
+            let voters = state
+                .members()
+                .filter(|one| !one.removed && one.role == Role::Voter);
+            let (taken, others): (Vec<_>, Vec<_>) =
+                voters.partition(|one| next.taken.contains(&one.id));
+            taken.len() > others.len() && next.cause.as_ref().is_some_and(|it| it.member.is_none())
+        });
+        view.next_for_clients = planned.map_or(0, |next| next.generation);
         let present = state.members().filter(|member| !member.removed);
         view.members = present
             .map(|member| (member.name.clone(), member.public_key.clone()))
@@ -205,6 +215,11 @@ impl Trust {
         })
     }
 
+    /// The generation of the CA of a planned rotation, once most voters have it. Otherwise 0.
+    pub(crate) fn next_for_clients(&self) -> u64 {
+        self.view.load().next_for_clients
+    }
+
     /// How many CAs were retired.
     pub(super) fn retired(&self) -> usize {
         self.view.load().retired.len()
@@ -253,6 +268,7 @@ impl View {
             roots: Arc::new(roots),
             retired,
             old_ca: None,
+            next_for_clients: 0,
             members: HashMap::new(),
         }
     }
@@ -300,7 +316,8 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.0.source(end_entity, intermediates, now)?;
+        let time = client::verification_time(end_entity, now);
+        self.0.source(end_entity, intermediates, time)?;
         Ok(ClientCertVerified::assertion())
     }
 

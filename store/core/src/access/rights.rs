@@ -4,8 +4,9 @@
 //! partial result would look complete. Decisions do not allocate, and capabilities that are allowed
 //! for all keys are decided by a single bit.
 
-use std::{fmt, sync::Arc};
+use std::{fmt, ops::Bound, sync::Arc};
 
+use bytes::Bytes;
 use holdfast_proto::{
     KeyRange,
     access::{Capabilities, Capability, Rule},
@@ -22,6 +23,7 @@ pub struct Rights {
     somewhere: Capabilities,
     rules: Vec<GrantedRule>,
     is_revoked: bool,
+    is_only_certificate_revoked: bool,
 }
 
 /// A rule granted through a role.
@@ -35,6 +37,7 @@ pub struct GrantedRule {
     pub rule: Rule,
     /// The rule's capabilities and those that they imply.
     capabilities: Capabilities,
+    /// The rule's keys for this identity.
     range: KeyRange,
 }
 
@@ -61,8 +64,8 @@ pub struct Decision<'a> {
 }
 
 impl Rights {
-    /// Combines the rules of several roles.
-    pub fn of<'a>(roles: impl IntoIterator<Item = &'a Role>) -> Self {
+    /// Combines the rules of several roles for the identity with this name.
+    pub fn of<'a>(name: &str, roles: impl IntoIterator<Item = &'a Role>) -> Self {
         let rules: Vec<GrantedRule> = roles
             .into_iter()
             .flat_map(|role| {
@@ -74,7 +77,7 @@ impl Rights {
                         index,
                         capabilities: implied(rule),
                         rule: rule.clone(),
-                        range: KeyRange::prefix(rule.prefix().clone()),
+                        range: KeyRange::prefix(rule.prefix_for(name)),
                     })
             })
             .collect();
@@ -96,7 +99,7 @@ impl Rights {
             everywhere: allowed.without(restricted),
             somewhere,
             rules,
-            is_revoked: false,
+            ..Self::default()
         }
     }
 
@@ -108,9 +111,51 @@ impl Rights {
         }
     }
 
-    /// Whether the identity was revoked.
+    /// The rights with a revoked certificate: none.
+    pub(super) fn of_revoked_certificate() -> Self {
+        Self {
+            is_only_certificate_revoked: true,
+            ..Self::revoked()
+        }
+    }
+
+    /// Whether the identity or its certificate was revoked.
     pub fn is_revoked(&self) -> bool {
         self.is_revoked
+    }
+
+    /// Whether the identity can continue with another certificate.
+    pub fn is_only_certificate_revoked(&self) -> bool {
+        self.is_only_certificate_revoked
+    }
+
+    /// The keys for which a capability is allowed, as sorted and disjoint ranges of which each is allowed as a whole.
+    pub fn ranges(&self, capability: Capability) -> Vec<KeyRange> {
+        let outermost = |deny: bool| {
+            let rules = self.rules.iter().filter(|granted| {
+                granted.capabilities.contains(capability) && granted.rule.is_deny() == deny
+            });
+            let mut ranges: Vec<_> = rules.map(|granted| granted.range.clone()).collect();
+            ranges.sort_by(|one, other| one.start().cmp(other.start()));
+            // Two prefixes are nested or disjoint.
+            ranges.dedup_by(|later, earlier| later.is_within(earlier));
+            ranges
+        };
+        let (denied, mut ranges) = (outermost(true), Vec::new());
+        for allowed in outermost(false) {
+            let mut rest = Some(allowed.start().clone());
+            for hole in denied.iter().filter(|hole| hole.overlaps(&allowed)) {
+                let before = rest.map(|start| KeyRange::between(start, Some(hole.start().clone())));
+                ranges.extend(before);
+                rest = match hole.bounds() {
+                    Some((_, Bound::Excluded(end))) => Some(Bytes::copy_from_slice(end)),
+                    _ => None,
+                };
+            }
+            ranges.extend(rest.map(|start| allowed.continue_from(start)));
+        }
+        ranges.retain(|range| range.bounds().is_some());
+        ranges
     }
 
     /// Whether nothing at all is allowed.
@@ -215,16 +260,17 @@ impl Rights {
     }
 }
 
-/// The rule's capabilities, plus `list` where it allows `read`, and `delete` where it denies `write`: a protected
-/// value must not disappear either.
+/// The rule's capabilities, plus `create` with `write`, `list` where it allows `read`, and `delete` where it denies `write`:
+/// a protected value must not disappear either.
 fn implied(rule: &Rule) -> Capabilities {
-    let capabilities = rule.capabilities();
-    let also = match rule.is_deny() {
-        true if capabilities.contains(Capability::Write) => Capability::Delete,
-        false if capabilities.contains(Capability::Read) => Capability::List,
-        _ => return capabilities,
-    };
-    capabilities.union([also].into_iter().collect())
+    let has = |capability| rule.capabilities().contains(capability);
+    let also = [
+        (Capability::Create, has(Capability::Write)),
+        (Capability::List, has(Capability::Read) && !rule.is_deny()),
+        (Capability::Delete, has(Capability::Write) && rule.is_deny()),
+    ];
+    let also = also.into_iter().filter_map(|(one, is)| is.then_some(one));
+    rule.capabilities().union(also.collect())
 }
 
 /// `rule 1 of role app (allow read:app/)`
@@ -239,7 +285,7 @@ impl GrantedRule {
     fn covers(&self, target: Target<'_>) -> bool {
         match target {
             Target::Cluster => self.rule.prefix().is_empty(),
-            Target::Key(key) => key.starts_with(self.rule.prefix()),
+            Target::Key(key) => key.starts_with(self.range.start()),
             Target::Range(range) => range.is_within(&self.range),
         }
     }
@@ -247,7 +293,7 @@ impl GrantedRule {
     fn touches(&self, target: Target<'_>) -> bool {
         match target {
             Target::Cluster => true,
-            Target::Key(key) => key.starts_with(self.rule.prefix()),
+            Target::Key(key) => key.starts_with(self.range.start()),
             Target::Range(range) => range.overlaps(&self.range),
         }
     }

@@ -1,12 +1,16 @@
-//! Conversion of roles, grants and identities to snapshot rows and back, and their row hashes.
+//! Conversion of roles, grants, identities and tokens to snapshot rows and back, and their row hashes.
 
 use std::sync::Arc;
 
-use holdfast_proto::{Timestamp, v1};
+use holdfast_proto::{Timestamp, log::v1::DigestedToken, v1};
 use prost::Message as _;
 
 use super::{Access, IdentityInfo, Role};
-use crate::hash::{RowBuffer, RowHash};
+use crate::{
+    hash::{RowBuffer, RowHash},
+    token::TokenDigest,
+    wire::identity::token_to_wire,
+};
 
 impl Access {
     pub(crate) fn role_rows(&self) -> impl Iterator<Item = v1::AccessRole> {
@@ -25,6 +29,26 @@ impl Access {
         self.identities
             .iter()
             .map(|(identity, known)| known.to_wire(identity))
+    }
+
+    pub(crate) fn token_rows(&self) -> impl Iterator<Item = DigestedToken> {
+        let tokens = self.tokens.iter();
+        tokens.map(|(digest, token)| token_to_wire(*digest, token.clone()))
+    }
+
+    pub(crate) fn insert_token(&mut self, digest: TokenDigest, token: v1::EnrolmentToken) {
+        self.hash.add(token_hash(&digest, &token));
+        if let Some(before) = self.tokens.insert(digest, token) {
+            self.hash.remove(token_hash(&digest, &before));
+        }
+    }
+
+    pub(super) fn remove_tokens(&mut self, is_meant: impl Fn(&v1::EnrolmentToken) -> bool) {
+        let all = self.tokens.clone();
+        for (digest, token) in all.iter().filter(|(_, token)| is_meant(token)) {
+            self.hash.remove(token_hash(digest, token));
+            self.tokens.remove(digest);
+        }
     }
 
     pub(crate) fn insert_role(&mut self, role: Role) {
@@ -70,6 +94,8 @@ impl IdentityInfo {
             issued_at_ms: millis(self.issued),
             expires_at_ms: millis(self.expires),
             revoked_at_ms: millis(self.revoked),
+            certificates: self.certificates.clone(),
+            unlisted_revoked_at_ms: millis(self.unlisted_revoked),
         }
     }
 
@@ -79,6 +105,8 @@ impl IdentityInfo {
             issued: time(wire.issued_at_ms),
             expires: time(wire.expires_at_ms),
             revoked: time(wire.revoked_at_ms),
+            certificates: wire.certificates.clone(),
+            unlisted_revoked: time(wire.unlisted_revoked_at_ms),
         }
     }
 }
@@ -109,5 +137,12 @@ fn grant_hash(identity: &str, roles: &[Arc<str>]) -> RowHash {
 fn identity_hash(identity: &str, known: &IdentityInfo) -> RowHash {
     RowBuffer::new(b'i')
         .bytes(&known.to_wire(identity).encode_to_vec())
+        .finish()
+}
+
+fn token_hash(digest: &TokenDigest, token: &v1::EnrolmentToken) -> RowHash {
+    RowBuffer::new(b'E')
+        .bytes(digest.as_bytes())
+        .bytes(&token.encode_to_vec())
         .finish()
 }

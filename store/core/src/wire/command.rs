@@ -158,6 +158,7 @@ fn parse_body(body: Wire) -> Result<Body, CommandError> {
             expires: Timestamp::from_millis(issued.expires_at_ms),
         },
         Wire::IdentityRevoke(revoke) => Body::IdentityRevoke(parse_identity(revoke.identity)?),
+        Wire::IdentityChange(change) => Body::IdentityChange(Box::new(change.try_into()?)),
         Wire::AuditAnchor(anchor) => {
             let (member, sequence, hash) = parse_anchor(&anchor)?;
             Body::AuditAnchor {
@@ -369,6 +370,7 @@ fn body_to_wire(body: Body) -> Wire {
         Body::IdentityRevoke(identity) => Wire::IdentityRevoke(wire::IdentityRevoke {
             identity: identity.to_string(),
         }),
+        Body::IdentityChange(change) => Wire::IdentityChange((*change).into()),
         Body::AuditAnchor {
             member,
             sequence,

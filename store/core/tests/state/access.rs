@@ -56,7 +56,7 @@ fn may(state: &State, who: &str, what: Capability, key: &str) -> bool {
 }
 
 fn rights(texts: &[&str]) -> Rights {
-    Rights::of([&Role::new("app", rules(texts)).unwrap()])
+    Rights::of("me", [&Role::new("app", rules(texts)).unwrap()])
 }
 
 #[test]
@@ -363,7 +363,7 @@ fn allowed_range_contains_only_allowed_keys(
         keys in proptest::collection::vec("[ab/]{1,4}", 32),
         what in proptest::sample::select(&Capability::ALL[..6]),
     ) {
-        let rights = Rights::of([&Role::new("r", texts).unwrap()]);
+        let rights = Rights::of("me", [&Role::new("r", texts).unwrap()]);
         let range = KeyRange::from(holdfast_proto::v1::KeyRange {
             key: start.into_bytes().into(),
             end: end.into_bytes().into(),
@@ -381,7 +381,7 @@ fn allow_and_decide_agree(
         key in "[ab/]{1,4}",
         what in proptest::sample::select(&Capability::ALL[..]),
     ) {
-        let rights = Rights::of([&Role::new("r", texts).unwrap()]);
+        let rights = Rights::of("me", [&Role::new("r", texts).unwrap()]);
         let target = Target::Key(key.as_bytes());
         prop_assert_eq!(rights.allow(what, target), rights.decide(what, target).allowed);
         if rights.allow(what, target) {

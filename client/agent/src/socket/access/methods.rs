@@ -215,6 +215,12 @@ pub(super) const METHODS: &[Method] = &[
     row("holdfast.v1.Access/IdentityIssue", Route::Write, POLICY),
     row("holdfast.v1.Access/IdentityRevoke", Route::Write, POLICY),
     row("holdfast.v1.Access/IdentityList", Route::Read, POLICY),
+    row("holdfast.v1.Access/IdentityRenew", Route::Write, POLICY),
+    row("holdfast.v1.Access/CertificateRevoke", Route::Write, POLICY),
+    row("holdfast.v1.Access/TokenCreate", Route::Write, POLICY),
+    row("holdfast.v1.Access/TokenList", Route::Read, POLICY),
+    row("holdfast.v1.Access/TokenRevoke", Route::Write, POLICY),
+    row("holdfast.v1.Access/Enroll", Route::Write, POLICY),
     row("holdfast.v1.Access/Can", Route::Read, POLICY),
     row(
         "holdfast.v1.Fleet/Report",

@@ -21,7 +21,7 @@ pub(crate) struct Can {
     /// Name of the identity, or `me` for your own
     #[arg(value_parser = parse_who)]
     who: String,
-    /// Capability: list, read, reveal, write, delete, lock or admin:NAME
+    /// Capability: list, read, reveal, write, create, delete, lock or admin:NAME
     #[arg(value_name = "DO")]
     capability: Capability,
     /// Key, or PREFIX/ for all keys with that prefix [default: every key]

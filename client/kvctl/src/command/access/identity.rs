@@ -1,6 +1,8 @@
 //! `identity`: certificates of services and people.
 
+mod certificates;
 mod issue;
+mod token;
 
 use clap::Subcommand;
 use holdfast_client::{AccessIdentity, Client, Timestamp};
@@ -16,7 +18,7 @@ use crate::{
     session::Session,
 };
 
-/// Issue, list and revoke client certificates
+/// Issue, list and revoke client certificates, and create tokens for machines
 #[derive(Debug, clap::Args)]
 #[command(arg_required_else_help = true)]
 pub(crate) struct Identity {
@@ -34,11 +36,23 @@ enum Action {
         identity: Option<String>,
     },
     Issue(issue::Issue),
+    Token(token::Token),
+    /// Show the certificates of an identity, with their ids
+    Certificates {
+        /// Name of the identity
+        #[arg(value_parser = parse_identity)]
+        identity: String,
+    },
     /// Revoke an identity permanently: its certificates are rejected and its roles removed
+    ///
+    /// With --certificate, the identity keeps its name and roles, and can get a new certificate.
     Revoke {
         /// Name of the identity
         #[arg(value_parser = parse_identity)]
         identity: String,
+        /// Revoke only the certificate with this id (`kvctl identity certificates`), or `all` that it has now
+        #[arg(long, value_name = "ID", value_parser = certificates::Selected::parse)]
+        certificate: Option<certificates::Selected>,
         /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
@@ -52,9 +66,26 @@ impl Identity {
                 list(session, &session.connect().await?, identity.as_deref()).await
             }
             Action::Issue(command) => command.run(session).await,
-            Action::Revoke { identity, yes } => revoke(session, &identity, yes).await,
+            Action::Token(command) => command.run(session).await,
+            Action::Certificates { identity } => certificates::list(session, &identity).await,
+            Action::Revoke {
+                identity,
+                certificate,
+                yes,
+            } => match certificate {
+                Some(selected) => certificates::revoke(session, &identity, selected, yes).await,
+                None => revoke(session, &identity, yes).await,
+            },
         }
     }
+}
+
+/// Parses the id of a token or certificate.
+fn parse_id(text: &str) -> Result<u64, String> {
+    let id = u64::from_str_radix(text, 16)
+        .ok()
+        .filter(|_| text.len() == 16);
+    id.ok_or_else(|| "an id has 16 hexadecimal digits".to_owned())
 }
 
 async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<(), CommandError> {

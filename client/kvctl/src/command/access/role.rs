@@ -14,7 +14,8 @@ use crate::{
 ///
 /// A rule is CAPABILITIES:PREFIX, such as read,write:app/ for all keys that begin with app/, or read: for
 /// every key. Capabilities for keys are list, read (includes list), reveal (open secrets; reveal+reason
-/// requires a reason), write, delete and lock. Capabilities without a prefix are admin:members,
+/// requires a reason), write, create (new keys only), delete and lock. In a prefix, {identity} stands for the
+/// name of the caller, as in create:escrow/{identity}/. Capabilities without a prefix are admin:members,
 /// admin:policy, admin:keyring, admin:backup, admin:audit, admin:history, and admin:* for all of them.
 /// Access is denied by default, and deny rules override allow rules.
 #[derive(Debug, clap::Args)]

@@ -1,6 +1,6 @@
 //! The signature of an override: made with the key of a client certificate from the cluster CA.
 
-use std::{path::PathBuf, sync::Arc, time::SystemTime};
+use std::{sync::Arc, time::SystemTime};
 
 use rustls::{
     SignatureScheme,
@@ -11,7 +11,7 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
 use super::OverrideError;
-use crate::Context;
+use crate::{Context, transport::credentials::Credentials};
 
 /// The signature of a text and the signer's certificate.
 pub(super) struct Proof {
@@ -26,8 +26,8 @@ pub(crate) struct ClusterCa {
     cluster: String,
     /// PEM.
     certificates: Vec<u8>,
-    /// The context file, for the current CA after a rotation.
-    context: Option<PathBuf>,
+    /// For the current CA after a rotation.
+    credentials: Option<Arc<Credentials>>,
 }
 
 /// A client that signs overrides.
@@ -38,12 +38,16 @@ pub(super) struct Signer {
 }
 
 impl ClusterCa {
-    /// The CA of a context. Uses the current content of its file.
+    /// The CA of a context.
     pub(crate) fn of(context: &Context) -> Self {
+        Self::from_pem(&context.cluster, context.ca.clone())
+    }
+
+    /// Follows the CA of these credentials.
+    pub(crate) fn renewed_by(self, credentials: &Arc<Credentials>) -> Self {
         Self {
-            cluster: context.cluster.clone(),
-            certificates: context.ca.clone(),
-            context: context.file.clone(),
+            credentials: Some(Arc::clone(credentials)),
+            ..self
         }
     }
 
@@ -52,7 +56,7 @@ impl ClusterCa {
         Self {
             cluster: cluster.to_owned(),
             certificates,
-            context: None,
+            credentials: None,
         }
     }
 
@@ -105,15 +109,12 @@ impl ClusterCa {
         client_name(&certificate, &self.cluster)
     }
 
-    /// The CA certificates from the context file, which may have changed, or the original ones.
+    /// The CA certificates in use now.
     fn roots(&self) -> Result<Vec<CertificateDer<'static>>, OverrideError> {
-        let renewed = self
-            .context
-            .as_ref()
-            .and_then(|file| Context::load(file).ok());
+        let renewed = self.credentials.as_ref().map(|it| it.reloaded());
         let pem = renewed
             .as_ref()
-            .map_or(&self.certificates, |context| &context.ca);
+            .map_or(&self.certificates, |it| &it.context.ca);
         CertificateDer::pem_slice_iter(pem)
             .collect::<Result<Vec<_>, _>>()
             .map_err(|error| OverrideError::Authority(error.to_string()))

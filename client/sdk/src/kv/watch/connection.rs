@@ -11,6 +11,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use crate::Client;
 use crate::transport::{attempt::Attempt, node::Node};
 
 pub(super) struct Connection {
@@ -23,15 +24,23 @@ pub(super) struct Connection {
 
 impl Connection {
     /// Opens the stream in the background, so that a cancelled [`crate::Watch::next`] does not start over.
-    pub(super) fn open(node: Arc<Node>, create: v1::WatchCreate, limit: Duration) -> Self {
+    pub(super) fn open(
+        client: Client,
+        node: Arc<Node>,
+        create: v1::WatchCreate,
+        limit: Duration,
+    ) -> Self {
         let (requests, queue) = mpsc::channel(2);
         // Cannot fail: the channel is new and empty.
         let _ = requests.try_send(request(Request::Create(create)));
-        // Without a time limit, which would end the watch.
-        let mut watch = Attempt::new(&node, limit).watch();
+        let target = Arc::clone(&node);
         let asked = ReceiverStream::new(queue);
         let (queue, received) = mpsc::channel(MAX_UNREAD);
         tokio::spawn(async move {
+            client.renew_if_expired(limit).await;
+            drop(client);
+            // Without a time limit, which would end the watch.
+            let mut watch = Attempt::new(&target, limit).watch();
             let opened = tokio::select! {
                 opened = tokio::time::timeout(limit, watch.watch(asked)) => opened,
                 () = queue.closed() => return,

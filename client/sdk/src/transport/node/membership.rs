@@ -39,6 +39,9 @@ impl Nodes {
         if let Some((dialer, proof)) = self.dialer.as_ref().zip(file.load_generation()) {
             dialer.generation.learn(&proof);
         }
+        if let Some(renewal) = self.renewal() {
+            renewal.credentials.remember_in(file.clone());
+        }
         membership.file = Some(file);
     }
 

@@ -6,9 +6,12 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::{Client, ClientKey, Context, IssuedCertificate, guarded_fs};
+use holdfast_client::{
+    Capability, Client, ClientKey, Context, IssuedCertificate, guarded_fs, identity::Renewal,
+};
 use serde_json::json;
 
+use super::certificates::is_renewed;
 use crate::{
     command::context::with_all_members,
     convert::{arguments::parse_identity, duration, time},
@@ -20,8 +23,8 @@ use crate::{
 /// Issue a client certificate, and create a context file for use with --context
 ///
 /// The private key is created on this machine and is not sent anywhere. Without a role, the new identity can
-/// only ask for its own permissions, and for the addresses of the members. Issue the same name again to renew a
-/// certificate.
+/// only ask for its own permissions, and for the addresses of the members. kvctl, kvagent and the SDK renew the
+/// certificate by themselves, unless it is temporary or --ttl is shorter than a year.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Issue {
     /// Name of the identity
@@ -34,6 +37,12 @@ pub(crate) struct Issue {
     #[arg(long = "ttl", value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "365d")]
     #[arg(visible_alias = "valid")]
     valid: Duration,
+    /// Never renew the certificate
+    #[arg(long)]
+    temporary: bool,
+    /// Renew the certificate although --ttl is shorter than a year
+    #[arg(long, conflicts_with = "temporary")]
+    renew: bool,
     /// Folder to create for the context file, certificates and key [default: the identity's name]
     #[arg(long, value_name = "FOLDER")]
     out: Option<PathBuf>,
@@ -53,13 +62,33 @@ impl Issue {
         match self.issue(&client, name, &folder, &own).await {
             Ok((context, issued)) => {
                 let roles = self.roles(&client).await;
-                self.print(session, &context, &issued, &roles)
+                let policy = client
+                    .access()
+                    .can(&self.identity, Capability::AdminPolicy, None)
+                    .await;
+                let is_administrator = policy.is_ok_and(|policy| policy.allowed);
+                self.print(session, &context, &issued, &roles)?;
+                if !session.is_json() && !is_renewed(self.renewal(), self.valid, is_administrator) {
+                    session.output.info(match self.temporary {
+                        true => "it is temporary, and ends then",
+                        false => "it ends then, because its validity is shorter than a year; --renew would renew it",
+                    });
+                }
+                Ok(())
             }
             Err(failure) => {
                 // Holds at most a key without a certificate.
                 drop(guarded_fs::entry(&folder).and_then(fs::remove_dir_all));
                 Err(failure)
             }
+        }
+    }
+
+    fn renewal(&self) -> Renewal {
+        match (self.temporary, self.renew) {
+            (true, _) => Renewal::Temporary,
+            (_, true) => Renewal::Allowed,
+            _ => Renewal::ByValidity,
         }
     }
 
@@ -76,7 +105,9 @@ impl Issue {
         plaintext::write_private(&folder.join(&key_file), key.pem().expose().as_bytes())
             .map_err(unwritten)?;
         let access = client.access();
-        let issued = access.issue(name, key.request(), Some(self.valid)).await?;
+        let issued = access
+            .issue_with(name, key.request(), Some(self.valid), self.renewal())
+            .await?;
         let (ca, certificate) = ("ca.crt", format!("{name}.crt"));
         // Trust the CA that signed the certificate: during a CA rotation there are two.
         for (file, pem) in [

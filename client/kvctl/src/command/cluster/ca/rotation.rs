@@ -7,7 +7,7 @@
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use holdfast_client::{Client, Context, NodeId, Rotation, Timestamp};
@@ -39,6 +39,28 @@ pub(in super::super) fn context_file(session: &Session) -> Result<PathBuf, Comma
 /// All reachable nodes receive a new certificate, which takes longer than other requests.
 pub(in super::super) fn timeout(session: &Session) -> Duration {
     session.common.timeout.max(Duration::from_secs(60))
+}
+
+/// Waits for as long as clients keep getting new certificates by themselves.
+pub(super) async fn wait_for_clients(
+    client: &Client,
+    rotation: &mut Rotation,
+) -> Result<(), CommandError> {
+    let (mut fewest, mut since) = (usize::MAX, Instant::now());
+    loop {
+        let waiting = other_outdated_clients(rotation).len();
+        if waiting < fewest {
+            (fewest, since) = (waiting, Instant::now());
+        }
+        if waiting == 0 || rotation.retired_at.is_some() || since.elapsed() > CLIENT_TIMEOUT {
+            return Ok(());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        match client.cluster().ca().await?.rotation {
+            Some(now) => rotation.clients_to_renew = now.clients_to_renew,
+            None => return Ok(()),
+        }
+    }
 }
 
 /// Stores the new certificates in the context's files, and retires the old CA unless other clients still use it.
@@ -79,8 +101,9 @@ impl Completion {
         match self.rotation.retired_at {
             Some(_) => Ok(()),
             None => Err(CommandError::failed(format!(
-                "the old CA is still trusted, because {} would lose access. Issue a new certificate to \
-                 each (`kvctl identity issue`) and replace the old one, then repeat this command. \
+                "the old CA is still trusted, because {} would lose access. In a planned replacement, \
+                 kvagent, kvctl and the SDK follow when they next connect. Issue a new certificate to each other \
+                 client (`kvctl identity issue`) and replace the old one, then repeat this command. \
                  --cut-off-clients does not wait for them",
                 count(self.outdated.len() as u64, "client")
             ))),
@@ -148,12 +171,19 @@ fn rotation_lines(
     });
     if !outdated.is_empty() {
         lines.push("Clients with certificates of the old CA:".into());
-        lines.extend(outdated.iter().map(|name| format!("  {name}")));
+        let (named, more) = outdated.split_at(outdated.len().min(MAX_NAMED));
+        lines.extend(named.iter().map(|name| format!("  {name}")));
+        if !more.is_empty() {
+            lines.push(format!(
+                "  and {} more; `kvctl ca show -o json` lists all",
+                more.len()
+            ));
+        }
     }
     lines.push(match rotation.retired_at {
         Some(at) => format!(
             "The old CA was retired at {} UTC: all other certificates of it and all join tokens are \
-             rejected. Issue new certificates to services and operators with `kvctl identity issue`.",
+             rejected. Issue new certificates to services and operators that have none with `kvctl identity issue`.",
             time::short(at)
         ),
         None => "The old CA is still trusted.".into(),
@@ -173,3 +203,8 @@ pub(super) fn rotation_json(rotation: &Rotation) -> Json {
         "clients_to_renew": rotation.clients_to_renew,
     })
 }
+
+/// A client that watches keys learns of a rotation within two seconds.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_NAMED: usize = 50;

@@ -1,0 +1,143 @@
+//! `identity token`: tokens with which machines get their identities.
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use holdfast_client::identity::{TokenInfo, TokenOptions};
+use serde_json::{Value as Json, json};
+
+use super::parse_id;
+use crate::{
+    convert::{duration, text::count, time},
+    error::CommandError,
+    session::Session,
+};
+
+/// Create a token with which machines enrol themselves (`kvctl enroll`, kvagent, the SDK); or list or revoke tokens
+///
+/// The token is shown only once. Whoever has it can get its roles.
+#[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(crate) struct Token {
+    #[command(subcommand)]
+    action: Option<Action>,
+    /// Role of each new identity; repeat the option for several
+    #[arg(long, value_name = "ROLE", required = true)]
+    role: Vec<String>,
+    /// Number of machines
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    uses: u32,
+    /// How long the token can be used
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "24h")]
+    ttl: Duration,
+    /// Names that machines may choose, such as 'pc-*'. Only a pattern without * allows a name that exists already
+    #[arg(long, value_name = "PATTERN", default_value = "*")]
+    name: String,
+    /// Validity of the certificates
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "365d")]
+    valid: Duration,
+    /// Do not renew the certificates
+    #[arg(long)]
+    temporary: bool,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Show the tokens and how often they were used
+    #[command(visible_alias = "show")]
+    List,
+    /// Revoke a token. Machines that have used it keep their identities
+    Revoke {
+        /// Id of the token, from `kvctl identity token list`
+        #[arg(value_parser = parse_id)]
+        id: u64,
+    },
+}
+
+impl Token {
+    pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        match self.action {
+            None => self.create(session).await,
+            Some(Action::List) => list(session).await,
+            Some(Action::Revoke { id }) => {
+                session.connect().await?.access().revoke_token(id).await?;
+                if session.is_json() {
+                    return session.output.json(&json!({ "id": format!("{id:016x}") }));
+                }
+                session
+                    .output
+                    .info(format_args!("token {id:016x} is revoked"));
+                Ok(())
+            }
+        }
+    }
+
+    async fn create(self, session: &Session) -> Result<(), CommandError> {
+        let mut options = TokenOptions::default();
+        (options.roles, options.uses, options.ttl) = (self.role, self.uses, self.ttl);
+        (options.validity, options.temporary) = (self.valid, self.temporary);
+        options.names = self.name.trim_start_matches("client/").to_owned();
+        let (text, token) = session
+            .connect()
+            .await?
+            .access()
+            .create_token(options)
+            .await?;
+        if session.is_json() {
+            let mut json = token_json(&token);
+            json["token"] = text.expose().as_str().into();
+            return session.output.json(&json);
+        }
+        session.output.line(text.expose())?;
+        session.output.info(format_args!(
+            "token {:016x} enrols {} until {} UTC; use it with `kvctl enroll` or in kvagent's [enroll]",
+            token.id,
+            count(token.options.uses.into(), "machine"),
+            time::short(token.expires_at)
+        ));
+        Ok(())
+    }
+}
+
+async fn list(session: &Session) -> Result<(), CommandError> {
+    let tokens = session.connect().await?.access().tokens().await?;
+    if session.is_json() {
+        let tokens: Vec<Json> = tokens.iter().map(token_json).collect();
+        return session.output.json(&json!({ "tokens": tokens }));
+    }
+    let rows = tokens.into_iter().map(|token| {
+        [
+            format!("{:016x}", token.id),
+            token.state.as_str().to_owned(),
+            format!("{} of {}", token.used, token.options.uses),
+            token.options.names,
+            token.options.roles.join(", "),
+            time::short(token.expires_at),
+            token.author,
+        ]
+    });
+    let headings = [
+        "ID",
+        "STATE",
+        "USED",
+        "NAMES",
+        "ROLES",
+        "EXPIRES (UTC)",
+        "AUTHOR",
+    ];
+    session.output.rows(headings, rows.collect())
+}
+
+fn token_json(token: &TokenInfo) -> Json {
+    json!({
+        "id": format!("{:016x}", token.id),
+        "state": token.state.as_str(),
+        "roles": token.options.roles,
+        "name": token.options.names,
+        "uses": token.options.uses,
+        "used": token.used,
+        "temporary": token.options.temporary,
+        "expires_at": time::rfc3339(token.expires_at),
+        "author": token.author,
+    })
+}

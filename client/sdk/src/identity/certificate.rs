@@ -1,0 +1,142 @@
+//! Issues, lists and revokes single certificates of an identity.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdfast_proto::{Timestamp, v1};
+
+use crate::{AccessClient, IssuedCertificate, ReadError, Reason, WriteError, admin::access::time};
+
+/// Whether a client may renew its own certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Renewal {
+    /// If it is valid for at least a year; that of an administrator, for at least a day.
+    ByValidity,
+    /// Whatever its validity.
+    Allowed,
+    /// Never.
+    Temporary,
+}
+
+/// A certificate of a client and its renewals, which all have the same key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ClientCertificate {
+    /// Derived from the key.
+    pub id: u64,
+    /// When it was issued or last renewed.
+    pub issued_at: Timestamp,
+    /// When it expires.
+    pub expires_at: Timestamp,
+    /// The validity of each renewal.
+    pub validity: Duration,
+    /// Whether it is renewed.
+    pub renewal: Renewal,
+    /// When it was revoked.
+    pub revoked_at: Option<Timestamp>,
+    /// The token that it was enrolled with.
+    pub token: Option<u64>,
+}
+
+impl AccessClient {
+    /// Like [`AccessClient::issue`], with a choice about renewals.
+    pub async fn issue_with(
+        &self,
+        name: impl Into<String>,
+        certificate_request: impl Into<Bytes>,
+        validity: Option<Duration>,
+        renewal: Renewal,
+    ) -> Result<IssuedCertificate, WriteError> {
+        let write = self.client.begin_write();
+        let mut request = v1::IdentityIssueRequest {
+            request: Some(write.id().into()),
+            name: name.into(),
+            certificate_request: certificate_request.into(),
+            validity_ms: validity.map_or(0, |validity| validity.as_millis() as u64),
+            renewal: 0,
+        };
+        request.set_renewal(match renewal {
+            Renewal::ByValidity => v1::Renewal::Unspecified,
+            Renewal::Allowed => v1::Renewal::Allowed,
+            Renewal::Temporary => v1::Renewal::Temporary,
+        });
+        let response = self.client.call(self.client.write_call(), |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.access().identity_issue(request).await }
+        });
+        let response = response.await?.message;
+        if response.renewal != request.renewal {
+            return Err(WriteError::Refused {
+                reason: Reason::NotPossible,
+                message:
+                    "the server is too old for a choice about renewals; update every node first"
+                        .into(),
+            });
+        }
+        Ok(IssuedCertificate {
+            certificate: response.certificate,
+            authority: response.authority,
+            expires_at: Timestamp::from_millis(response.expires_at_ms),
+        })
+    }
+
+    /// Lists the certificates of an identity (`client/NAME`). Those of earlier releases, and those that `kvd` has written,
+    /// appear with their first renewal.
+    pub async fn certificates(&self, identity: &str) -> Result<Vec<ClientCertificate>, ReadError> {
+        let response = self.client.call(self.client.read_call(), |attempt| {
+            let request = attempt.request(v1::IdentityListRequest {
+                certificates_of: identity.to_owned(),
+            });
+            async move { attempt.access().identity_list(request).await }
+        });
+        let identities = response.await?.message.identities.into_iter();
+        let certificates = identities.flat_map(|known| known.certificates);
+        Ok(certificates.map(ClientCertificate::from_wire).collect())
+    }
+
+    /// Revokes a certificate with its renewals; `None`: all that the identity has, listed or not. The identity keeps its
+    /// name and roles, and can get a new certificate.
+    pub async fn revoke_certificate(
+        &self,
+        identity: impl Into<String>,
+        id: Option<u64>,
+    ) -> Result<(), WriteError> {
+        if id == Some(0) {
+            return Err(WriteError::Refused {
+                reason: Reason::Invalid,
+                message: "no certificate has the id 0".into(),
+            });
+        }
+        let write = self.client.begin_write();
+        let request = v1::CertificateRevokeRequest {
+            request: Some(write.id().into()),
+            identity: identity.into(),
+            id: id.unwrap_or(0),
+        };
+        let response = self.client.call(self.client.write_call(), |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.access().certificate_revoke(request).await }
+        });
+        response.await?;
+        Ok(())
+    }
+}
+
+impl ClientCertificate {
+    fn from_wire(wire: v1::IdentityCertificate) -> Self {
+        Self {
+            id: wire.id,
+            issued_at: Timestamp::from_millis(wire.issued_at_ms),
+            expires_at: Timestamp::from_millis(wire.expires_at_ms),
+            validity: Duration::from_millis(wire.validity_ms),
+            renewal: match wire.renewal() {
+                v1::Renewal::Unspecified => Renewal::ByValidity,
+                v1::Renewal::Allowed => Renewal::Allowed,
+                v1::Renewal::Temporary => Renewal::Temporary,
+            },
+            revoked_at: time(wire.revoked_at_ms),
+            token: (wire.token != 0).then_some(wire.token),
+        }
+    }
+}

@@ -1,0 +1,346 @@
+//! A machine gets its identity with a token.
+//!
+//! The key is on the disk before the request is sent, and the context file is written last. So an interrupted enrolment
+//! is repeated with the same key, which uses the token once.
+
+use std::{
+    fmt, fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use holdfast_model::token::{ENROLMENT, JOIN, TokenText};
+use holdfast_proto::{Timestamp, v1};
+
+use crate::{
+    Client, ClientKey, ClientOptions, ConnectError, Context, IssuedCertificate, Reason,
+    error::Failure,
+    guarded_fs,
+    transport::{connect::Dialer, credentials::Credentials, node::Nodes, tls},
+};
+
+/// A token, and the name to ask for.
+///
+/// ```no_run
+/// use holdfast_client::{Client, Context, identity::Enrolment};
+///
+/// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+/// let path = std::path::Path::new("/var/lib/billing/context.toml");
+/// if !path.exists() {
+///     Enrolment::from_file("/etc/billing/token")?.write_context(path).await?;
+/// }
+/// let client = Client::connect(&Context::load(path)?).await?;
+/// # Ok(()) }
+/// ```
+#[derive(Clone)]
+pub struct Enrolment {
+    token: TokenText<2>,
+    name: String,
+    timeout: Duration,
+}
+
+/// A new identity.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Enrolled {
+    /// `client/NAME`.
+    pub identity: String,
+    /// The roles of the token.
+    pub roles: Vec<String>,
+    /// When the certificate expires.
+    pub expires_at: Timestamp,
+    /// For [`Client::connect`].
+    pub context: Context,
+}
+
+/// Why a machine was not enrolled.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EnrolmentError {
+    /// The text is not an enrolment token.
+    #[error("{0}")]
+    Malformed(&'static str),
+    /// The cluster refuses the token or the name, or is not the token's. Repeating it does not help.
+    #[error("{0}")]
+    Refused(String),
+    /// No server has answered in time. Repeat it.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The context exists already. The token was not used.
+    #[error("{} exists already; use it, or choose another folder", .0.display())]
+    Exists(PathBuf),
+    /// A file cannot be read or written.
+    #[error("cannot use {}", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+}
+
+impl Enrolment {
+    /// Reads a token. The name is the one that the token was made for, or else the host name in lower case.
+    pub fn new(token: &str) -> Result<Self, EnrolmentError> {
+        let text = token.trim_start_matches('\u{feff}').trim();
+        let malformed = EnrolmentError::Malformed(match text {
+            _ if text.starts_with(ENROLMENT) => {
+                "the token is damaged or truncated; copy all of it, in one line"
+            }
+            _ if text.starts_with(JOIN) => {
+                "this token is for a node (`kvd join`); create one for clients with `kvctl identity token`"
+            }
+            _ => {
+                "not an enrolment token: it does not begin with hfe1-; create one with `kvctl identity token`"
+            }
+        });
+        let token = text.strip_prefix(ENROLMENT).and_then(TokenText::decode);
+        let token = token
+            .filter(|token| token.fields.len() > 1)
+            .ok_or(malformed)?;
+        Ok(Self {
+            name: match token.fields[0].contains('*') {
+                true => host_name().to_lowercase(),
+                false => token.fields[0].clone(),
+            },
+            token,
+            timeout: ClientOptions::default().request_timeout,
+        })
+    }
+
+    /// Reads a token from a file in UTF-8 or UTF-16.
+    pub fn from_file(path: impl AsRef<Path>) -> Result<Self, EnrolmentError> {
+        let path = path.as_ref();
+        let read = guarded_fs::open(path).and_then(|file| {
+            let mut bytes = zeroize::Zeroizing::new(Vec::new());
+            io::Read::read_to_end(&mut io::Read::take(file, MAX_FILE_BYTES), &mut bytes)?;
+            Ok(bytes)
+        });
+        let mut bytes = read.map_err(unusable(path))?;
+        // Drops byte order marks, line breaks and the zeros of UTF-16.
+        bytes.retain(u8::is_ascii_graphic);
+        Self::new(&String::from_utf8_lossy(&bytes))
+    }
+
+    /// Asks for another name.
+    #[must_use]
+    pub fn with_name(self, name: impl Into<String>) -> Self {
+        Self {
+            name: name.into(),
+            ..self
+        }
+    }
+
+    /// Limits how long it waits for a server. Default: 10 s.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    /// The name that it asks for.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Creates a key, enrols it, and writes a context to `path`, with `ca.crt` and a `.crt` and a `.key` of the same name
+    /// beside it. After an interruption, call it again.
+    pub async fn write_context(&self, path: impl AsRef<Path>) -> Result<Enrolled, EnrolmentError> {
+        let path = path.as_ref().to_owned();
+        let files = ContextFiles(path.clone());
+        let (key, is_new) = files.blocking(ContextFiles::key).await?;
+        let mut enrolled = match self.request(&key).await {
+            Err(error @ EnrolmentError::Refused(_)) if is_new => {
+                files.blocking(ContextFiles::remove_key).await?;
+                return Err(error);
+            }
+            result => result?,
+        };
+        let context = enrolled.context.clone();
+        files.blocking(move |files| files.write(&context)).await?;
+        enrolled.context.file = Some(path);
+        Ok(enrolled)
+    }
+
+    /// Enrols a key without writing any file.
+    pub async fn request(&self, key: &ClientKey) -> Result<Enrolled, EnrolmentError> {
+        let client = self
+            .client()
+            .map_err(|error| EnrolmentError::Refused(error.to_string()))?;
+        let request = v1::EnrollRequest {
+            secret: self.token.secret.to_vec().into(),
+            name: self.name.clone(),
+            certificate_request: key.request(),
+        };
+        let response = client.call(client.write_call(), |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.access().enroll(request).await }
+        });
+        let response = response
+            .await
+            .map_err(|failure| self.error(failure))?
+            .message;
+        let issued = IssuedCertificate {
+            certificate: response.certificate,
+            authority: response.authority,
+            expires_at: Timestamp::from_millis(response.expires_at_ms),
+        };
+        Ok(Enrolled {
+            identity: format!("client/{}", self.name),
+            roles: response.roles,
+            expires_at: issued.expires_at,
+            context: issued.context(key, &self.token.cluster, response.endpoints),
+        })
+    }
+
+    fn client(&self) -> Result<Client, ConnectError> {
+        let options = ClientOptions {
+            request_timeout: self.timeout,
+            connections_per_endpoint: 1,
+            ..ClientOptions::default()
+        };
+        let config = tls::pinned_config(&self.token.cluster, &self.token.pins);
+        let dialer = Dialer::new(
+            Credentials::with_config(&Context::default(), config),
+            &options,
+        );
+        let nodes = Nodes::from_endpoints(&self.token.fields[1..], dialer)?;
+        Ok(Client::new(
+            nodes,
+            options,
+            self.token.cluster.clone(),
+            None,
+            None,
+        ))
+    }
+
+    fn error(&self, failure: Failure) -> EnrolmentError {
+        let endpoints = self.token.fields[1..].join(", ");
+        match failure {
+            Failure::Refused(status) if Reason::of(&status) == Reason::NotRecorded => {
+                EnrolmentError::Unavailable(status.message().to_owned())
+            }
+            Failure::Refused(status) => EnrolmentError::Refused(status.message().to_owned()),
+            Failure::Untrusted { message } => EnrolmentError::Refused(format!(
+                "the token is not from the cluster at {endpoints}, its CA was replaced since, or this machine's \
+                 clock is wrong; the token was not sent, ask an administrator for a new one ({})",
+                message.split("; ").next().unwrap_or_default()
+            )),
+            Failure::Unknown { waited, last } | Failure::Unreachable { waited, last } => {
+                EnrolmentError::Unavailable(format!(
+                    "no server has enrolled this machine within {waited:.1?} (last: {last}); check that it reaches \
+                     {endpoints}, and repeat this"
+                ))
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Enrolment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Enrolment")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The files of the context at this path.
+#[derive(Clone)]
+struct ContextFiles(PathBuf);
+
+impl ContextFiles {
+    async fn blocking<R: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> Result<R, EnrolmentError> + Send + 'static,
+    ) -> Result<R, EnrolmentError> {
+        let files = self.clone();
+        let done = tokio::task::spawn_blocking(move || work(&files)).await;
+        done.map_err(io::Error::other).map_err(unusable(&self.0))?
+    }
+
+    /// The key of an interrupted enrolment, or a new one and `true`.
+    fn key(&self) -> Result<(ClientKey, bool), EnrolmentError> {
+        let path = self.0.with_extension("key");
+        let ca = self.0.with_file_name(CA);
+        if self.0.exists() {
+            return Err(EnrolmentError::Exists(self.0.clone()));
+        }
+        match guarded_fs::read_to_string(&path) {
+            Ok(pem) => {
+                let key =
+                    ClientKey::from_pem(&pem).ok_or_else(|| io::Error::other("it is not a key"));
+                return Ok((key.map_err(unusable(&path))?, false));
+            }
+            // It belongs to another context, perhaps of another cluster.
+            Err(_) if ca.exists() => return Err(EnrolmentError::Exists(ca)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(unusable(&path)(error)),
+        }
+        let (key, folder) = (ClientKey::generate(), self.0.with_file_name(""));
+        guarded_fs::create_dir_all(&folder, 0o755).map_err(unusable(&folder))?;
+        write(&path, key.pem().expose().as_bytes(), 0o600)?;
+        Ok((key, true))
+    }
+
+    fn remove_key(&self) -> Result<(), EnrolmentError> {
+        let path = self.0.with_extension("key");
+        guarded_fs::entry(&path)
+            .and_then(fs::remove_file)
+            .map_err(unusable(&path))
+    }
+
+    fn write(&self, context: &Context) -> Result<(), EnrolmentError> {
+        let stem = self.0.file_stem().unwrap_or_default().to_string_lossy();
+        // An identity may be called `ca`.
+        let cert = if stem == "ca" {
+            "client.crt".to_owned()
+        } else {
+            format!("{stem}.crt")
+        };
+        write(&self.0.with_file_name(CA), &context.ca, 0o644)?;
+        write(&self.0.with_file_name(&cert), &context.cert, 0o644)?;
+        let text = Context::file_text(
+            &context.cluster,
+            &context.endpoints,
+            CA,
+            cert,
+            format!("{stem}.key"),
+        );
+        write(&self.0, text.as_bytes(), 0o644)
+    }
+}
+
+/// Atomic and durable.
+fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), EnrolmentError> {
+    let new = path.with_added_extension(format!("{:x}", rand::random::<u64>()));
+    let mut options = fs::File::options();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
+    let written = guarded_fs::open_to_write(&new, options.write(true).create_new(true))
+        .and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()))
+        .and_then(|()| guarded_fs::rename(&new, path));
+    guarded_fs::sync_parent(path);
+    written
+        .inspect_err(|_| drop(guarded_fs::entry(&new).and_then(fs::remove_file)))
+        .map_err(unusable(path))
+}
+
+fn unusable(path: &Path) -> impl FnOnce(io::Error) -> EnrolmentError {
+    move |source| EnrolmentError::File {
+        path: path.to_owned(),
+        source,
+    }
+}
+
+fn host_name() -> String {
+    #[cfg(unix)]
+    return rustix::system::uname()
+        .nodename()
+        .to_string_lossy()
+        .into_owned();
+    #[cfg(not(unix))]
+    return std::env::var("COMPUTERNAME").unwrap_or_default();
+}
+
+const CA: &str = "ca.crt";
+const MAX_FILE_BYTES: u64 = 16 * 1024;

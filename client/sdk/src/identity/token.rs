@@ -1,0 +1,169 @@
+//! Creates, lists and revokes enrolment tokens.
+
+use std::time::Duration;
+
+use holdfast_proto::{Timestamp, v1};
+
+use crate::{AccessClient, ReadError, Secret, WriteError, transport::call::Call};
+
+/// What a new token allows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TokenOptions {
+    /// The roles of each new identity. Default: none.
+    pub roles: Vec<String>,
+    /// The names that machines may choose, where `*` stands for any text. Only a pattern without `*` allows a name that
+    /// exists already. Default: `*`.
+    pub names: String,
+    /// The number of machines. Default: 1.
+    pub uses: u32,
+    /// How long the token can be used; at most a year. Default: a day.
+    pub ttl: Duration,
+    /// The validity of the certificates. Default: a year.
+    pub validity: Duration,
+    /// The certificates are not renewed. Default: false.
+    pub temporary: bool,
+}
+
+/// An enrolment token without its secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TokenInfo {
+    /// Names it in lists and in the audit log.
+    pub id: u64,
+    /// What it allows.
+    pub options: TokenOptions,
+    /// The number of machines that have used it.
+    pub used: u32,
+    /// When it expires.
+    pub expires_at: Timestamp,
+    /// Who created it.
+    pub author: String,
+    /// Whether it can be used.
+    pub state: TokenState,
+}
+
+/// Whether a token can be used.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum TokenState {
+    /// It can.
+    Valid,
+    /// It has no uses left.
+    Used,
+    /// Its time is over.
+    Expired,
+    /// An administrator, a new CA or a recovery has ended it.
+    Revoked,
+}
+
+impl Default for TokenOptions {
+    fn default() -> Self {
+        let day = Duration::from_secs(24 * 60 * 60);
+        Self {
+            roles: Vec::new(),
+            names: "*".to_owned(),
+            uses: 1,
+            ttl: day,
+            validity: 365 * day,
+            temporary: false,
+        }
+    }
+}
+
+impl TokenState {
+    /// Its name in lower case.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Valid => "valid",
+            Self::Used => "used",
+            Self::Expired => "expired",
+            Self::Revoked => "revoked",
+        }
+    }
+}
+
+impl AccessClient {
+    /// Creates a token, and returns its text, which the cluster does not keep.
+    pub async fn create_token(
+        &self,
+        options: TokenOptions,
+    ) -> Result<(Secret<String>, TokenInfo), WriteError> {
+        let request = v1::TokenCreateRequest {
+            token: Some(v1::EnrolmentToken {
+                roles: options.roles,
+                name: options.names,
+                uses: options.uses,
+                validity_ms: options.validity.as_millis() as u64,
+                temporary: options.temporary,
+                ..v1::EnrolmentToken::default()
+            }),
+            ttl_ms: options.ttl.as_millis() as u64,
+        };
+        // Each attempt creates a token.
+        let call = Call {
+            hedge: false,
+            ..self.client.write_call()
+        };
+        let response = self.client.call(call, |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.access().token_create(request).await }
+        });
+        let response = response.await?.message;
+        let token = TokenInfo::from_wire(response.token.unwrap_or_default(), 0);
+        Ok((Secret::new(response.text), token))
+    }
+
+    /// Lists the tokens, oldest first, until 30 days after their expiry.
+    pub async fn tokens(&self) -> Result<Vec<TokenInfo>, ReadError> {
+        let response = self.client.call(self.client.read_call(), |attempt| {
+            let request = attempt.request(v1::TokenListRequest {});
+            async move { attempt.access().token_list(request).await }
+        });
+        let v1::TokenListResponse { tokens, now_ms, .. } = response.await?.message;
+        let tokens = tokens.into_iter();
+        Ok(tokens
+            .map(|one| TokenInfo::from_wire(one, now_ms))
+            .collect())
+    }
+
+    /// Revokes a token. Machines that have used it keep their identities.
+    pub async fn revoke_token(&self, id: u64) -> Result<(), WriteError> {
+        let write = self.client.begin_write();
+        let request = v1::TokenRevokeRequest {
+            request: Some(write.id().into()),
+            id,
+        };
+        let response = self.client.call(self.client.write_call(), |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.access().token_revoke(request).await }
+        });
+        response.await?;
+        Ok(())
+    }
+}
+
+impl TokenInfo {
+    fn from_wire(wire: v1::EnrolmentToken, now_ms: u64) -> Self {
+        Self {
+            id: wire.id,
+            state: match () {
+                () if wire.revoked_at_ms != 0 => TokenState::Revoked,
+                () if wire.used >= wire.uses => TokenState::Used,
+                () if wire.expires_at_ms <= now_ms => TokenState::Expired,
+                () => TokenState::Valid,
+            },
+            options: TokenOptions {
+                roles: wire.roles,
+                names: wire.name,
+                uses: wire.uses,
+                ttl: Duration::from_millis(wire.expires_at_ms.saturating_sub(wire.created_at_ms)),
+                validity: Duration::from_millis(wire.validity_ms),
+                temporary: wire.temporary,
+            },
+            used: wire.used,
+            expires_at: Timestamp::from_millis(wire.expires_at_ms),
+            author: wire.author,
+        }
+    }
+}

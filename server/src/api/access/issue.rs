@@ -1,0 +1,117 @@
+//! `Access.IdentityIssue`, and what it shares with enrolments.
+
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use holdfast_core::{State, access::ShownCertificate};
+use holdfast_proto::{
+    log::v1::{self as log, identity_change::Change},
+    v1,
+};
+use tonic::Status;
+
+use super::{AccessService, body_of};
+use crate::{
+    access::Caller,
+    admission::Body,
+    api::certificates,
+    cluster_version::{self, MACHINES},
+    context::NodeContext,
+    identity::{CertificateAuthority, PublicKey, authority::LIFETIME, is_client_name},
+    status::invalid,
+};
+
+/// A certificate that is signed first, and returned only after the cluster has listed it.
+pub(super) struct Signed {
+    pub(super) certificate: Bytes,
+    pub(super) authority: Bytes,
+    pub(super) listed: v1::IdentityCertificate,
+}
+
+pub(super) async fn issue(
+    service: &AccessService,
+    caller: &Caller,
+    request: v1::IdentityIssueRequest,
+    deadline: Instant,
+) -> Result<v1::IdentityIssueResponse, Status> {
+    let context = &service.context;
+    let (identity, renewal) = (identity(&request.name)?, request.renewal());
+    let validity = validity(request.validity_ms)?;
+    let public_key = PublicKey::from_request(&request.certificate_request).map_err(invalid)?;
+    if renewal != v1::Renewal::Unspecified {
+        cluster_version::require(context, MACHINES, "a choice about renewals", deadline).await?;
+    }
+    let authority = certificates::held(context)?;
+    let mut signed = Signed::new(context, &authority, &identity, &public_key, validity)?;
+    signed.listed.set_renewal(renewal);
+    let expires_at_ms = signed.listed.expires_at_ms;
+    let body = match context.read(State::cluster_version) >= MACHINES {
+        true => body_of(Change::Certify(log::Certify {
+            identity,
+            certificate: Some(signed.listed),
+            ..log::Certify::default()
+        })),
+        false => Body::IdentityIssued(log::IdentityIssued {
+            identity,
+            expires_at_ms,
+        }),
+    };
+    Ok(v1::IdentityIssueResponse {
+        header: service
+            .change(caller, request.request, body, deadline)
+            .await?,
+        certificate: signed.certificate,
+        authority: signed.authority,
+        expires_at_ms,
+        renewal: renewal.into(),
+    })
+}
+
+impl Signed {
+    pub(super) fn new(
+        context: &NodeContext,
+        authority: &CertificateAuthority,
+        identity: &str,
+        public_key: &PublicKey,
+        validity: Duration,
+    ) -> Result<Self, Status> {
+        let (now_ms, validity_ms) = (context.replica.now_ms(), validity.as_millis() as u64);
+        let now = std::time::UNIX_EPOCH + Duration::from_millis(now_ms);
+        let name = identity.trim_start_matches("client/");
+        let certificate = authority.sign_client_for(name, public_key, now, validity);
+        Ok(Self {
+            certificate: Bytes::copy_from_slice(&certificate.map_err(invalid)?),
+            authority: Bytes::copy_from_slice(authority.certificate()),
+            listed: v1::IdentityCertificate {
+                id: ShownCertificate::id_of(public_key.der()),
+                issued_at_ms: now_ms,
+                expires_at_ms: now_ms + validity_ms,
+                validity_ms,
+                ..v1::IdentityCertificate::default()
+            },
+        })
+    }
+}
+
+/// `client/NAME`.
+pub(super) fn identity(name: &str) -> Result<String, Status> {
+    match is_client_name(name) {
+        true => Ok(format!("client/{name}")),
+        false => Err(invalid(
+            "the name of an identity has 1 to 63 characters of a-z, A-Z, 0-9, '.', '_' and '-'",
+        )),
+    }
+}
+
+pub(super) fn validity(ms: u64) -> Result<Duration, Status> {
+    match Duration::from_millis(ms) {
+        Duration::ZERO => Ok(LIFETIME),
+        validity if (MIN_VALIDITY..=MAX_VALIDITY).contains(&validity) => Ok(validity),
+        _ => Err(invalid(
+            "the validity of a certificate must be between one minute and ten years",
+        )),
+    }
+}
+
+const MIN_VALIDITY: Duration = Duration::from_secs(60);
+const MAX_VALIDITY: Duration = LIFETIME.saturating_mul(10);

@@ -1,0 +1,189 @@
+//! `Access.IdentityRenew`: a client gets a new certificate for the key that it has shown in the handshake.
+//!
+//! Invariants:
+//! 1. A temporary certificate never gets a later expiry. It only follows a planned rotation of the CA.
+//! 2. A certificate of a CA whose key may have leaked is not renewed.
+//! 3. A rotation waits for a client until it has *stored* its new certificate, and says so by a second call.
+//! 4. A call that changes nothing is not proposed.
+
+use std::time::{Duration, Instant};
+
+use holdfast_core::access::{Capability, Target};
+use holdfast_proto::{
+    limits,
+    log::v1::{self as log, identity_change::Change},
+    v1,
+};
+use tonic::Status;
+
+use super::{body_of, issue::Signed};
+use crate::{
+    access::{Caller, Denied},
+    api::{ca_rotation, certificates},
+    audit::Entry,
+    cluster_version::{self, MACHINES},
+    context::NodeContext,
+    identity::{PublicKey, tls::CertificateStatus},
+    status::{Reason, invalid},
+};
+
+pub(super) async fn renew(
+    context: &NodeContext,
+    caller: &Caller,
+    is_stored: bool,
+    deadline: Instant,
+) -> Result<v1::IdentityRenewResponse, Status> {
+    let certificate = caller.certificate().ok_or_else(|| {
+        Reason::Unauthenticated
+            .status("a client's certificate is required; use the files of a context")
+    })?;
+    let (identity, shown) = (&certificate.identity, certificate.shown);
+    cluster_version::require(context, MACHINES, "a renewal", deadline).await?;
+    context.barrier(deadline).await?;
+    let (state, now_ms) = (context.replica.store().view(), context.replica.now_ms());
+    let rights = state.access().rights_with(identity, shown);
+    if rights.is_revoked() {
+        return Err(Denied::revoked(identity, &rights).into());
+    }
+    let next = state.next_authority();
+    let cause = next.and_then(|next| next.cause.as_ref());
+    let status = context.trust.certificate_status(&certificate.holder);
+    let is_old = status == CertificateStatus::FromOldCa;
+    if status == CertificateStatus::Retired {
+        return Err(Reason::Unauthenticated.status(ca_rotation::RETIRED));
+    }
+    if is_old && cause.is_some_and(|cause| cause.member.is_some()) {
+        return Err(refuse("the CA of this certificate was compromised"));
+    }
+
+    let known = state.access().identity(identity);
+    let before = known.and_then(|known| known.certificate(shown.id)).copied();
+    let before = before.unwrap_or(v1::IdentityCertificate {
+        id: shown.id,
+        issued_at_ms: shown.issued.as_millis(),
+        expires_at_ms: certificate.expires.as_millis(),
+        validity_ms: certificate.expires.millis_since(shown.issued),
+        ..v1::IdentityCertificate::default()
+    });
+    let is_administrator = rights.allow(Capability::AdminPolicy, Target::Cluster);
+    let is_renewable = is_renewable(&before, is_administrator);
+    let mut listed = before;
+    listed.expires_at_ms = next_expiry(&before, is_renewable, now_ms)?;
+    let is_extended = listed.expires_at_ms > certificate.expires.as_millis() + ROUNDING_MS;
+    if !is_renewable && next.is_none() {
+        return Err(refuse(TEMPORARY));
+    }
+
+    let mut response = v1::IdentityRenewResponse::default();
+    if is_extended || is_old {
+        let generation = next.map_or(0, |next| next.generation);
+        let authority = certificates::held_by_generation(context, generation)?;
+        let key = PublicKey::from_der(&certificate.holder.2.public_key).map_err(invalid)?;
+        let validity = Duration::from_millis(listed.expires_at_ms - now_ms);
+        let signed = Signed::new(context, &authority, identity, &key, validity)?;
+        (response.certificate, response.authority) = (signed.certificate, signed.authority);
+    }
+    listed.issued_at_ms = match cause {
+        Some(cause) if status == CertificateStatus::FromNextCa && is_stored => {
+            before.issued_at_ms.max(cause.at.as_millis())
+        }
+        None if listed != before => now_ms,
+        _ => before.issued_at_ms,
+    };
+    if listed != before {
+        listed.renewed = true;
+        let body = body_of(Change::Certify(log::Certify {
+            identity: identity.clone(),
+            certificate: Some(listed),
+            renews_issued_at_ms: shown.issued.as_millis().max(1),
+            ..log::Certify::default()
+        }));
+        context
+            .propose_own(identity.clone(), String::new(), body, deadline)
+            .await?;
+        let entry = Entry::by_caller(caller.who(), "holdfast.v1.Access/IdentityRenew")
+            .target(format!("{identity}: certificate {:016x}", shown.id))
+            .allowed("holds its key");
+        context.audit.record_done(entry).await;
+    }
+    response.header = context.header_now();
+    Ok(response)
+}
+
+fn is_renewable(listed: &v1::IdentityCertificate, is_administrator: bool) -> bool {
+    let validity = Duration::from_millis(listed.validity_ms);
+    match listed.renewal() {
+        v1::Renewal::Allowed => true,
+        v1::Renewal::Temporary => false,
+        v1::Renewal::Unspecified => holdfast_model::renewal::is_default(validity, is_administrator),
+    }
+}
+
+/// Clients ask in the last third of the validity. The last half counts, because clocks differ.
+fn next_expiry(
+    listed: &v1::IdentityCertificate,
+    is_renewable: bool,
+    now_ms: u64,
+) -> Result<u64, Status> {
+    match (is_renewable, now_ms.checked_sub(listed.expires_at_ms)) {
+        (false, Some(_)) => Err(refuse(TEMPORARY)),
+        (true, Some(ago)) if ago > limits::RENEWAL_GRACE_MS => {
+            Err(refuse("this certificate expired more than 90 days ago"))
+        }
+        (true, _) if listed.expires_at_ms < now_ms + listed.validity_ms / 2 => {
+            Ok(now_ms + listed.validity_ms)
+        }
+        _ => Ok(listed.expires_at_ms),
+    }
+}
+
+fn refuse(why: &str) -> Status {
+    Reason::NotPossible.status(format!(
+        "{why}, so it is not renewed; ask an administrator for a new one (`kvctl identity issue`), or for a token"
+    ))
+}
+
+const TEMPORARY: &str = "this certificate is temporary";
+/// Certificates have no fractions of seconds, and signing takes a moment.
+const ROUNDING_MS: u64 = 2_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
+    fn listed(days: u64, renewal: v1::Renewal) -> v1::IdentityCertificate {
+        v1::IdentityCertificate {
+            expires_at_ms: days * DAY_MS,
+            validity_ms: days * DAY_MS,
+            renewal: renewal.into(),
+            ..v1::IdentityCertificate::default()
+        }
+    }
+
+    #[test]
+    fn short_certificates_are_temporary_unless_their_issuer_says_otherwise() {
+        use v1::Renewal::{Allowed, Temporary, Unspecified};
+        assert!(is_renewable(&listed(365, Unspecified), false));
+        assert!(!is_renewable(&listed(364, Unspecified), false));
+        assert!(is_renewable(&listed(1, Unspecified), true));
+        assert!(is_renewable(&listed(1, Allowed), false));
+        assert!(!is_renewable(&listed(365, Temporary), true));
+    }
+
+    #[test]
+    fn a_certificate_is_extended_from_half_its_validity_until_the_end_of_the_grace_period() {
+        let on_day = |day, is_renewable| {
+            let expiry = next_expiry(
+                &listed(100, v1::Renewal::Allowed),
+                is_renewable,
+                day * DAY_MS,
+            );
+            expiry.ok().map(|ms| ms / DAY_MS)
+        };
+        let renewable = [49, 51, 190, 191].map(|day| on_day(day, true));
+        assert_eq!(renewable, [Some(100), Some(151), Some(290), None]);
+        assert_eq!([99, 100].map(|day| on_day(day, false)), [Some(100), None]);
+    }
+}

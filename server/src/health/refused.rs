@@ -1,0 +1,74 @@
+//! Known clients that are refused, and why.
+//!
+//! Nodes see those that still try. The state shows the others: a client with a retired CA does not even complete its
+//! handshake.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::{State, StoredReport, access::IdentityInfo};
+use holdfast_proto::{Timestamp, v1};
+
+use crate::context::refused::{CERTIFICATE, OLD_CA, REVOKED, expiry};
+
+pub(crate) struct Refused<'a> {
+    state: &'a State,
+    now: Timestamp,
+    seen: BTreeMap<String, v1::RefusedClient>,
+}
+
+impl<'a> Refused<'a> {
+    pub(crate) fn new(state: &'a State, seen: Vec<v1::RefusedClient>, now: Timestamp) -> Self {
+        let seen = seen.into_iter().map(|one| (one.identity.clone(), one));
+        Self {
+            state,
+            now,
+            seen: seen.collect(),
+        }
+    }
+
+    /// Why the sender of this report has been refused since, if it has.
+    pub(crate) fn since_report(&self, identity: &str, report: &StoredReport) -> Option<String> {
+        let seen = self.seen.get(identity);
+        let seen = seen.map(|one| (one.why.clone(), Timestamp::from_millis(one.at_ms)));
+        let (why, since) =
+            seen.or_else(|| self.of_state(self.state.access().identity(identity)?))?;
+        (report.received_at.millis_since(since) <= IN_FLIGHT_MS)
+            .then(|| format!("is refused: {why}"))
+    }
+
+    /// The refused clients that no report stands for.
+    pub(crate) fn without_report(mut self) -> impl Iterator<Item = v1::RefusedClient> {
+        for (key, report) in self.state.fleet().reports(b"") {
+            if self.seen.contains_key(&*key.identity)
+                && self.since_report(&key.identity, report).is_some()
+            {
+                self.seen.remove(&*key.identity);
+            }
+        }
+        self.seen.into_values().map(|one| v1::RefusedClient {
+            why: format!("is refused: {}", one.why),
+            ..one
+        })
+    }
+
+    /// Why no certificate of an identity gives access, and since when.
+    fn of_state(&self, known: &IdentityInfo) -> Option<(String, Timestamp)> {
+        if !known.has_valid_certificate(self.now) {
+            let revoked = known.newest_revoked().map(|at| (REVOKED.to_owned(), at));
+            return revoked.or_else(|| known.expires.map(|at| (expiry(CERTIFICATE, at), at)));
+        }
+        let before = self.state.retired_before()?;
+        let mut valid = known.valid_certificates(self.now);
+        let is_old =
+            known.issued? < before && valid.all(|one| one.issued_at_ms < before.as_millis());
+        let retired = self
+            .state
+            .authorities()
+            .filter_map(|one| one.retired)
+            .max()?;
+        is_old.then(|| (OLD_CA.to_owned(), retired))
+    }
+}
+
+/// A report that was accepted just before may be stored this much later.
+const IN_FLIGHT_MS: u64 = 2_000;

@@ -1,0 +1,318 @@
+//! Identities and their certificates.
+//!
+//! A renewal keeps the key, so a certificate is known by its key, and revoking it also ends its renewals. Certificates of
+//! earlier releases, and those that `kvd` issues without the cluster, are *unlisted* until they are renewed.
+
+use std::sync::Arc;
+
+use holdfast_proto::{Timestamp, limits, v1};
+
+use super::{Access, FIRST_ADMIN, Rights, is_local, short_name, too_many};
+use crate::{
+    limits::Limits,
+    reply::{Reason, Refusal},
+    token::TokenDigest,
+};
+
+/// Certificate and revocation state of an identity.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct IdentityInfo {
+    /// When the newest certificate was issued. `None`: not by the cluster's service.
+    pub issued: Option<Timestamp>,
+    /// When the newest certificate expires.
+    pub expires: Option<Timestamp>,
+    /// When the identity was revoked.
+    pub revoked: Option<Timestamp>,
+    /// The listed certificates; the last one was issued or renewed last.
+    pub certificates: Vec<v1::IdentityCertificate>,
+    /// Unlisted certificates that were issued until then are revoked.
+    pub unlisted_revoked: Option<Timestamp>,
+}
+
+/// What the policy needs to know about the certificate of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ShownCertificate {
+    /// See [`ShownCertificate::id_of`].
+    pub id: u64,
+    /// When it was issued.
+    pub issued: Timestamp,
+}
+
+/// A change of certificates or enrolment tokens.
+#[derive(Clone, Debug, PartialEq)]
+pub enum IdentityChange {
+    /// Lists a certificate, in place of an earlier one with the same key.
+    Certify {
+        /// `client/NAME`.
+        identity: Arc<str>,
+        /// The certificate.
+        certificate: v1::IdentityCertificate,
+        /// What allows it.
+        origin: Origin,
+    },
+    /// Revokes certificates. The identity keeps its name and roles.
+    RevokeCertificate {
+        /// `client/NAME`.
+        identity: Arc<str>,
+        /// `None`: all that were issued so far, also unlisted ones.
+        id: Option<u64>,
+    },
+    /// Creates an enrolment token.
+    CreateToken(TokenDigest, v1::EnrolmentToken),
+    /// Revokes the enrolment token with this id.
+    RevokeToken(u64),
+}
+
+/// What allows a new certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// An administrator has issued it.
+    Administrator,
+    /// The client has shown a certificate with the same key, issued at this time.
+    Renewal(Timestamp),
+    /// The client has shown this enrolment token.
+    Token(TokenDigest),
+}
+
+impl ShownCertificate {
+    /// The id of the certificates with this key (SubjectPublicKeyInfo, DER).
+    pub fn id_of(public_key: &[u8]) -> u64 {
+        TokenDigest::of(public_key).id()
+    }
+}
+
+impl IdentityInfo {
+    /// The listed certificate with this id.
+    pub fn certificate(&self, id: u64) -> Option<&v1::IdentityCertificate> {
+        self.certificates.iter().find(|one| one.id == id)
+    }
+
+    /// The listed certificates that are neither revoked nor expired.
+    pub fn valid_certificates(
+        &self,
+        now: Timestamp,
+    ) -> impl Iterator<Item = &v1::IdentityCertificate> {
+        let all = self.certificates.iter();
+        all.filter(move |one| one.revoked_at_ms == 0 && one.expires_at_ms > now.as_millis())
+    }
+
+    /// When the newest certificate was revoked, if it was.
+    pub fn newest_revoked(&self) -> Option<Timestamp> {
+        let own = self.certificates.last().map(|one| one.revoked_at_ms);
+        self.revoked.or(match own {
+            Some(0) => None,
+            Some(at) => Some(Timestamp::from_millis(at)),
+            None => self.unlisted_revoked,
+        })
+    }
+
+    /// Whether a known certificate is neither revoked nor expired.
+    pub fn has_valid_certificate(&self, now: Timestamp) -> bool {
+        let is_newest_valid =
+            self.newest_revoked().is_none() && self.expires.is_some_and(|end| end > now);
+        self.revoked.is_none() && (is_newest_valid || self.valid_certificates(now).next().is_some())
+    }
+
+    pub(super) fn has_revoked_certificate(&self, now: Timestamp) -> bool {
+        let mut listed = self.certificates.iter();
+        self.unlisted_revoked.is_some()
+            || listed.any(|one| one.revoked_at_ms != 0 && one.expires_at_ms > now.as_millis())
+    }
+
+    fn is_certificate_revoked(&self, shown: ShownCertificate) -> bool {
+        match self.certificate(shown.id) {
+            Some(listed) => listed.revoked_at_ms != 0,
+            None => self.unlisted_revoked.is_some_and(|at| shown.issued <= at),
+        }
+    }
+
+    /// Drops certificates that cannot be renewed any more and, at the limit, one that may do without its entry.
+    fn make_space(&mut self, now: Timestamp) -> Result<(), Refusal> {
+        let is_kept = |one: &v1::IdentityCertificate| {
+            one.expires_at_ms.saturating_add(limits::RENEWAL_GRACE_MS) > now.as_millis()
+        };
+        self.certificates.retain(is_kept);
+        if self.certificates.len() < limits::IDENTITY_CERTIFICATES {
+            return Ok(());
+        }
+        // Unlisted, a revoked certificate would be valid, and a temporary one might be renewed.
+        let is_dispensable = |one: &v1::IdentityCertificate| {
+            one.revoked_at_ms == 0
+                && (one.renewal() != v1::Renewal::Temporary || one.validity_ms < DAY_MS)
+        };
+        let oldest = self.certificates.iter().position(is_dispensable);
+        let what = "revoked or temporary certificates of this identity";
+        let oldest = oldest.ok_or_else(|| too_many(what, limits::IDENTITY_CERTIFICATES))?;
+        self.certificates.remove(oldest);
+        Ok(())
+    }
+}
+
+impl Access {
+    /// What is known about an identity's certificates.
+    pub fn identity(&self, identity: &str) -> Option<&IdentityInfo> {
+        self.identities.get(identity)
+    }
+
+    /// The rights of an identity that shows this certificate.
+    pub fn rights_with(&self, identity: &str, shown: ShownCertificate) -> Rights {
+        let known = self.identity(identity).filter(|one| one.revoked.is_none());
+        match known.is_some_and(|known| known.is_certificate_revoked(shown)) {
+            true => Rights::of_revoked_certificate(),
+            false => self.rights(identity),
+        }
+    }
+
+    pub(crate) fn perform(
+        &mut self,
+        change: IdentityChange,
+        now: Timestamp,
+        limits: &Limits,
+    ) -> Result<(), Refusal> {
+        match change {
+            IdentityChange::Certify {
+                identity,
+                certificate,
+                origin: Origin::Token(digest),
+            } => self.enroll(identity, certificate, digest, now, limits),
+            IdentityChange::Certify {
+                identity,
+                certificate,
+                origin,
+            } => self.certify(identity, certificate, origin, now, limits),
+            IdentityChange::RevokeCertificate { identity, id } => {
+                self.revoke_certificate(identity, id, now, limits)
+            }
+            IdentityChange::CreateToken(digest, token) => self.create_token(digest, token, now),
+            IdentityChange::RevokeToken(id) => self.revoke_token(id, now),
+        }
+    }
+
+    /// Records that an unlisted certificate was issued.
+    pub(crate) fn issue(
+        &mut self,
+        identity: &str,
+        expires: Timestamp,
+        now: Timestamp,
+        limits: &Limits,
+    ) -> Result<(), Refusal> {
+        let known = IdentityInfo {
+            issued: Some(now),
+            expires: Some(expires),
+            ..self.certifiable(identity, limits)?
+        };
+        self.change(now, |access| access.insert_identity(identity.into(), known))
+    }
+
+    pub(super) fn certify(
+        &mut self,
+        identity: Arc<str>,
+        certificate: v1::IdentityCertificate,
+        origin: Origin,
+        now: Timestamp,
+        limits: &Limits,
+    ) -> Result<(), Refusal> {
+        let mut known = self.certifiable(&identity, limits)?;
+        let issued = match origin {
+            Origin::Renewal(issued) => issued,
+            _ => Timestamp::from_millis(u64::MAX),
+        };
+        let id = certificate.id;
+        if known.is_certificate_revoked(ShownCertificate { id, issued }) {
+            let message =
+                "a certificate with this key was revoked; nothing was issued, use a new key";
+            return Err(Refusal::new(Reason::NotAllowed, message));
+        }
+        let earlier = known.certificate(id).map_or(0, |one| one.expires_at_ms);
+        known.certificates.retain(|one| one.id != id);
+        known.make_space(now)?;
+        known.issued = Some(Timestamp::from_millis(certificate.issued_at_ms));
+        known.expires = Some(Timestamp::from_millis(certificate.expires_at_ms));
+        known.certificates.push(v1::IdentityCertificate {
+            // A revocation must outlast every certificate with this key.
+            expires_at_ms: certificate.expires_at_ms.max(earlier),
+            ..certificate
+        });
+        self.insert_identity(identity, known);
+        Ok(())
+    }
+
+    /// Revokes an identity and withdraws its roles.
+    pub(crate) fn revoke(
+        &mut self,
+        identity: &str,
+        now: Timestamp,
+        limits: &Limits,
+    ) -> Result<(), Refusal> {
+        let mut known = self.known_or_new(identity, limits)?;
+        known.revoked.get_or_insert(now);
+        self.change(now, |access| {
+            access.store_default_grants();
+            access.insert_grant(identity.into(), Arc::default());
+            access.insert_identity(identity.into(), known);
+        })
+    }
+
+    fn revoke_certificate(
+        &mut self,
+        identity: Arc<str>,
+        id: Option<u64>,
+        now: Timestamp,
+        limits: &Limits,
+    ) -> Result<(), Refusal> {
+        let is_known =
+            self.identities.contains_key(&identity) || !self.roles_of(&identity).is_empty();
+        let mut known = self.known_or_new(&identity, limits)?;
+        if !is_known || id.is_some_and(|id| known.certificate(id).is_none()) {
+            let message = format!(
+                "{identity} has no such certificate; nothing was changed; see `kvctl identity certificates {}`",
+                short_name(&identity)
+            );
+            return Err(Refusal::new(Reason::Invalid, message));
+        }
+        for one in &mut known.certificates {
+            if one.revoked_at_ms == 0 && id.is_none_or(|id| id == one.id) {
+                one.revoked_at_ms = now.as_millis();
+            }
+        }
+        if id.is_none() {
+            known.unlisted_revoked = Some(now);
+        }
+        self.change(now, |access| access.insert_identity(identity, known))
+    }
+
+    /// Whether the identity can hold a valid certificate. The first administrator's certificate is issued when the cluster
+    /// is created, and is unlisted.
+    pub(super) fn can_authenticate(&self, identity: &str, now: Timestamp) -> bool {
+        let known = self.identity(identity);
+        let is_first = identity == FIRST_ADMIN
+            && known.is_none_or(|one| one.revoked.is_none() && !one.has_revoked_certificate(now));
+        is_first || known.is_some_and(|known| known.has_valid_certificate(now))
+    }
+
+    /// The state of an identity that may get a certificate.
+    fn certifiable(&self, identity: &str, limits: &Limits) -> Result<IdentityInfo, Refusal> {
+        if self.is_revoked(identity) {
+            let message = format!("{identity} was revoked, and stays so; issue another name");
+            return Err(Refusal::new(Reason::Invalid, message));
+        }
+        if is_local(identity) {
+            let message = format!(
+                "{identity} is who calls from within a node, and has no certificate; nothing was \
+                 issued; choose another name"
+            );
+            return Err(Refusal::new(Reason::Invalid, message));
+        }
+        self.known_or_new(identity, limits)
+    }
+
+    fn known_or_new(&self, identity: &str, limits: &Limits) -> Result<IdentityInfo, Refusal> {
+        match self.identity(identity) {
+            Some(known) => Ok(known.clone()),
+            None if self.identities.len() < limits.identities => Ok(IdentityInfo::default()),
+            None => Err(too_many("identities", limits.identities)),
+        }
+    }
+}
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
