@@ -19,6 +19,7 @@
 //!
 //! The end of a lease deletes keys without a review, so no record may have a lease.
 
+mod audited;
 mod change;
 mod proposal;
 pub(crate) mod records;
@@ -225,10 +226,22 @@ impl NodeContext {
         write: Write,
         deadline: Instant,
     ) -> Result<Reply, Failure> {
-        match write.needs_review(self) {
+        let audited = audited::Audited::of(self, &write);
+        let result = match write.needs_review(self) {
             true => Box::pin(self.write_reviewed(write, deadline)).await,
             false => self.submit_command(write.into_command(), deadline).await,
+        };
+        if let Some(audited) = audited {
+            Box::pin(audited.record(&result)).await;
         }
+        result
+    }
+
+    /// Fails as the review of a write would now, without proposing it.
+    pub(crate) async fn rehearse(self: &Arc<Self>, write: &Write) -> Result<(), Failure> {
+        let (context, write) = (Arc::clone(self), write.clone());
+        let verdict = tokio::task::spawn_blocking(move || review::review(&context, &write));
+        verdict.await.map_err(|_| status::closing())?.map(drop)
     }
 
     /// Checks what does not depend on the result of a write.

@@ -13,6 +13,7 @@
 //! 4. A `GET` changes nothing in the cluster.
 
 mod auth;
+mod download;
 mod launch;
 mod monitor;
 mod pages;

@@ -34,6 +34,7 @@ mod plaintext;
 mod progress;
 mod prompt;
 mod renewal;
+mod report;
 mod schemas;
 mod selection;
 mod session;

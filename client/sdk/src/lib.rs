@@ -134,6 +134,7 @@ pub use admin::alerts::{
     TestDelivery,
 };
 pub use admin::audit::{AuditClient, AuditDamage, AuditFrom, AuditRecord, AuditReport, AuditTail};
+pub use admin::audit_search::{AuditFilter, AuditSearch};
 pub use admin::backup::{
     BackupClient, BackupFile, Backups, FetchedBackup, MadeBackup, RestoreOptions, RestoredKey,
     RestoredKeys, VerifiedBackup,

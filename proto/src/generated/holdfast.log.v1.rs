@@ -1073,6 +1073,9 @@ pub struct BackupHeader {
     /// an encoded holdfast.v1.SignedGeneration; empty: never recovered
     #[prost(bytes = "bytes", tag = "16")]
     pub generation: ::prost::bytes::Bytes,
+    /// the audit logs precede the snapshot
+    #[prost(bool, tag = "18")]
+    pub audit: bool,
     /// like sealed_authority, of the CA that is replacing it
     #[prost(bytes = "bytes", tag = "17")]
     pub sealed_next_authority: ::prost::bytes::Bytes,

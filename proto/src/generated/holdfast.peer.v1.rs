@@ -448,6 +448,32 @@ pub struct AuditChainHead {
     #[prost(bytes = "bytes", tag = "2")]
     pub hash: ::prost::bytes::Bytes,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditCopyRequest {
+    #[prost(uint64, tag = "1")]
+    pub member: u64,
+    /// the caller's newest one; 0: none
+    #[prost(uint64, tag = "2")]
+    pub segment: u64,
+    /// of that segment
+    #[prost(uint64, tag = "3")]
+    pub length: u64,
+    /// its last 32 bytes; if they differ here, the copy continues with the next segment
+    #[prost(bytes = "bytes", tag = "4")]
+    pub hash: ::prost::bytes::Bytes,
+    #[prost(bool, tag = "5")]
+    pub follow: bool,
+}
+/// A header or whole records.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditCopyPart {
+    #[prost(uint64, tag = "1")]
+    pub segment: u64,
+    #[prost(uint64, tag = "2")]
+    pub offset: u64,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub data: ::prost::bytes::Bytes,
+}
 /// Generated client implementations.
 #[cfg(feature = "grpc")]
 pub mod raft_client {
@@ -1726,6 +1752,31 @@ pub mod node_client {
                 .insert(GrpcMethod::new("holdfast.peer.v1.Node", "AuditChain"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Continues the caller's copy of a member's audit log, from this node's own log or its copy.
+        pub async fn audit_copy(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AuditCopyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AuditCopyPart>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.peer.v1.Node/AuditCopy",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.peer.v1.Node", "AuditCopy"));
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// Backups in this node's folder, on behalf of a client of another node.
         pub async fn create_backup(
             &mut self,
@@ -2011,6 +2062,17 @@ pub mod node_server {
             &self,
             request: tonic::Request<super::AuditChainRequest>,
         ) -> std::result::Result<tonic::Response<Self::AuditChainStream>, tonic::Status>;
+        /// Server streaming response type for the AuditCopy method.
+        type AuditCopyStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::AuditCopyPart, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Continues the caller's copy of a member's audit log, from this node's own log or its copy.
+        async fn audit_copy(
+            &self,
+            request: tonic::Request<super::AuditCopyRequest>,
+        ) -> std::result::Result<tonic::Response<Self::AuditCopyStream>, tonic::Status>;
         /// Backups in this node's folder, on behalf of a client of another node.
         async fn create_backup(
             &self,
@@ -2627,6 +2689,52 @@ pub mod node_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = AuditChainSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.peer.v1.Node/AuditCopy" => {
+                    #[allow(non_camel_case_types)]
+                    struct AuditCopySvc<T: Node>(pub Arc<T>);
+                    impl<
+                        T: Node,
+                    > tonic::server::ServerStreamingService<super::AuditCopyRequest>
+                    for AuditCopySvc<T> {
+                        type Response = super::AuditCopyPart;
+                        type ResponseStream = T::AuditCopyStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AuditCopyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Node>::audit_copy(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = AuditCopySvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

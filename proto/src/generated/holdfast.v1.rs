@@ -3859,6 +3859,14 @@ pub struct NodeReport {
     /// only for nodes and administrators
     #[prost(message, repeated, tag = "27")]
     pub refused_clients: ::prost::alloc::vec::Vec<RefusedClient>,
+    /// why records of its audit log may be deleted before their time
+    #[prost(string, tag = "28")]
+    pub audit_space_problem: ::prost::alloc::string::String,
+    /// why it cannot store copies of other logs
+    #[prost(string, tag = "29")]
+    pub audit_copy_problem: ::prost::alloc::string::String,
+    #[prost(string, tag = "30")]
+    pub audit_syslog_problem: ::prost::alloc::string::String,
 }
 /// A client whose certificate was refused in the last minutes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7469,10 +7477,44 @@ pub struct AuditTailResponse {
     pub member: u64,
     #[prost(message, repeated, tag = "2")]
     pub records: ::prost::alloc::vec::Vec<AuditRecord>,
+    /// which records may be missing, because these are from a copy; empty: none
+    #[prost(string, tag = "3")]
+    pub gap: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditSearchRequest {
+    #[prost(uint64, tag = "1")]
+    pub since_ms: u64,
+    /// exclusive; 0: no end
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+    /// empty: all
+    #[prost(string, tag = "3")]
+    pub identity: ::prost::alloc::string::String,
+    /// of the target
+    #[prost(bytes = "bytes", tag = "4")]
+    pub prefix: ::prost::bytes::Bytes,
+    /// a part of the act, in any case
+    #[prost(string, tag = "5")]
+    pub action: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AuditSearchResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<AuditRecord>,
+    /// of these records, in the same order
+    #[prost(uint64, repeated, tag = "2")]
+    pub members: ::prost::alloc::vec::Vec<u64>,
+    /// of the members; in the first response
+    #[prost(map = "uint64, string", tag = "3")]
+    pub names: ::std::collections::HashMap<u64, ::prost::alloc::string::String>,
+    /// which records are or may be missing; in the last response
+    #[prost(string, repeated, tag = "4")]
+    pub gaps: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditVerifyRequest {
-    /// 0: all members
+    /// 0: all current and removed members
     #[prost(uint64, tag = "1")]
     pub member: u64,
 }
@@ -7732,6 +7774,28 @@ pub mod audit_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Audit", "Tail"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Reads the matching records of all current and removed members, oldest first, and verifies what it reads.
+        pub async fn search(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AuditSearchRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::AuditSearchResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Audit/Search");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Audit", "Search"));
+            self.inner.server_streaming(req, path, codec).await
+        }
         /// Verifies that the chains of one or all nodes are complete and match their anchors.
         pub async fn verify(
             &mut self,
@@ -7781,6 +7845,17 @@ pub mod audit_server {
             &self,
             request: tonic::Request<super::AuditTailRequest>,
         ) -> std::result::Result<tonic::Response<Self::TailStream>, tonic::Status>;
+        /// Server streaming response type for the Search method.
+        type SearchStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::AuditSearchResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Reads the matching records of all current and removed members, oldest first, and verifies what it reads.
+        async fn search(
+            &self,
+            request: tonic::Request<super::AuditSearchRequest>,
+        ) -> std::result::Result<tonic::Response<Self::SearchStream>, tonic::Status>;
         /// Verifies that the chains of one or all nodes are complete and match their anchors.
         async fn verify(
             &self,
@@ -7897,6 +7972,52 @@ pub mod audit_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = TailSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Audit/Search" => {
+                    #[allow(non_camel_case_types)]
+                    struct SearchSvc<T: Audit>(pub Arc<T>);
+                    impl<
+                        T: Audit,
+                    > tonic::server::ServerStreamingService<super::AuditSearchRequest>
+                    for SearchSvc<T> {
+                        type Response = super::AuditSearchResponse;
+                        type ResponseStream = T::SearchStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::AuditSearchRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Audit>::search(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SearchSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

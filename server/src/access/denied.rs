@@ -3,16 +3,31 @@
 use std::fmt;
 
 use holdfast_core::access::{Capability, Decision, Rights, Target};
-use holdfast_proto::{Key, KeyRange};
+use bytes::Bytes;
+use holdfast_proto::{Key, KeyRange, limits};
 use tonic::Status;
 
-use crate::status::Reason;
+use crate::{audit, status::Reason};
 
 /// A denied request. Nothing was changed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Denied(String);
+pub(crate) struct Denied {
+    message: String,
+    /// The key or the start of the range, for the audit log.
+    target: Bytes,
+}
 
 impl Denied {
+    fn new(target: &[u8], message: String) -> Self {
+        let target = Bytes::copy_from_slice(&target[..target.len().min(limits::KEY_BYTES)]);
+        Self { message, target }
+    }
+
+    /// Adds what the audit log needs to the error of an API.
+    pub(crate) fn annotate(&self, status: Status) -> Status {
+        audit::with_target(status, &self.target)
+    }
+
     /// Creates the error from a decision of the policy.
     pub(super) fn by(
         author: &str,
@@ -21,7 +36,12 @@ impl Denied {
         decision: &Decision<'_>,
     ) -> Self {
         let what = Action(capability, target);
-        Self(match decision.by {
+        let key = match target {
+            Target::Cluster => &[],
+            Target::Key(key) => key,
+            Target::Range(range) => range.start(),
+        };
+        Self::new(key, match decision.by {
             // Deny overrides allow.
             Some(rule) => format!(
                 "{author} may not {what}: {rule} denies it; nothing was changed, and no other role overrides it"
@@ -35,7 +55,7 @@ impl Denied {
 
     /// Creates the error for a method that the caller has no right to use on any key.
     pub(super) fn anywhere(author: &str, what: impl fmt::Display) -> Self {
-        Self(format!(
+        Self::new(b"", format!(
             "{author} may not {what} anything: no rule allows it; nothing was changed, ask an \
              administrator for a role that allows it"
         ))
@@ -43,7 +63,7 @@ impl Denied {
 
     /// Creates the error for a revoked identity.
     pub(crate) fn revoked(author: &str, rights: &Rights) -> Self {
-        Self(match rights.is_only_certificate_revoked() {
+        Self::new(b"", match rights.is_only_certificate_revoked() {
             true => format!(
                 "this certificate of {author} was revoked; ask an administrator for a new one, or for a token"
             ),
@@ -55,21 +75,21 @@ impl Denied {
 
     /// Creates the error for a put of an existing key by a caller who may only create it.
     pub(crate) fn replacing(author: &str, key: &[u8]) -> Self {
-        Self(format!(
+        Self::new(key, format!(
             "{author} may not replace {}: its rules allow only new keys; nothing was changed, use another key",
             DisplayKey(key)
         ))
     }
 
-    /// Action happened and how to solve it.
+    /// What happened and how to solve it.
     pub(crate) fn message(&self) -> &str {
-        &self.0
+        &self.message
     }
 }
 
 impl From<Denied> for Status {
     fn from(denied: Denied) -> Self {
-        Reason::NotAllowed.status(denied.0)
+        denied.annotate(Reason::NotAllowed.status(denied.message()))
     }
 }
 
@@ -110,7 +130,7 @@ struct DisplayKey<'a>(&'a [u8]);
 
 impl fmt::Display for DisplayKey<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match Key::new(bytes::Bytes::copy_from_slice(self.0)) {
+        match Key::new(Bytes::copy_from_slice(self.0)) {
             Ok(key) => write!(f, "{key}"),
             Err(_) => f.write_str("an invalid key"),
         }

@@ -3,8 +3,8 @@
 use std::{pin::Pin, sync::Arc, time::Instant};
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt as _, stream};
-use holdfast_core::State;
+use futures::{Stream, StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
+use holdfast_core::{Member, State};
 use holdfast_proto::{
     NodeId,
     peer::v1::{AuditChainPart, AuditChainRequest, audit_chain_part::Part},
@@ -17,8 +17,10 @@ use tonic::{Request, Response, Status};
 use crate::{
     api::kv::on_blocking_thread,
     audit::{
+        Log, exchange,
         format::Hash,
         read::{self, Tail},
+        search::{Scan, Search},
         segment,
         verify::Checker,
     },
@@ -49,15 +51,50 @@ impl audit_server::Audit for AuditService {
         request: Request<v1::AuditTailRequest>,
     ) -> Result<Response<Records>, Status> {
         let request = request.into_inner();
-        let member = NodeId(request.member);
-        if request.member == 0 || member == self.context.id {
-            return Ok(Response::new(tail(&self.context, &request)?));
+        let (context, member) = (&self.context, NodeId(request.member));
+        if request.member == 0 || member == context.id {
+            return tail(context, (context.id, context.audit.log()), &request).map(Response::new);
         }
-        let mut peer = self.context.peers.isolated_client(&self.peer(member)?)?;
-        let there = peer.audit_tail(request).await?.into_inner();
-        let closing = self.context.closing.clone();
-        let records = there.take_until(closing.cancelled_owned());
+        let known = context.read(|state| state.member(member).map(|known| known.removed));
+        let failure = match known.ok_or_else(|| missing(member))? {
+            true => None,
+            false => match self.tail_there(member, request).await {
+                Ok(records) => return Ok(Response::new(records)),
+                Err(failure) => Some(failure),
+            },
+        };
+        let copy = exchange::copy_of(context, member).await?;
+        let copied = copy.heads.borrow().sequence;
+        let anchored = context.read(|state| {
+            let newest = state.anchors(member).next_back().map(|anchor| anchor.sequence);
+            newest.filter(|newest| *newest > copied && exchange::is_kept(context, state, member))
+        });
+        let gap = match (failure, anchored) {
+            (Some(failure), _) => Some(exchange::unknown_after(&copy, &failure)),
+            (_, Some(anchored)) => Some(format!("records {} to {anchored} were not copied", copied + 1)),
+            _ => None,
+        };
+        let first = gap.map(|gap| {
+            Ok(v1::AuditTailResponse {
+                member: member.0,
+                records: Vec::new(),
+                gap,
+            })
+        });
+        let records = stream::iter(first).chain(tail(context, (member, copy), &request)?);
         Ok(Response::new(Box::pin(records)))
+    }
+
+    type SearchStream = Pin<Box<dyn Stream<Item = Result<v1::AuditSearchResponse, Status>> + Send>>;
+
+    async fn search(
+        &self,
+        request: Request<v1::AuditSearchRequest>,
+    ) -> Result<Response<Self::SearchStream>, Status> {
+        let context = self.context.clone();
+        // Catching up with the other members may take longer than a client waits for the start of a response.
+        let responses = stream::once(search(context, request.into_inner())).try_flatten();
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn verify(
@@ -70,16 +107,14 @@ impl audit_server::Audit for AuditService {
         self.context.barrier(deadline).await?;
         let state = self.context.replica.store().view();
         let members = state.members().filter(|member| match wanted {
-            0 => !member.removed,
+            0 => exchange::is_kept(&self.context, &state, member.id),
             wanted => member.id.0 == wanted,
         });
         let checks: Vec<_> = members
-            .map(|member| self.check(&state, member.id, member.name.to_string(), deadline))
+            .map(|member| self.check(&state, member, deadline))
             .collect();
         if checks.is_empty() {
-            return Err(Reason::MemberMissing.status(format!(
-                "there is no member {wanted}; see `kvctl member list`"
-            )));
+            return Err(missing(NodeId(wanted)));
         }
         let reports = futures::future::join_all(checks).await;
         Ok(Response::new(v1::AuditVerifyResponse {
@@ -91,28 +126,29 @@ impl audit_server::Audit for AuditService {
 
 impl AuditService {
     fn peer(&self, member: NodeId) -> Result<holdfast_raft::PeerNode, Status> {
-        self.context.peer(member).ok_or_else(|| {
-            Reason::MemberMissing.status(format!(
-                "there is no member {member}; see `kvctl member list`"
-            ))
-        })
+        self.context.peer(member).ok_or_else(|| missing(member))
     }
 
-    /// Verifies the chain of a member with the anchors that this node knows.
-    async fn check(
-        &self,
-        state: &State,
-        member: NodeId,
-        name: String,
-        deadline: Instant,
-    ) -> AuditReport {
-        let anchors = state.anchors(member);
-        let checker =
-            Checker::new(anchors.map(|anchor| (anchor.sequence, *anchor.hash.as_bytes())));
+    async fn tail_there(&self, member: NodeId, request: v1::AuditTailRequest) -> Result<Records, Status> {
+        let mut peer = self.context.peers.isolated_client(&self.peer(member)?)?;
+        let timeout = self.context.peer_timeout(member, exchange::TIMEOUT);
+        let opened = tokio::time::timeout(timeout, peer.audit_tail(request)).await;
+        let there = opened.map_err(|_| deadline::too_late())??.into_inner();
+        let closing = self.context.closing.clone();
+        Ok(Box::pin(there.take_until(closing.cancelled_owned())))
+    }
+
+    /// Verifies the chain of a member with the anchors that this node knows; of a removed one, the copy.
+    async fn check(&self, state: &State, known: &Member, deadline: Instant) -> AuditReport {
+        let (member, name) = (known.id, label(known));
         let anchored = state.anchors(member).next_back();
-        let checked = match member == self.context.id {
-            true => gather(checker, chain(&self.context)).await,
-            false => self.check_there(checker, member, deadline).await,
+        let checked = match (known.removed, member == self.context.id) {
+            (true, _) => match scan(&self.context, state, known, 0).await {
+                Ok((scan, _)) => exchange::blocking(move || Ok(scan.report())).await,
+                Err(status) => Err(status),
+            },
+            (_, true) => gather(checker(state, member), chain(&self.context)).await,
+            _ => self.check_there(checker(state, member), member, deadline).await,
         };
         let report = checked.unwrap_or_else(|status| AuditReport {
             anchored: anchored.map_or(0, |anchor| anchor.sequence),
@@ -139,9 +175,67 @@ impl AuditService {
     }
 }
 
-/// Streams the records of this node.
+fn missing(member: NodeId) -> Status {
+    Reason::MemberMissing.status(format!("there is no member {member}; see `kvctl member list`"))
+}
+
+fn checker(state: &State, member: NodeId) -> Checker {
+    Checker::new(state.anchors(member).map(|anchor| (anchor.sequence, *anchor.hash.as_bytes())))
+}
+
+fn label(member: &Member) -> String {
+    match member.removed {
+        true => format!("{} (removed)", member.name),
+        false => member.name.to_string(),
+    }
+}
+
+/// Starts reading the best log of a member that this node can get. Also returns what may be missing at its end.
+async fn scan(
+    context: &NodeContext,
+    state: &State,
+    member: &Member,
+    since_ms: u64,
+) -> Result<(Scan, Option<String>), Status> {
+    let (log, gap) = exchange::best(context, member.id).await?;
+    let gap = gap.map(|gap| format!("{}: {gap}", label(member)));
+    let (named, checker) = ((member.id.0, label(member)), checker(state, member.id));
+    let retention = (context.audit.retention(), context.replica.now_ms());
+    let scan = exchange::blocking(move || Ok(Scan::new(named, &log, checker, since_ms, retention)));
+    Ok((scan.await?, gap))
+}
+
+async fn search(
+    context: Arc<NodeContext>,
+    filter: v1::AuditSearchRequest,
+) -> Result<impl Stream<Item = Result<v1::AuditSearchResponse, Status>> + Send, Status> {
+    let state = context.replica.store().view();
+    let members = state.members().filter(|member| exchange::is_kept(&context, &state, member.id));
+    let members: Vec<_> = members.cloned().collect();
+    let scans = members.iter().map(|member| scan(&context, &state, member, filter.since_ms));
+    let (scans, gaps): (_, Vec<_>) = try_join_all(scans.collect::<Vec<_>>()).await?.into_iter().unzip();
+    let first = v1::AuditSearchResponse {
+        names: members.iter().map(|member| (member.id.0, label(member))).collect(),
+        ..v1::AuditSearchResponse::default()
+    };
+    let search = Search::new(filter, scans, gaps.into_iter().flatten().collect());
+    let rest = stream::try_unfold(Some(search), move |search| {
+        let is_closing = context.closing.is_cancelled();
+        async move {
+            match search {
+                Some(_) if is_closing => Err(status::closing()),
+                Some(search) => exchange::blocking(move || Ok(Some(search.next()))).await,
+                None => Ok(None),
+            }
+        }
+    });
+    Ok(stream::iter([Ok(first)]).chain(rest))
+}
+
+/// Streams the records of a log on this node.
 pub(crate) fn tail(
-    context: &Arc<NodeContext>,
+    context: &NodeContext,
+    (member, log): (NodeId, Log),
     request: &v1::AuditTailRequest,
 ) -> Result<Records, Status> {
     if request.from != 0 && request.last != 0 {
@@ -149,45 +243,22 @@ pub(crate) fn tail(
             "request records from a sequence number, or the last ones, but not both",
         ));
     }
-    let heads = context.audit.heads();
-    let newest = heads.borrow().sequence;
+    let newest = log.heads.borrow().sequence;
     let from = match request.last {
         0 => request.from.max(1),
         last => (newest + 1).saturating_sub(last).max(1),
     };
     let follows = request.follow;
-    let state = (
-        context.clone(),
-        heads,
-        Tail::new(context.audit.folder(), from),
-    );
-    let records = stream::try_unfold(state, move |(context, mut heads, mut tail)| async move {
-        loop {
-            let head = *heads.borrow_and_update();
-            let read;
-            (tail, read) = on_blocking_thread(move || {
-                let read = tail.read(head);
-                Ok((tail, read))
-            })
-            .await?;
-            let records = read.map_err(|error| {
-                Reason::Internal.status(format!("cannot read the audit log: {error}"))
-            })?;
-            if !records.is_empty() {
-                let answer = v1::AuditTailResponse {
-                    member: context.id.0,
-                    records,
-                };
-                return Ok(Some((answer, (context, heads, tail))));
-            }
-            if !follows {
-                return Ok(None);
-            }
-            tokio::select! {
-                changed = heads.changed() => if changed.is_err() { return Ok(None) },
-                () = context.closing.cancelled() => return Err(status::closing()),
-            }
-        }
+    let state = (Tail::new(log, from), context.closing.clone());
+    let records = stream::try_unfold(state, move |(mut tail, closing)| async move {
+        let read = closing.run_until_cancelled(tail.next(follows)).await;
+        let records = read.ok_or_else(status::closing)?.map_err(exchange::unreadable)?;
+        let response = v1::AuditTailResponse {
+            member: member.0,
+            records,
+            gap: String::new(),
+        };
+        Ok((!response.records.is_empty()).then_some((response, (tail, closing))))
     });
     Ok(Box::pin(records))
 }
@@ -197,10 +268,8 @@ pub(crate) fn chain(
     context: &Arc<NodeContext>,
 ) -> impl Stream<Item = Result<AuditChainPart, Status>> + Send + use<> {
     let (parts, receiver) = mpsc::channel(PARTS);
-    let (folder, head) = (
-        context.audit.folder().to_owned(),
-        *context.audit.heads().borrow(),
-    );
+    let Log { folder, heads } = context.audit.log();
+    let head = *heads.borrow();
     tokio::task::spawn_blocking(move || {
         read::chain(&folder, head, |part| parts.blocking_send(Ok(part)).is_ok());
     });

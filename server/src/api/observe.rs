@@ -78,15 +78,15 @@ impl Observe {
     }
 
     /// Records and counts a refusal, and returns the response.
-    fn refuse(
+    async fn refuse(
         &self,
-        path: &str,
+        request: http::Request<Body>,
         caller: &Caller,
         method: &Method,
         refusal: &Status,
     ) -> http::Response<Body> {
         let audit = &self.context.audit;
-        audit.note_refusal(|| caller.who(), path, refusal);
+        audit.note_unread(caller.who(), request, refusal).await;
         self.context.note_if_refused(caller);
         count(method.name, refusal.code());
         let mut response = refusal.clone().into_http();
@@ -137,9 +137,8 @@ where
         let method = Method::of(request.uri().path());
         let caller = Caller::among(request.extensions());
         if let Some(refusal) = self.observe.refusal(&request, &caller, &method) {
-            let path = request.uri().path();
-            let answer = self.observe.refuse(path, &caller, &method, &refusal);
-            return Box::pin(std::future::ready(Ok(answer)));
+            let observe = self.observe.clone();
+            return Box::pin(async move { Ok(observe.refuse(request, &caller, &method, &refusal).await) });
         }
         let context = &self.observe.context;
         if !method.required.is_of_the_policy()
@@ -159,8 +158,8 @@ where
             match met.await {
                 Ok(()) => observed.serve(method, caller, request).await,
                 Err(refusal) => {
-                    let path = request.uri().path();
-                    Ok(observed.observe.refuse(path, &caller, &method, &refusal))
+                    let observe = observed.observe;
+                    Ok(observe.refuse(request, &caller, &method, &refusal).await)
                 }
             }
         })
@@ -197,9 +196,15 @@ where
                 let (context, who) = (observe.context.clone(), caller.who());
                 let rule = caller.permit_now(&context).rule(method.required);
                 Either::Right(async move {
-                    match context.audit.admit(class, &who, rule, request).await {
-                        Ok(request) => inner.call(request).await,
-                        Err(refusal) => Ok(refusal.into_http()),
+                    let (request, entry) = match context.audit.admit(class, &who, rule, request).await {
+                        Ok(admitted) => admitted,
+                        Err(refusal) => return Ok(refusal.into_http()),
+                    };
+                    let response = inner.call(request).await?;
+                    let status = Status::from_header_map(response.headers());
+                    match entry.zip(status.filter(|status| status.code() != tonic::Code::Ok)) {
+                        Some((entry, status)) => Ok(context.audit.note_failure(entry, status).into_http()),
+                        None => Ok(response),
                     }
                 })
             }

@@ -178,7 +178,20 @@ impl Node for PeerService {
         &self,
         request: Request<v1::AuditTailRequest>,
     ) -> Result<Response<Records>, Status> {
-        audit::tail(&self.context, &request.into_inner()).map(Response::new)
+        let own = self.context.audit.log();
+        audit::tail(&self.context, (self.context.id, own), request.get_ref()).map(Response::new)
+    }
+
+    type AuditCopyStream = Pin<Box<dyn Stream<Item = Result<peer::AuditCopyPart, Status>> + Send>>;
+
+    async fn audit_copy(
+        &self,
+        request: Request<peer::AuditCopyRequest>,
+    ) -> Result<Response<Self::AuditCopyStream>, Status> {
+        let (context, caller) = (self.context.clone(), Caller::of(&request));
+        let is_member = move || !context.is_removed(&caller.verified().public_key);
+        let parts = crate::audit::exchange::serve(self.context.clone(), request.into_inner(), is_member);
+        Ok(Response::new(Box::pin(parts.await?)))
     }
 
     type AuditChainStream =

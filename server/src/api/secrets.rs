@@ -137,6 +137,7 @@ impl Secrets for SecretsService {
         let request = request.into_inner();
         let key = convert::key(request.key)?;
         self.context.freshen(request.consistency, deadline).await?;
+        let act = act.target(key.to_bytes()).reason(request.reason.clone());
         let decide = || {
             let permit = caller.permit_now(&self.context);
             permit.reveal(key.as_bytes(), &request.reason)
@@ -146,16 +147,12 @@ impl Secrets for SecretsService {
             // See [`NodeContext::permit`]: a lagging node never denies access on its own.
             Err(_) => {
                 self.context.barrier(deadline).await?;
-                decide()?
+                decide().map_err(|refusal| self.context.audit.note_failure(act.clone(), refusal))?
             }
         };
         let (id, mut entry) = self.find(&key, request.revision)?;
         // Record the version before anything is decrypted.
-        let act = act
-            .target(id.key.to_bytes())
-            .revision(id.revision.get())
-            .allowed(rule)
-            .reason(request.reason);
+        let act = act.revision(id.revision.get()).allowed(rule);
         self.context.audit.record(act).await?;
         let payload = self.payload(&id).await?;
         let patience = deadline.min(Instant::now() + OPENS_SOON);

@@ -42,6 +42,12 @@ impl Class {
 }
 
 impl Act {
+    /// The act that describes a refused request of the method at an HTTP path.
+    pub(super) fn describing(path: &str) -> Option<Self> {
+        let name = path.strip_prefix('/')?;
+        ADMIN.iter().chain(DESCRIBED).find(|act| act.name == name).copied()
+    }
+
     /// Adds a description of the request, a single gRPC message, to an entry.
     pub(super) fn tell(&self, entry: Entry, message: Bytes) -> Entry {
         (self.tell)(entry, message)
@@ -255,6 +261,14 @@ const ADMIN: &[Act] = &[
     ),
 ];
 
+/// Their services record them, but never see a caller who has no right to use them at all.
+const DESCRIBED: &[Act] = &[
+    act!("holdfast.v1.Secrets/Reveal", v1::RevealRequest, |entry, it| entry.target(it.key).reason(it.reason)),
+    act!("holdfast.v1.Secrets/Put", v1::SecretPutRequest, |entry, it| entry.target(it.key)),
+    act!("holdfast.v1.Secrets/Destroy", v1::SecretDestroyRequest, |entry, it| entry.target(it.key)),
+    act!("holdfast.v1.Kv/Approve", v1::ApproveRequest, |entry, it| entry.target(it.key).reason(it.emergency)),
+];
+
 /// Formats a role with its rules.
 fn describe_role(role: &v1::AccessRole) -> String {
     let rules = role.rules.iter().map(|rule| {
@@ -275,6 +289,7 @@ fn describe_grant(change: &v1::GrantChangeRequest) -> String {
 /// Recorded if possible.
 const BEST_EFFORT: &[&str] = &[
     "holdfast.v1.Audit/Tail",
+    "holdfast.v1.Audit/Search",
     "holdfast.v1.Audit/Verify",
     "holdfast.peer.v1.Node/AuthorityKey",
 ];
@@ -291,7 +306,8 @@ mod tests {
         "holdfast.v1.Backup/Restore",
         "holdfast.v1.Cluster/Join",
         "holdfast.v1.Kv/Approve",
-        "holdfast.v1.Secrets/Reveal",
+        "holdfast.v1.Secrets/",
+        "holdfast.v1.Certificates/",
     ];
 
     /// Reads of plaintext values, writes that are in the Raft log, and messages between nodes.
@@ -314,9 +330,6 @@ mod tests {
         "holdfast.v1.Cluster/AuthorityStatus",
         "holdfast.v1.Keyring/Status",
         "holdfast.v1.Backup/List",
-        "holdfast.v1.Secrets/Put",
-        "holdfast.v1.Secrets/Destroy",
-        "holdfast.v1.Certificates/",
         "holdfast.v1.Access/RoleList",
         "holdfast.v1.Access/GrantList",
         "holdfast.v1.Access/IdentityList",

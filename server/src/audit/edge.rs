@@ -1,6 +1,6 @@
 //! Records requests before they reach their service.
 
-use std::net::SocketAddr;
+use std::{net::SocketAddr, time::Duration};
 
 use bytes::Bytes;
 use holdfast_proto::limits;
@@ -37,20 +37,21 @@ impl Who {
 
 impl Audit {
     /// Records a request before its service sees it, with the rule that allows it. Without a rule, the
-    /// caller's certificate is enough. After an error the request must be refused with that error.
+    /// caller's certificate is enough. After an error the request must be refused with that error. Also returns the
+    /// entry of an administrative act, for [`Audit::note_failure`].
     pub(crate) async fn admit(
         &self,
         class: Class,
         who: &Who,
         rule: Option<String>,
         request: http::Request<Body>,
-    ) -> Result<http::Request<Body>, Status> {
+    ) -> Result<(http::Request<Body>, Option<Entry>), Status> {
         let rule = rule.unwrap_or_else(|| CERTIFICATE.to_owned());
         match class {
-            Class::Other => Ok(request),
+            Class::Other => Ok((request, None)),
             Class::BestEffort(act) => {
                 self.note(who.entry(act).allowed(rule));
-                Ok(request)
+                Ok((request, None))
             }
             Class::Admin(act) => self.admit_act(act, who, rule, request).await,
         }
@@ -62,7 +63,7 @@ impl Audit {
         who: &Who,
         rule: String,
         request: http::Request<Body>,
-    ) -> Result<http::Request<Body>, Status> {
+    ) -> Result<(http::Request<Body>, Option<Entry>), Status> {
         let (parts, body) = request.into_parts();
         let body = Limited::new(body, limits::MESSAGE_BYTES).collect().await;
         let bytes = body
@@ -73,11 +74,24 @@ impl Audit {
             Some(message) => act.tell(entry, message),
             None => entry,
         };
-        self.record(entry).await?;
-        Ok(http::Request::from_parts(
-            parts,
-            Body::new(Full::new(bytes)),
-        ))
+        self.record(entry.clone()).await?;
+        let request = http::Request::from_parts(parts, Body::new(Full::new(bytes)));
+        Ok((request, Some(entry)))
+    }
+
+    /// Like [`Audit::note_refusal`], for a request that no service has read. Says what an important one asked for.
+    pub(crate) async fn note_unread(&self, who: Who, request: http::Request<Body>, status: &Status) {
+        let (parts, body) = request.into_parts();
+        let path = parts.uri.path();
+        let act = Act::describing(path).filter(|_| status.code() == Code::PermissionDenied);
+        let Some(act) = act else {
+            return self.note_refusal(|| who, path, status);
+        };
+        let reading = Limited::new(body, 2 * limits::VALUE_BYTES).collect();
+        let read = tokio::time::timeout(READ_TIMEOUT, reading).await;
+        let message = read.ok().and_then(|body| message_of(&body.ok()?.to_bytes()));
+        let entry = act.tell(who.entry(act.name), message.unwrap_or_default());
+        self.note_denied(entry.denied(status.message()));
     }
 
     /// Records a request that was refused because of missing rights, if possible.
@@ -87,15 +101,15 @@ impl Audit {
             Code::PermissionDenied | Code::Unauthenticated
         ) && !status.metadata().contains_key(RECORDED)
         {
-            let entry = who().entry(path.trim_start_matches('/'));
+            let target = status.metadata().get_bin(TARGET);
+            let target = target.and_then(|target| target.to_bytes().ok());
+            let entry = who().entry(path.trim_start_matches('/')).target(target.unwrap_or_default());
             let why = status.metadata().get(WHY);
             let why = why.and_then(|why| why.to_str().ok());
             self.note_denied(entry.denied(why.unwrap_or(status.message())));
         }
     }
-}
 
-impl Audit {
     /// Records that an act was refused, unless its outcome is unknown or it may be repeated. Returns the error.
     pub(crate) fn note_failure(&self, entry: Entry, mut status: Status) -> Status {
         if is_final(&status) {
@@ -105,6 +119,14 @@ impl Audit {
         }
         status
     }
+}
+
+/// Names the key that a refusal is about.
+pub(crate) fn with_target(mut status: Status, target: &[u8]) -> Status {
+    if !target.is_empty() {
+        status.metadata_mut().insert_bin(TARGET, MetadataValue::from_bytes(target));
+    }
+    status
 }
 
 /// Whether a request certainly had no effect, and is not repeated at another node.
@@ -134,6 +156,8 @@ fn message_of(bytes: &Bytes) -> Option<Bytes> {
 pub(crate) const WHY: &str = "holdfast-why";
 /// Metadata of a refusal that its service has recorded.
 const RECORDED: &str = "holdfast-recorded";
+const TARGET: &str = "holdfast-target-bin";
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 const MESSAGE_AT: usize = 5;
 /// Recorded as the rule for methods that need only a certificate.
 const CERTIFICATE: &str = "holds a certificate of the cluster";

@@ -18,6 +18,7 @@ use super::{
     entry::Entry,
     files::{self, SegmentFile},
     format::{Hash, Header, encode_record},
+    retention::{self, Retention},
     segment::{self, Content, End},
 };
 
@@ -28,27 +29,9 @@ pub(crate) struct Head {
     pub(crate) sequence: u64,
     pub(crate) hash: Hash,
     /// The first record of its segment.
-    pub(super) segment: u64,
+    pub(crate) segment: u64,
     /// The length of its segment in bytes.
-    pub(super) length: u64,
-}
-
-/// How much of the log is kept.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Retention {
-    /// The size at which a new segment starts.
-    pub(super) segment_bytes: u64,
-    /// The number of segments that are kept, at least two.
-    pub(super) segments: usize,
-}
-
-impl Default for Retention {
-    fn default() -> Self {
-        Self {
-            segment_bytes: 8 * 1024 * 1024,
-            segments: 32,
-        }
-    }
+    pub(crate) length: u64,
 }
 
 /// Why nothing was recorded.
@@ -72,6 +55,8 @@ pub(super) struct Journal {
     /// The newest segment, or `None` if it has to be opened first.
     open: Option<SegmentFile>,
     head: Head,
+    /// The time of the first record in the newest segment.
+    begun_ms: Option<u64>,
     /// Entries about the log itself, to be written with the next append.
     notices: Vec<Entry>,
 }
@@ -84,6 +69,7 @@ impl Journal {
             retention,
             open: None,
             head: Head::default(),
+            begun_ms: None,
             notices: Vec::new(),
         }
     }
@@ -106,8 +92,10 @@ impl Journal {
         // The file may have been deleted or truncated from outside.
         self.open.take_if(|file| file.is_short_of(self.head.length));
         self.reopen()?;
-        if self.open.is_none() || self.head.length >= self.retention.segment_bytes {
-            self.start_segment()?;
+        let age = self.begun_ms.map_or(0, |begun| at_ms.saturating_sub(begun));
+        let is_full = self.head.length >= self.retention.segment_bytes || age >= self.retention.segment_ms;
+        if self.open.is_none() || is_full {
+            self.start_segment(at_ms)?;
         }
         let mut bytes = Vec::new();
         let mut head = self.head;
@@ -127,6 +115,7 @@ impl Journal {
         }
         head.length += bytes.len() as u64;
         self.head = head;
+        self.begun_ms.get_or_insert(at_ms);
         self.notices.clear();
         Ok(())
     }
@@ -150,7 +139,7 @@ impl Journal {
         (self.head.sequence, self.head.hash) = (anchored, hash);
         self.open = None;
         self.notice(LOST, message);
-        self.start_segment()?;
+        self.start_segment(at_ms)?;
         self.append(Vec::new(), at_ms)
     }
 
@@ -205,6 +194,7 @@ impl Journal {
             segment: first,
             length: content.end as u64,
         };
+        self.begun_ms = content.records.first().map(|(record, _)| record.at_ms);
         if let Some(flaw) = content.damage() {
             let name = segment::name_of(first);
             let message = format!("segment {name}, record {}: {}", flaw.sequence, flaw.message);
@@ -224,11 +214,10 @@ impl Journal {
     }
 
     /// Starts a segment and deletes the oldest ones.
-    fn start_segment(&mut self) -> Result<(), JournalError> {
+    fn start_segment(&mut self, at_ms: u64) -> Result<(), JournalError> {
         files::create_folder(&self.folder)?;
         let segments = segment::list(&self.folder)?;
-        let keep = self.retention.segments.max(2) - 1;
-        let gone = segments.len().saturating_sub(keep);
+        let gone = self.retention.dispensable(&segments, at_ms);
         let first = self.head.sequence + 1;
         let header = Header {
             node: self.node,
@@ -245,12 +234,9 @@ impl Journal {
             segment: first,
             length: bytes.len() as u64,
         };
+        self.begun_ms = None;
         // The new header contains the start of the log, so these can be deleted.
-        for (_, path) in &segments[..gone] {
-            if let Err(error) = fs::remove_file(path) {
-                tracing::warn!(%error, "could not delete an old segment of the audit log");
-            }
-        }
+        retention::delete(&segments[..gone]);
         Ok(())
     }
 

@@ -7,25 +7,36 @@
 //! * An [`Entry`] becomes a record in the [`format`]. [`journal`] writes [`segment`]s, and [`commit`] syncs many
 //!   records at once.
 //! * [`acts`] lists what is recorded, and [`edge`] records it for every service in one place.
-//! * [`verify`] checks a chain against its anchors, [`read`] streams records.
+//! * [`verify`] checks a chain against its anchors, [`read`] streams records, and [`search`] selects them from all logs.
+//! * Each node has a [`copy`] of the others' logs, which [`exchange`] keeps current. [`backup`] puts all into a backup.
+//! * [`settings`] decide about the [`retention`] and about [`syslog`], which a [`follower`] feeds.
 //!
-//! Not here: the service ([`crate::api::audit`]) and the task that anchors the head
-//! ([`crate::tasks::audit_anchor`]).
+//! Not here: the service ([`crate::api::audit`]), and the tasks that anchor, copy and forward ([`crate::tasks`]).
 //!
 //! Invariants:
 //!
 //! * **An act is recorded before it is done.** [`Audit::record`] returns once the record is synced. A reveal or an
 //!   admin act that cannot be recorded is refused.
+//! * **Writes of secrets and renewals are recorded with their result**, if possible. They are in the Raft log, too.
 //! * **Plain reads and writes are not recorded**, so a full or slow disk does not affect them.
 //! * **Sequence numbers only rise**, also after crashes, damage and lost files. The log itself states what was lost,
 //!   and any node can find it with [`verify`].
 //! * **No value, token or key is recorded.** Names and reasons are, truncated to a bounded size.
 
 mod acts;
+pub(crate) mod backup;
 mod commit;
+mod copy;
 mod edge;
 mod entry;
+pub(crate) mod exchange;
 mod files;
+mod follower;
+mod log;
+mod retention;
+pub(crate) mod search;
+mod settings;
+pub(crate) mod syslog;
 pub(crate) mod format;
 mod journal;
 pub(crate) mod read;
@@ -33,6 +44,7 @@ pub(crate) mod segment;
 pub(crate) mod verify;
 
 use std::{
+    collections::BTreeMap,
     path::{Path, PathBuf},
     sync::Arc,
     thread::JoinHandle,
@@ -46,14 +58,19 @@ use tonic::Status;
 
 pub(crate) use self::{
     acts::Class,
-    edge::{WHY, Who},
+    edge::{WHY, Who, with_target},
+    follower::Follower,
+    log::Log,
+    settings::Settings,
     entry::Entry,
     journal::Head,
 };
 use self::{
     commit::{Job, WriterStatus},
     format::Hash,
-    journal::{Journal, Retention},
+    copy::LogCopy,
+    journal::Journal,
+    retention::Retention,
 };
 use crate::status::{self, Reason};
 
@@ -64,6 +81,17 @@ pub(crate) struct Audit {
     folder: PathBuf,
     denied: Mutex<Denied>,
     thread: Mutex<Option<JoinHandle<()>>>,
+    retention: Retention,
+    copies: Mutex<BTreeMap<NodeId, Arc<LogCopy>>>,
+    pub(crate) risks: Mutex<Risks>,
+}
+
+/// What endangers records that are already written. Empty: nothing.
+#[derive(Clone, Default)]
+pub(crate) struct Risks {
+    pub(crate) space: String,
+    pub(crate) copy: String,
+    pub(crate) syslog: String,
 }
 
 impl Audit {
@@ -72,9 +100,10 @@ impl Audit {
     pub(crate) fn start(
         folder: PathBuf,
         node: NodeId,
+        retention: Retention,
         now_ms: impl Fn() -> u64 + Send + 'static,
     ) -> std::io::Result<Self> {
-        let journal = Journal::new(folder.clone(), node, Retention::default());
+        let journal = Journal::new(folder.clone(), node, retention);
         let (jobs, receiver) = mpsc::channel(QUEUE_LENGTH);
         let status = WriterStatus {
             head: Arc::new(watch::Sender::new(Head::default())),
@@ -87,6 +116,9 @@ impl Audit {
             folder,
             denied: Mutex::new(Denied::new(Instant::now())),
             thread: Mutex::new(Some(thread)),
+            retention,
+            copies: Mutex::default(),
+            risks: Mutex::default(),
         })
     }
 
@@ -149,9 +181,28 @@ impl Audit {
         }
     }
 
-    /// Subscribes to the newest record on disk.
-    pub(crate) fn heads(&self) -> watch::Receiver<Head> {
-        self.status.head.subscribe()
+    /// This node's own log.
+    pub(crate) fn log(&self) -> Log {
+        Log {
+            folder: self.folder.clone(),
+            heads: self.status.head.subscribe(),
+        }
+    }
+
+    /// This node's copy of a member's log.
+    pub(crate) fn copy(&self, member: NodeId) -> Arc<LogCopy> {
+        let new = || Arc::new(LogCopy::new(copy_folder(&self.folder, member), self.retention));
+        self.copies.lock().entry(member).or_insert_with(new).clone()
+    }
+
+    pub(crate) fn retention(&self) -> Retention {
+        self.retention
+    }
+
+    /// Updates [`Risks::space`]. Blocks.
+    pub(crate) fn check_space(&self, now_ms: u64) {
+        let problem = self.retention.space_problem(&self.folder, now_ms);
+        self.risks.lock().space = problem.unwrap_or_default();
     }
 
     /// Describes why nothing can be recorded, if that is the case.
@@ -160,11 +211,6 @@ impl Audit {
         problem.as_ref().map(|why| {
             format!("the audit log cannot be written ({why}): reading secrets and administration are refused")
         })
-    }
-
-    /// The folder of the log's files.
-    pub(crate) fn folder(&self) -> &Path {
-        &self.folder
     }
 
     /// Writes queued records and stops.
@@ -177,6 +223,19 @@ impl Audit {
         let ended = tokio::task::spawn_blocking(move || thread.join());
         drop(tokio::time::timeout(TIMEOUT, ended).await);
     }
+}
+
+/// Records what `kvd` has done to the folder of a stopped node, if possible. Blocks.
+pub(crate) fn record_stopped(folder: PathBuf, node: NodeId, entry: Entry, at_ms: u64) {
+    // The node's settings may keep more than the defaults.
+    let mut journal = Journal::new(folder, node, Retention::new(u32::MAX, u32::MAX));
+    if let Err(error) = journal.append(vec![entry], at_ms) {
+        tracing::warn!(%error, "could not write the audit log");
+    }
+}
+
+fn copy_folder(folder: &Path, member: NodeId) -> PathBuf {
+    folder.join("copies").join(member.0.to_string())
 }
 
 fn not_recorded(why: &str) -> Status {

@@ -12,16 +12,20 @@ use holdfast_proto::{
     v1::AuditRecord,
 };
 use prost::Message as _;
+use tokio::sync::watch;
 
 use super::{
+    Log,
     format::{Frame, HEADER_BYTES, frame},
     journal::Head,
     segment,
 };
 
-/// A reader's position in the log of this node.
+/// A reader's position in a log.
+#[derive(Clone)]
 pub(crate) struct Tail {
     folder: PathBuf,
+    heads: watch::Receiver<Head>,
     /// The next record to return.
     next: u64,
     /// Segment and offset, or `None` if they have to be found.
@@ -29,16 +33,36 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    pub(crate) fn new(folder: &Path, from: u64) -> Self {
+    pub(crate) fn new(log: Log, from: u64) -> Self {
         Self {
-            folder: folder.to_owned(),
+            folder: log.folder,
+            heads: log.heads,
             next: from,
             place: None,
         }
     }
 
+    /// Returns the next records. Without `follows`, none at the end of the log; otherwise only when the node stops.
+    pub(crate) async fn next(&mut self, follows: bool) -> io::Result<Vec<AuditRecord>> {
+        loop {
+            let head = *self.heads.borrow_and_update();
+            if self.next <= head.sequence {
+                let mut tail = self.clone();
+                let read = tokio::task::spawn_blocking(move || (tail.read(head), tail));
+                let (records, tail) = read.await.map_err(io::Error::other)?;
+                (self.next, self.place) = (tail.next, tail.place);
+                if !records.as_ref().is_ok_and(Vec::is_empty) {
+                    return records;
+                }
+            }
+            if !follows || self.heads.changed().await.is_err() {
+                return Ok(Vec::new());
+            }
+        }
+    }
+
     /// Returns the next records up to `head`, or none if there are no more yet.
-    pub(crate) fn read(&mut self, head: Head) -> io::Result<Vec<AuditRecord>> {
+    pub(super) fn read(&mut self, head: Head) -> io::Result<Vec<AuditRecord>> {
         while self.next <= head.sequence {
             let segments = segment::list(&self.folder)?;
             let firsts = || segments.iter().map(|(first, _)| *first);
@@ -144,4 +168,4 @@ pub(crate) fn chain(folder: &Path, head: Head, mut give: impl FnMut(AuditChainPa
 }
 
 /// Bytes per read, several times the size of the largest record.
-const CHUNK_BYTES: u64 = 256 * 1024;
+pub(super) const CHUNK_BYTES: u64 = 256 * 1024;

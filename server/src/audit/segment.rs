@@ -1,7 +1,7 @@
 //! Names and content of the log's files.
 
 use std::{
-    fs, io,
+    fs, io::{self, Read as _},
     path::{Path, PathBuf},
 };
 
@@ -40,6 +40,17 @@ pub(crate) fn first_of(name: &str) -> Option<u64> {
     (digits.len() == 20 && digits.bytes().all(|byte| byte.is_ascii_digit()))
         .then(|| digits.parse().ok())
         .flatten()
+}
+
+/// Reads the first record of a segment without verifying it.
+pub(super) fn first_record(path: &Path) -> Option<AuditRecord> {
+    let mut bytes = Vec::new();
+    let mut file = fs::File::open(path).ok()?.take(FIRST_BYTES);
+    file.read_to_end(&mut bytes).ok()?;
+    match frame(bytes.get(HEADER_BYTES..)?) {
+        Frame::Record { body, .. } => AuditRecord::decode(body).ok(),
+        _ => None,
+    }
 }
 
 /// A defect in a segment.
@@ -212,4 +223,6 @@ fn frames(mut bytes: &[u8]) -> u64 {
     count
 }
 
+/// Enough for a header and any record that this program writes.
+const FIRST_BYTES: u64 = 8 * 1024;
 const SUFFIX: &str = ".audit";

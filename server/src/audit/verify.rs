@@ -29,6 +29,7 @@ pub(crate) struct Checker {
     verified: u64,
     /// The start of the log according to its newest segment.
     oldest: u64,
+    may_start_later: bool,
 }
 
 impl Checker {
@@ -46,13 +47,22 @@ impl Checker {
             suspect: false,
             verified: 0,
             oldest: 0,
+            may_start_later: false,
         }
     }
 
     /// Adds the next segment. `unreadable` says why its rest is missing.
     pub(crate) fn segment(&mut self, first: u64, bytes: &[u8], unreadable: Option<&str>) {
+        self.content(first, &segment::read(first, bytes), unreadable);
+    }
+
+    /// The first segment need not be the one with which the log was to begin.
+    pub(super) fn allow_later_start(&mut self) {
+        self.may_start_later = true;
+    }
+
+    pub(super) fn content(&mut self, first: u64, content: &Content, unreadable: Option<&str>) {
         let name = segment::name_of(first);
-        let content = segment::read(first, bytes);
         self.report.segments += 1;
         if self.report.first == 0 {
             self.report.first = first;
@@ -63,7 +73,7 @@ impl Checker {
             self.damage(Kind::Unreadable, at, &name, message);
         }
         let is_first = self.next.is_none();
-        self.follow(first, &name, &content);
+        self.follow(first, &name, content);
         let mut flaws = content.flaws.iter().peekable();
         for (record, hash) in &content.records {
             while let Some(flaw) = flaws.next_if(|flaw| flaw.sequence < record.sequence) {
@@ -134,7 +144,7 @@ impl Checker {
         let (next, hash) = self.next.unwrap_or((1, Hash::default()));
         let last = next - 1;
         let first = self.report.first;
-        if self.oldest != 0 && first > self.oldest {
+        if self.oldest != 0 && first > self.oldest && !self.may_start_later {
             let message = format!(
                 "records {} to {} are gone: the log was to begin with the first of them",
                 self.oldest,

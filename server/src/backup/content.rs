@@ -17,7 +17,7 @@ use holdfast_seal::{
 };
 
 use super::{BackupError, BackupReader, format};
-use crate::{dir::NodeDir, identity::CertificateAuthority, keyring::lineage};
+use crate::{audit, dir::NodeDir, identity::CertificateAuthority, keyring::lineage};
 
 /// A backup to be written.
 pub(crate) struct Content {
@@ -59,8 +59,14 @@ impl Content {
             sealed_authority: seal(current)?.into(),
             sealed_next_authority: seal(dir.next_authority()?)?.into(),
             generation: dir.generation()?.encode(),
+            audit: true,
         };
-        let archive = |to: &mut dyn Write| self.job.write_to(to).map_err(BackupError::from);
+        let members: Vec<_> = state.members().map(|member| member.id).collect();
+        let archive = |to: &mut dyn Write| {
+            audit::backup::write(&dir.audit(), configuration.id, members.into_iter(), to)
+                .map_err(|error| BackupError::io(path, "written", error))?;
+            Ok(self.job.write_to(to)?)
+        };
         format::write(
             path,
             file,

@@ -24,7 +24,8 @@ const MAGIC: &[u8; 8] = b"HOLDBKUP";
 /// The beginning of a snapshot without header and signature.
 const SNAPSHOT_MAGIC: &[u8; 8] = b"HOLDARCH";
 const END: &[u8; 8] = b"BKUPDONE";
-const VERSION: u32 = 1;
+/// Version 2 has the audit logs.
+const VERSION: u32 = 2;
 /// The maximum length of the header and of the signature.
 const MAX_PART_BYTES: u32 = 64 * 1024;
 /// Magic, version, length of the header.
@@ -61,7 +62,7 @@ pub(crate) fn write(
     let mut to = Hashed::new(BufWriter::with_capacity(256 * 1024, file));
     let mut start = || -> io::Result<()> {
         to.write_all(MAGIC)?;
-        to.write_all(&VERSION.to_be_bytes())?;
+        to.write_all(&if header.audit { VERSION } else { 1 }.to_be_bytes())?;
         to.write_all(
             &u32::try_from(head.len())
                 .map_err(io::Error::other)?
@@ -253,7 +254,20 @@ impl BackupReader {
     }
 
     /// Opens the snapshot in the backup.
-    pub fn archive(mut self, lock: &Lock<'_>) -> Result<Box<dyn Read + Send>, BackupError> {
+    pub fn archive(self, lock: &Lock<'_>) -> Result<Box<dyn Read + Send>, BackupError> {
+        self.body(lock)?.snapshot(None)
+    }
+
+    /// Opens the audit logs and the snapshot.
+    pub(crate) fn body(self, lock: &Lock<'_>) -> Result<Body, BackupError> {
+        Ok(Body {
+            path: self.path.clone(),
+            has_audit: self.header.audit,
+            reader: self.open_body(lock)?,
+        })
+    }
+
+    fn open_body(mut self, lock: &Lock<'_>) -> Result<Box<dyn Read + Send>, BackupError> {
         if self.is_snapshot {
             let begin = self.file.seek(SeekFrom::Start(0));
             begin.map_err(|error| BackupError::io(&self.path, "read", error))?;
@@ -314,6 +328,24 @@ impl BackupReader {
         BackupError::CutOff {
             path: self.path.clone(),
         }
+    }
+}
+
+/// The opened body of a backup.
+pub(crate) struct Body {
+    path: PathBuf,
+    has_audit: bool,
+    reader: Box<dyn Read + Send>,
+}
+
+impl Body {
+    /// The snapshot. With the audit folder of a new node, first stores the audit logs there.
+    pub(crate) fn snapshot(mut self, audit: Option<&Path>) -> Result<Box<dyn Read + Send>, BackupError> {
+        if self.has_audit {
+            let read = crate::audit::backup::read(&mut self.reader, audit);
+            read.map_err(|error| BackupError::io(&self.path, "read with its audit logs", error))?;
+        }
+        Ok(self.reader)
     }
 }
 

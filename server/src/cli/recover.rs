@@ -36,6 +36,7 @@ use self::{
     survey::{Peer, Survey},
 };
 use crate::{
+    audit::{self, Entry},
     backup::Content,
     context::instance::Instance,
     dir::{NodeDir, files, node_key, replace_data::Workspace},
@@ -156,6 +157,9 @@ impl Recovery {
                 leases_from_ms,
                 ..
             } = new.content;
+            let entry = Entry::by(format!("node/{}", configuration.name), "kvd/recover")
+                .target(format!("the cluster, from revision {}", state.revision()));
+            audit::record_stopped(dir.audit(), configuration.id, entry, generation::now().as_millis());
             Ok(Recovered {
                 old_data: workspace.commit(dir, revision)?,
                 revision,

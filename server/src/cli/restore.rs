@@ -21,6 +21,7 @@ pub use self::{
     shares::HolderError,
 };
 use crate::{
+    audit::{self, Entry},
     backup::{BackupError, BackupReader, Lock, Trust},
     cli::{
         operator::{self, OperatorError},
@@ -142,12 +143,13 @@ pub(crate) fn restore_into(
         Some((authority, kept)) => (authority, Some(kept)),
         None => (CertificateAuthority::create(&new_cluster_id(), now)?, None),
     };
-    let archive = backup.archive(&lock)?;
+    let body = backup.body(&lock)?;
     // Only now, so that an invalid backup or a wrong key leaves no files behind.
     let unfinished = UnfinishedDir::begin(&folder()?, Maker::Restore)?;
     if let Some(next) = kept.as_ref().and_then(|kept| kept.next_authority.as_ref()) {
         unfinished.keep_next_authority(next)?;
     }
+    let archive = body.snapshot(Some(&unfinished.audit()))?;
     let (cluster_id, data) = (authority.cluster_id(), unfinished.data()?);
     let advertise = options.advertise.as_ref().unwrap_or(&options.listen);
     let node_key = NodeKey::generate(&mut OsRandom);
@@ -216,6 +218,10 @@ pub(crate) fn restore_into(
         std::slice::from_ref(advertise),
         now,
     )?;
+    let entry = Entry::by(format!("node/{}", options.name), "kvd/restore")
+        .target(format!("a backup of {} from revision {}", header.member_name, header.revision));
+    let at_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    audit::record_stopped(unfinished.audit(), id, entry, at_ms);
     let certificates = IssuedCertificates {
         authority: authority.certificate(),
         authority_key: Some(authority.key()),

@@ -164,6 +164,11 @@ impl UnfinishedDir {
         self.path.join(CONTEXT)
     }
 
+    /// The folder of the audit log.
+    pub(crate) fn audit(&self) -> PathBuf {
+        self.path.join(super::AUDIT)
+    }
+
     /// Writes the remaining files, `node.toml` last.
     pub fn finish(
         self,

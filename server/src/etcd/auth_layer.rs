@@ -253,7 +253,7 @@ where
             let caller = Caller::among(request.extensions());
             let audit = service.layer.audit();
             match audit.admit(class, &who, rule, request).await {
-                Ok(request) => service.call_service(caller, request).await,
+                Ok((request, _)) => service.call_service(caller, request).await,
                 Err(refusal) => Ok(refusal.into_http()),
             }
         })

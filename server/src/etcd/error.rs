@@ -100,7 +100,7 @@ pub(super) fn denied(denied: &Denied) -> Status {
     if let Ok(why) = why.parse() {
         status.metadata_mut().insert(WHY, why);
     }
-    status
+    denied.annotate(status)
 }
 
 /// A command has no result.

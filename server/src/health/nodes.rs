@@ -195,6 +195,13 @@ fn reported(name: &str, row: &v1::MemberStatus) -> Vec<Finding> {
         &report.audit_problem,
         on(name, SPACE),
     );
+    for (id, problem, solution) in [
+        ("audit-nearly-full", &report.audit_space_problem, AUDIT_SETTINGS),
+        ("audit-not-copied", &report.audit_copy_problem, SPACE),
+        ("audit-not-forwarded", &report.audit_syslog_problem, AUDIT_SETTINGS),
+    ] {
+        add(id, Warning, problem, on(name, solution));
+    }
     add(
         "history-unavailable",
         Warning,
@@ -311,6 +318,7 @@ pub(super) fn on(nodes: &str, command: &str) -> String {
 
 const RESTART: &str = "systemctl restart holdfast";
 pub(super) const LOG: &str = "journalctl -u holdfast -e";
+const AUDIT_SETTINGS: &str = "editor /var/lib/holdfast/audit.toml && systemctl restart holdfast";
 const SPACE: &str = "df -h";
 /// Report a member that has made no progress for this time, although it is behind.
 const MAX_STALL_SECONDS: u64 = 10;

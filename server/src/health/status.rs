@@ -292,7 +292,11 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
             member: member.0,
             time_ms: time.as_millis() as u64,
         });
+    let risks = context.audit.risks.lock().clone();
     v1::NodeReport {
+        audit_space_problem: risks.space,
+        audit_copy_problem: risks.copy,
+        audit_syslog_problem: risks.syslog,
         request_problem: context.outage.problem().unwrap_or_default(),
         pending_sync_ms: health.pending_sync.as_millis() as u64,
         failovers: health.failovers as u64,

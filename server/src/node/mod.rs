@@ -34,7 +34,7 @@ use crate::{
     access::Caller,
     alerts::UnrecordedLedgers,
     api::{in_flight::InFlight, serving::Running},
-    audit::Audit,
+    audit::{self, Audit},
     backup::Backups,
     changes::schemas::Schemas,
     context::{
@@ -148,6 +148,7 @@ impl Node {
         dir.protect_keys()?;
         let tls = dir.tls(std::time::SystemTime::now())?;
         let authority = dir.holds_authority().then(|| dir.authority()).transpose()?;
+        let audit_settings = audit::Settings::load(dir.path())?;
         let generation = Generation::new(dir.generation()?);
         let instance = Instance::new(tls.clone(), generation.revision());
         clones::check(&dir, &instance).await?;
@@ -172,7 +173,7 @@ impl Node {
         let dir = Arc::new(dir);
         let backups = Arc::new(Backups::new(dir.clone()));
         let clock = clocks.clock();
-        let audit = Audit::start(dir.audit(), configuration.id, move || clock.wall_ms())
+        let audit = Audit::start(dir.audit(), configuration.id, audit_settings.retention(), move || clock.wall_ms())
             .map_err(|error| StartError::Services(error.to_string()))?;
         let context = Arc::new(NodeContext {
             replica,
@@ -241,6 +242,10 @@ impl Node {
         let tasks = TaskTracker::new();
         tasks.spawn(tasks::leader::run(context.clone()));
         tasks.spawn(tasks::audit_anchor::run(context.clone()));
+        tasks.spawn(tasks::audit_copies::run(context.clone()));
+        if let Some(receiver) = audit_settings.syslog {
+            tasks.spawn(tasks::audit_syslog::run(context.clone(), receiver));
+        }
         tasks.spawn(tasks::membership::run(context.clone()));
         tasks.spawn(tasks::quorum::run(context.clone()));
         tasks.spawn(tasks::addresses::run(context.clone(), dir.clone()));

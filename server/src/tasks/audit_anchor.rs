@@ -13,7 +13,7 @@ use crate::{admission::Body, audit::Head, context::NodeContext};
 
 /// Runs until the node stops. Anchors after [`MAX_RECORDS`] records or [`INTERVAL`].
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let mut heads = context.audit.heads();
+    let mut heads = context.audit.log().heads;
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

@@ -5,6 +5,8 @@
 
 pub(crate) mod addresses;
 pub(crate) mod audit_anchor;
+pub(crate) mod audit_copies;
+pub(crate) mod audit_syslog;
 pub(crate) mod backup;
 pub(crate) mod ca_rotation;
 pub(crate) mod certificates;

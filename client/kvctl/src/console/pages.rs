@@ -2,6 +2,7 @@
 
 mod access;
 mod audit;
+mod audit_report;
 mod backups;
 mod certificates;
 mod changes;
@@ -137,6 +138,8 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
         ("GET", "access-check") => access::check(console, request).await,
         ("POST", "access-grant") => access::change_grant(console, request).await,
         ("GET", "audit") => audit::show(console, request).await,
+        ("GET", "audit-report") => audit_report::show(console, request).await,
+        ("GET", "audit-download") => audit_report::download(console, request).await,
         ("POST", "audit-verify") => audit::verify(console).await,
         ("GET", "backups") => backups::list(console, request).await,
         ("POST", "backups-create") => backups::create(console).await,

@@ -11,6 +11,21 @@ pub(crate) fn from_system_time(at: SystemTime) -> Timestamp {
     Timestamp::from_millis(u64::try_from(since).unwrap_or(u64::MAX))
 }
 
+/// Reads RFC 3339, a date and time in UTC, a date, or a duration before now. A date `is_end` includes its whole day.
+pub(crate) fn parse(text: &str, is_end: bool) -> Result<Timestamp, String> {
+    let text = text.trim();
+    if let Some(ago) = holdfast_model::duration::parse(text) {
+        let at = SystemTime::now().checked_sub(ago);
+        return Ok(from_system_time(at.unwrap_or(SystemTime::UNIX_EPOCH)));
+    }
+    let in_utc = |_| jiff::tz::Offset::UTC.to_timestamp(text.parse()?);
+    let at = text.parse::<jiff::Timestamp>().or_else(in_utc).map_err(|_| {
+        "write a date such as 2026-03-31, a time in UTC such as 2026-03-31T14:00, or a duration before now such as 30d"
+    })?;
+    let day = if is_end && text.len() <= "2026-03-31".len() { 86_400_000 } else { 0 };
+    Ok(Timestamp::from_millis(u64::try_from(at.as_millisecond() + day).unwrap_or(0)))
+}
+
 /// RFC 3339 with milliseconds, for JSON.
 pub(crate) fn rfc3339(at: Timestamp) -> String {
     format(at, "%Y-%m-%dT%H:%M:%S%.3fZ")

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Instant};
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_proto::{NodeId, Timestamp, v1};
 use tonic::{Status, Streaming};
 
@@ -35,7 +36,7 @@ use crate::{
 /// ```
 #[derive(Clone, Debug)]
 pub struct AuditClient {
-    client: Client,
+    pub(crate) client: Client,
 }
 
 /// An audit record.
@@ -128,6 +129,7 @@ pub struct AuditTail {
     request: v1::AuditTailRequest,
     stream: Option<(Arc<Node>, Streaming<v1::AuditTailResponse>)>,
     failing_since: Option<Instant>,
+    gap: Option<String>,
 }
 
 impl Client {
@@ -157,10 +159,11 @@ impl AuditClient {
             },
             stream: None,
             failing_since: None,
+            gap: None,
         }
     }
 
-    /// Verifies that a member's log (`None`: every log) is complete and matches its anchors.
+    /// Verifies that a member's log (`None`: every log, and the copies of removed members' logs) is complete and matches its anchors.
     pub async fn verify(&self, member: Option<NodeId>) -> Result<Vec<AuditReport>, ReadError> {
         let mut call = self.client.read_call();
         // Logs of several hundred MiB may have to be transferred between nodes.
@@ -181,6 +184,11 @@ impl AuditClient {
 }
 
 impl AuditTail {
+    /// Which records may be missing, if those so far came from a copy of the member's log. Returned once.
+    pub fn take_gap(&mut self) -> Option<String> {
+        self.gap.take()
+    }
+
     /// Waits for the next records; `None`: the end of the log, without `follow`.
     pub async fn next(&mut self) -> Result<Option<Vec<AuditRecord>>, ReadError> {
         loop {
@@ -189,6 +197,9 @@ impl AuditTail {
                 Ok(Some(response)) => {
                     self.failing_since = None;
                     let member = NodeId(response.member);
+                    if !response.gap.is_empty() {
+                        self.gap = Some(response.gap);
+                    }
                     if let Some(last) = response.records.last() {
                         (self.request.from, self.request.last) = (last.sequence + 1, 0);
                     }
@@ -263,7 +274,32 @@ impl AuditTail {
 }
 
 impl AuditRecord {
-    fn from_wire(member: NodeId, wire: v1::AuditRecord) -> Self {
+    /// The record as `kvctl` prints it and as nodes send it to syslog.
+    pub fn to_json(&self) -> serde_json::Value {
+        let at = jiff::Timestamp::from_millisecond(self.at.as_millis() as i64).unwrap_or_default();
+        let mut json = serde_json::json!({
+            "member": self.member.0,
+            "sequence": self.sequence,
+            "at": format!("{at:.3}"),
+            "identity": self.identity,
+            "act": self.act,
+            "target": String::from_utf8_lossy(&self.target),
+            "revision": (self.revision != 0).then_some(self.revision),
+            "allowed": self.allowed,
+            "rule": self.rule,
+            "reason": self.reason,
+            "request": self.request,
+            "address": self.address,
+            "unrecorded": self.unrecorded,
+        });
+        if str::from_utf8(&self.target).is_err() {
+            json["target_base64"] = BASE64_STANDARD.encode(&self.target).into();
+        }
+        json
+    }
+
+    #[doc(hidden)]
+    pub fn from_wire(member: NodeId, wire: v1::AuditRecord) -> Self {
         Self {
             member,
             allowed: match wire.decision() {

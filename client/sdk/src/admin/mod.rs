@@ -6,6 +6,7 @@
 pub(crate) mod access;
 pub(crate) mod alerts;
 pub(crate) mod audit;
+pub(crate) mod audit_search;
 pub(crate) mod backup;
 #[cfg(feature = "identities")]
 pub(crate) mod client_key;

@@ -39,6 +39,10 @@ impl Attempt {
         }
     }
 
+    pub(crate) fn node(&self) -> &Arc<Node> {
+        &self.node
+    }
+
     pub(crate) fn channel(&self) -> CheckedChannel {
         let channel = match &self.connection {
             Connection::Shared(index) => self.node.pool.channel(*index),

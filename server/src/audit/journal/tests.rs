@@ -24,7 +24,7 @@ impl Log {
     fn small() -> Self {
         Self::with(Retention {
             segment_bytes: 200,
-            segments: 100,
+            ..Retention::default()
         })
     }
 
@@ -248,7 +248,8 @@ fn a_newer_version_is_refused_by_name() {
 fn old_segments_are_deleted_and_the_header_names_the_new_start() {
     let log = Log::with(Retention {
         segment_bytes: 200,
-        segments: 3,
+        max_bytes: 1_000,
+        ..Retention::default()
     });
     let hashes = log.filled(20);
     let head = *hashes.last().unwrap();

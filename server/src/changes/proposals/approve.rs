@@ -32,6 +32,22 @@ pub(crate) async fn approve(
     caller: &Caller,
     deadline: Instant,
 ) -> Result<u64, Status> {
+    let act = Entry::by_caller(caller.who(), "holdfast.v1.Kv/Approve")
+        .target(request.key.clone())
+        .revision(request.revision)
+        .reason(request.emergency.trim())
+        .request(request.request.as_ref());
+    let approved = check_and_apply(context, request, caller, act.clone(), deadline).await;
+    approved.map_err(|refusal| context.audit.note_failure(act, refusal))
+}
+
+async fn check_and_apply(
+    context: &Arc<NodeContext>,
+    request: v1::ApproveRequest,
+    caller: &Caller,
+    act: Entry,
+    deadline: Instant,
+) -> Result<u64, Status> {
     let key = Key::new(request.key.clone()).map_err(invalid)?;
     let read_at = Revision::new(request.revision)
         .ok_or_else(|| invalid("the revision of the proposal is missing"))?;
@@ -119,13 +135,12 @@ pub(crate) async fn approve(
              emergency, give a reason to apply it alone",
         ));
     }
-    let act = Entry::by_caller(caller.who(), "holdfast.v1.Kv/Approve")
-        .target(key.to_bytes())
-        .revision(read_at.get())
-        .reason(reason)
-        .allowed("may approve all its keys")
-        .request(write.request.as_ref());
-    context.audit.record(act).await?;
+    // Recorded before it is applied, so first look for what would refuse it.
+    if changed_key(&state, &change).is_some() {
+        return Err(conflict(&state, &key, &change));
+    }
+    context.rehearse(&write).await?;
+    context.audit.record(act.allowed("may approve all its keys")).await?;
     let Some(revision) = apply(context, write, deadline).await? else {
         return Err(context.read(|state| conflict(state, &key, &change)));
     };
@@ -187,17 +202,20 @@ async fn apply(
     }
 }
 
-fn conflict(state: &State, key: &Key, change: &ProposedChange) -> Status {
+/// A key that has changed since it was proposed.
+fn changed_key(state: &State, change: &ProposedChange) -> Option<String> {
     let revision = |key: &str| {
         state
             .get(key.as_bytes())
             .map_or(0, |entry| entry.meta.revision.get())
     };
-    let changed = change
-        .keys
-        .iter()
-        .find(|proposed| revision(&proposed.key) != proposed.replaces);
-    let changed = changed.map_or_else(|| key.to_string(), |proposed| proposed.key.clone());
+    let mut keys = change.keys.iter();
+    let changed = keys.find(|proposed| revision(&proposed.key) != proposed.replaces);
+    changed.map(|proposed| proposed.key.clone())
+}
+
+fn conflict(state: &State, key: &Key, change: &ProposedChange) -> Status {
+    let changed = changed_key(state, change).unwrap_or_else(|| key.to_string());
     Reason::Conflict.status(format!(
         "{changed} has changed since it was proposed; reject the proposal and make a new one"
     ))

@@ -186,6 +186,7 @@ pub(super) const METHODS: &[Method] = &[
         CERTIFICATES,
     ),
     row("holdfast.v1.Audit/Tail", Route::Stream, AUDIT),
+    row("holdfast.v1.Audit/Search", Route::Stream, AUDIT),
     row("holdfast.v1.Audit/Verify", Route::WriteAndWait, AUDIT),
     row("holdfast.v1.Backup/Create", Route::WriteAndWait, BACKUPS),
     row("holdfast.v1.Backup/List", Route::Read, BACKUPS),

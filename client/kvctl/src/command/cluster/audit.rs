@@ -1,5 +1,6 @@
 //! `audit`: shows and verifies the audit log.
 
+pub(crate) mod report;
 pub(crate) mod tail;
 pub(crate) mod verify;
 
@@ -9,7 +10,7 @@ use clap::Subcommand;
 
 use crate::{error::CommandError, session::Session};
 
-/// Show or verify the audit log: opened secrets and administrative actions
+/// Show, search or verify the audit log: opened and changed secrets, and administrative actions
 #[derive(Debug, clap::Args)]
 #[command(arg_required_else_help = true)]
 pub(crate) struct Audit {
@@ -21,6 +22,7 @@ pub(crate) struct Audit {
 enum Action {
     #[command(visible_aliases = ["list", "show"])]
     Tail(tail::Tail),
+    Report(report::Report),
     Verify(verify::Verify),
 }
 
@@ -28,6 +30,7 @@ impl Audit {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         match self.action {
             Action::Tail(tail) => tail.run(session).await.map(|()| ExitCode::SUCCESS),
+            Action::Report(report) => report.run(session).await.map(|()| ExitCode::SUCCESS),
             Action::Verify(verify) => verify.run(session).await,
         }
     }

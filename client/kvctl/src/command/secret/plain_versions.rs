@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::{
+use holdfast_client::{Capability, 
     Client, Expected, HistoryOptions, Key, KeyRange, RangeOptions, Retention, Revision, Secret,
     SecretPutOptions, Version,
 };
@@ -50,6 +50,12 @@ pub(super) async fn check(
 /// The number of plaintext versions in the history of a key. 0 if it cannot be read: the secret is stored, and this is only
 /// for a remark.
 pub(crate) async fn number(client: &Client, key: &Key) -> usize {
+    // A refusal would be in the audit log.
+    let access = client.access();
+    let may_read = access.can("", Capability::Read, Some(KeyRange::single(key)));
+    if may_read.await.is_ok_and(|decision| !decision.allowed) {
+        return 0;
+    }
     // A value shows whether it was a secret.
     let options = HistoryOptions {
         values: true,

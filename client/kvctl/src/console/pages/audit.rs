@@ -3,15 +3,13 @@
 //! A page reads a window of each log. Its link to older records has a field `before-ID` for each node: the sequence
 //! number at which that node's next window ends.
 
-use std::collections::BTreeMap;
-
 use futures::future::join_all;
 use holdfast_client::{AuditFrom, AuditRecord, Client, NodeId, ReadError};
 use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
-    command::cluster::audit::{tail::columns, verify::lines},
+    command::cluster::audit::{tail::{columns, names}, verify::lines},
     console::{
         request::{Link, Request},
         state::Console,
@@ -27,31 +25,23 @@ struct Window {
     records: Vec<AuditRecord>,
     /// The first sequence number that was read; 1 if no older records exist.
     start: u64,
+    gap: Option<String>,
 }
 
 pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
-    let members = console.monitor.lock().health.status.members.clone();
-    let names: BTreeMap<_, _> = members
-        .iter()
-        .map(|one| (one.member.id, one.member.name.clone()))
-        .collect();
+    let names = names(&console.client).await?;
     let (node, mut problems, mut reads) = (request.text("node"), Vec::new(), Vec::new());
-    for status in &members {
-        let (id, name) = (status.member.id, &status.member.name);
-        match status.reachable {
-            _ if !node.is_empty() && node != *name => {}
-            true => reads.push(Window::read(
-                &console.client,
-                id,
-                request.optional(&format!("before-{id}"))?,
-            )),
-            false => problems.push(format!("{name} is down, so its records are missing.")),
-        }
+    for (id, _) in names.iter().filter(|(_, name)| node.is_empty() || node == **name) {
+        reads.push(Window::read(&console.client, *id, request.optional(&format!("before-{id}"))?));
     }
     let mut windows = Vec::new();
     for read in join_all(reads).await {
         match read {
-            Ok(window) => windows.push(window),
+            Ok(window) => {
+                let name = &names[&window.node];
+                problems.extend(window.gap.iter().map(|gap| format!("{name}: {gap}")));
+                windows.push(window);
+            }
             Err(error @ ReadError::Denied { .. }) => return Err(error.into()),
             Err(error) => problems.push(format!("The records of a node are missing: {error}")),
         }
@@ -70,18 +60,10 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         link.with(&format!("before-{}", window.node), window.end().to_string())
     });
     let nodes: Vec<&str> = names.values().map(String::as_str).collect();
-    let headings = [
-        "When (UTC)",
-        "Identity",
-        "Action",
-        "Target",
-        "Result",
-        "Reason",
-        "Record",
-    ];
     let content = html! {
         form.toolbar method="post" action="audit-verify" {
-            span.faint { "Each node keeps its own log, anchored in the replicated state." }
+            span.faint { "Each node keeps its own log, anchored in the replicated state, and copies of the others." }
+            a.button href="audit-report" { "Report" }
             button { "Verify the logs" }
         }
         form.row action="audit" role="search" {
@@ -93,7 +75,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         }
         @for problem in problems { (Tone::Warning.message(problem)) }
         div id="listing" data-rows=(PAGE_ROWS) {
-            (table(&headings, "No records found.", html! { @for row in rows { (row) } }))
+            (table(&HEADINGS, "No records found.", html! { @for row in rows { (row) } }))
             p.actions id="more" {
                 @if windows.iter().any(|window| window.end() > 1) {
                     a.button rel="next" href=(older) { "Older records" }
@@ -137,6 +119,7 @@ impl Window {
             node,
             records,
             start,
+            gap: tail.take_gap(),
         })
     }
 
@@ -177,7 +160,7 @@ fn is_match(
             .any(|text| contains(text, "search"))
 }
 
-fn row([node, sequence, at, identity, action, target, result, reason]: [String; 8]) -> Markup {
+pub(super) fn row([node, sequence, at, identity, action, target, result, reason]: [String; 8]) -> Markup {
     let tone = if result == "denied" {
         Tone::Bad
     } else {
@@ -196,4 +179,5 @@ fn row([node, sequence, at, identity, action, target, result, reason]: [String; 
     }
 }
 
+pub(super) const HEADINGS: [&str; 7] = ["When (UTC)", "Identity", "Action", "Target", "Result", "Reason", "Record"];
 const WINDOW_RECORDS: u64 = 2_000;

@@ -2,19 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use futures::{StreamExt as _, stream::SelectAll};
-use holdfast_client::{AuditFrom, AuditRecord, AuditTail, NodeId, ReadError, Timestamp};
-use serde_json::{Value as Json, json};
+use holdfast_client::{AuditFrom, AuditRecord, AuditTail, Client, NodeId, ReadError, Reason, Timestamp};
 
 use crate::{
-    arguments::Format, child_process::StopSignals, command::cluster::find_member::resolve,
+    arguments::Format, child_process::StopSignals, command::cluster::find_member::resolve_for_removal,
     convert::time, error::CommandError, output::Output, session::Session,
 };
 
 /// Show the audit log, by default the last 20 records of each member
 ///
-/// Each member records the requests that it receives. The records of all members are merged by time.
+/// Each member records the requests that it receives. The records of all members are merged by time. Those of a
+/// member that is down or removed come from a copy.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Tail {
     /// Keep showing new records until Ctrl-C
@@ -37,13 +36,9 @@ pub(crate) struct Tail {
 impl Tail {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let members = client.cluster().member_list().await?.members;
-        let names: BTreeMap<NodeId, String> = members
-            .into_iter()
-            .map(|member| (member.id, member.name))
-            .collect();
+        let names = names(&client).await?;
         let selected = match &self.node {
-            Some(node) => vec![resolve(&client, node).await?],
+            Some(node) => vec![resolve_for_removal(&client, node).await?.0.id],
             None => names.keys().copied().collect(),
         };
         let from = match (self.from, self.last) {
@@ -59,22 +54,32 @@ impl Tail {
             let tails = selected.iter().map(|id| audit.tail(*id, from, true));
             return view.follow(tails).await;
         }
-        let mut records = Vec::new();
+        let (mut records, mut failure) = (Vec::new(), Ok(()));
         for id in &selected {
-            let mut tail = audit.tail(*id, from, false);
-            let mut latest = Timestamp::default();
-            while let Some(page) = tail.next().await.map_err(|error| view.error(*id, error))? {
-                for record in page {
-                    // Sorted by time, but in log order even if a member's clock was set back.
-                    latest = latest.max(record.at);
-                    records.push((latest, record));
-                }
+            if let Err(error) = view.read(*id, audit.tail(*id, from, false), &mut records).await {
+                failure = Err(view.error(*id, error));
+                break;
             }
         }
         records.sort_by_key(|(at, _)| *at);
         let records: Vec<_> = records.into_iter().map(|(_, record)| record).collect();
-        view.show_all(&records)
+        if failure.is_ok() || !records.is_empty() {
+            view.show_all(&records)?;
+        }
+        failure
     }
+}
+
+/// The names of current and removed members. Without a quorum, those of the current ones.
+pub(crate) async fn names(client: &Client) -> Result<BTreeMap<NodeId, String>, CommandError> {
+    let status = client.cluster().status().await?;
+    if !status.has_quorum() {
+        let members = status.members.into_iter();
+        return Ok(members.map(|row| (row.member.id, row.member.name)).collect());
+    }
+    let known = client.cluster().member_list().await?;
+    let removed = known.removed.into_iter().map(|one| (one.id, format!("{} (removed)", one.name)));
+    Ok(known.members.into_iter().map(|one| (one.id, one.name)).chain(removed).collect())
 }
 
 struct View<'a> {
@@ -83,6 +88,33 @@ struct View<'a> {
 }
 
 impl View<'_> {
+    /// Adds the records of a member with the times by which they are sorted, and warns of gaps.
+    async fn read(
+        &self,
+        member: NodeId,
+        mut tail: AuditTail,
+        records: &mut Vec<(Timestamp, AuditRecord)>,
+    ) -> Result<(), ReadError> {
+        let name = self.names.get(&member).map_or("?", String::as_str);
+        let (mut latest, mut expected) = (Timestamp::default(), None);
+        while let Some((page, rest)) = next(tail).await? {
+            tail = rest;
+            if let Some(gap) = tail.take_gap() {
+                self.output.warn(format_args!("{name}: {gap}"));
+            }
+            for record in page {
+                if let Some(first) = expected.filter(|first| *first < record.sequence) {
+                    let last = record.sequence - 1;
+                    self.output.warn(format_args!("{name}: records {first} to {last} are missing"));
+                }
+                // Sorted by time, but in log order even if a member's clock was set back.
+                (latest, expected) = (latest.max(record.at), Some(record.sequence + 1));
+                records.push((latest, record));
+            }
+        }
+        Ok(())
+    }
+
     async fn follow(&self, tails: impl Iterator<Item = AuditTail>) -> Result<(), CommandError> {
         let mut signals = StopSignals::listen()?;
         let mut all: SelectAll<_> = tails
@@ -94,7 +126,7 @@ impl View<'_> {
                     Some(records) => {
                         for record in records? {
                             match self.output.format {
-                                Format::Json => self.output.json_line(&record_json(&record))?,
+                                Format::Json => self.output.json_line(&record.to_json())?,
                                 _ => self.output.line(columns(self.names, &record).join("\t"))?,
                             }
                         }
@@ -108,7 +140,7 @@ impl View<'_> {
 
     fn show_all(&self, records: &[AuditRecord]) -> Result<(), CommandError> {
         if self.output.format == Format::Json {
-            let mut lines = records.iter().map(record_json);
+            let mut lines = records.iter().map(AuditRecord::to_json);
             return lines.try_for_each(|line| self.output.json_line(&line));
         }
         let rows = records.iter().map(|record| columns(self.names, record));
@@ -124,16 +156,18 @@ impl View<'_> {
 /// A record as text, in the order of `HEADINGS`.
 pub(crate) fn columns(names: &BTreeMap<NodeId, String>, record: &AuditRecord) -> [String; 8] {
     let name = names.get(&record.member);
-    let action = record.act.strip_prefix(API_PREFIX).unwrap_or(&record.act);
     let mut target = String::from_utf8_lossy(&record.target).into_owned();
     if record.revision != 0 {
         target = format!("{target} @{}", record.revision);
     }
-    let reason = match (record.allowed, record.unrecorded) {
-        (Some(false), 0) => record.rule.clone(),
-        (Some(false), more) => format!("{} (and {more} more like it before)", record.rule),
-        _ => record.reason.clone(),
+    let mut reason = match (record.allowed, record.reason.as_str()) {
+        (Some(false), "") => record.rule.clone(),
+        (Some(false), given) => format!("{given} ({})", record.rule),
+        (_, given) => given.to_owned(),
     };
+    if record.unrecorded > 0 {
+        reason += &format!(" (and {} more like it before)", record.unrecorded);
+    }
     [
         name.map_or_else(|| record.member.to_string(), String::clone),
         record.sequence.to_string(),
@@ -142,43 +176,35 @@ pub(crate) fn columns(names: &BTreeMap<NodeId, String>, record: &AuditRecord) ->
             "" => "(log)".to_owned(),
             identity => identity.to_owned(),
         },
-        action.to_owned(),
+        action(record).to_owned(),
         target,
-        match record.allowed {
-            Some(true) => "allowed",
-            Some(false) => "denied",
-            None => "",
-        }
-        .to_owned(),
+        result(record).to_owned(),
         reason,
     ]
     .map(|column| one_line(&column))
 }
 
-async fn next(mut tail: AuditTail) -> Result<Option<(Vec<AuditRecord>, AuditTail)>, ReadError> {
-    Ok(tail.next().await?.map(|records| (records, tail)))
+pub(super) fn action(record: &AuditRecord) -> &str {
+    record.act.strip_prefix(API_PREFIX).unwrap_or(&record.act)
 }
 
-fn record_json(record: &AuditRecord) -> Json {
-    let mut json = json!({
-        "member": record.member.0,
-        "sequence": record.sequence,
-        "at": time::rfc3339(record.at),
-        "identity": record.identity,
-        "act": record.act,
-        "target": String::from_utf8_lossy(&record.target),
-        "revision": (record.revision != 0).then_some(record.revision),
-        "allowed": record.allowed,
-        "rule": record.rule,
-        "reason": record.reason,
-        "request": record.request,
-        "address": record.address,
-        "unrecorded": record.unrecorded,
-    });
-    if std::str::from_utf8(&record.target).is_err() {
-        json["target_base64"] = json!(BASE64.encode(&record.target));
+pub(super) fn result(record: &AuditRecord) -> &'static str {
+    match record.allowed {
+        Some(true) => "allowed",
+        Some(false) => "denied",
+        None => "",
     }
-    json
+}
+
+async fn next(mut tail: AuditTail) -> Result<Option<(Vec<AuditRecord>, AuditTail)>, ReadError> {
+    match tail.next().await {
+        // Older nodes have no copies of removed members' logs.
+        Err(ReadError::Refused {
+            reason: Reason::MemberMissing,
+            ..
+        }) => Ok(None),
+        read => Ok(read?.map(|records| (records, tail))),
+    }
 }
 
 /// Escapes control characters, which a client may have put into a name or reason.
@@ -193,7 +219,7 @@ fn one_line(text: &str) -> String {
     shown
 }
 
-const HEADINGS: [&str; 8] = [
+pub(super) const HEADINGS: [&str; 8] = [
     "NODE",
     "SEQUENCE",
     "WHEN (UTC)",

@@ -6,7 +6,7 @@ use holdfast_client::AuditReport;
 use serde_json::{Value as Json, json};
 
 use crate::{
-    command::cluster::find_member::resolve,
+    command::cluster::find_member::resolve_for_removal,
     convert::text::hex,
     error::CommandError,
     output::{BAD, GOOD, STRONG, WARNING},
@@ -15,8 +15,8 @@ use crate::{
 
 /// Verify that the audit logs are complete and unchanged
 ///
-/// The connected node compares each member's log files with the hashes that the cluster has agreed on. Exits
-/// with 1 if a log is damaged or could not be checked.
+/// The connected node compares each member's log files with the hashes that the cluster has agreed on; for a
+/// removed member, its copy of them. Exits with 1 if a log is damaged or could not be checked.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Verify {
     /// Verify only the log of this member, by name or id [default: all members]
@@ -28,7 +28,7 @@ impl Verify {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         let client = session.connect().await?;
         let member = match &self.node {
-            Some(node) => Some(resolve(&client, node).await?),
+            Some(node) => Some(resolve_for_removal(&client, node).await?.0.id),
             None => None,
         };
         let reports = client.audit().verify(member).await?;

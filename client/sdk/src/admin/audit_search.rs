@@ -1,0 +1,114 @@
+//! Searches the audit logs of all members.
+
+use std::collections::BTreeMap;
+
+use holdfast_proto::{NodeId, Timestamp, v1};
+use tonic::Streaming;
+
+use crate::{
+    AuditClient, AuditRecord, ReadError,
+    error::Failure,
+    reason::describe,
+    transport::{attempt::Attempt, call::Call, header::HasHeader, node::Needs},
+};
+
+/// Selects audit records. The default selects all.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AuditFilter {
+    /// From this time on.
+    pub since: Option<Timestamp>,
+    /// Before this time.
+    pub until: Option<Timestamp>,
+    /// `client/NAME` or `node/NAME`.
+    pub identity: String,
+    /// The beginning of the target.
+    pub prefix: Vec<u8>,
+    /// A part of the act in any case, such as `reveal`.
+    pub action: String,
+}
+
+/// The results of a search, oldest first.
+///
+/// ```no_run
+/// use holdfast_client::{AuditFilter, Client};
+///
+/// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
+/// let mut filter = AuditFilter::default();
+/// filter.action = "reveal".into();
+/// let mut search = client.audit().search(filter).await?;
+/// while let Some(records) = search.next().await? {
+///     println!("{records:?}");
+/// }
+/// assert!(search.gaps().is_empty());
+/// # Ok(()) }
+/// ```
+#[derive(Debug)]
+pub struct AuditSearch {
+    stream: Streaming<v1::AuditSearchResponse>,
+    names: BTreeMap<NodeId, String>,
+    gaps: Vec<String>,
+}
+
+impl HasHeader for Streaming<v1::AuditSearchResponse> {
+    fn header(&self) -> Option<&v1::Header> {
+        None
+    }
+}
+
+impl AuditClient {
+    /// Searches the records of all current and removed members. One node is enough: it has copies of the others' logs.
+    pub async fn search(&self, filter: AuditFilter) -> Result<AuditSearch, ReadError> {
+        let request = v1::AuditSearchRequest {
+            since_ms: filter.since.map_or(0, Timestamp::as_millis),
+            until_ms: filter.until.map_or(0, |until| until.as_millis().max(1)),
+            identity: filter.identity,
+            prefix: filter.prefix.into(),
+            action: filter.action,
+        };
+        let call = Call {
+            needs: Needs::Node,
+            hedge: false,
+            ..self.client.read_call()
+        };
+        let opened = self.client.call(call, |attempt| {
+            // Without a time limit, which would end the stream.
+            let (mut audit, request) = (Attempt::isolated(attempt.node(), call.timeout).audit(), request.clone());
+            async move { audit.search(request).await }
+        });
+        Ok(AuditSearch {
+            stream: opened.await?.message,
+            names: BTreeMap::new(),
+            gaps: Vec::new(),
+        })
+    }
+}
+
+impl AuditSearch {
+    /// The next records; `None`: the end. After an error the results are incomplete.
+    pub async fn next(&mut self) -> Result<Option<Vec<AuditRecord>>, ReadError> {
+        let failed = |status: tonic::Status| {
+            let why = format!("the search was interrupted ({}); repeat it", describe(&status));
+            Failure::Refused(tonic::Status::aborted(why))
+        };
+        while let Some(response) = self.stream.message().await.map_err(failed)? {
+            self.names.extend(response.names.into_iter().map(|(id, name)| (NodeId(id), name)));
+            self.gaps.extend(response.gaps);
+            if !response.records.is_empty() {
+                let records = response.members.into_iter().zip(response.records);
+                return Ok(Some(records.map(|(id, one)| AuditRecord::from_wire(NodeId(id), one)).collect()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The names of the members whose records were returned.
+    pub fn names(&self) -> &BTreeMap<NodeId, String> {
+        &self.names
+    }
+
+    /// At the end: which records are missing or damaged, or may be.
+    pub fn gaps(&self) -> &[String] {
+        &self.gaps
+    }
+}

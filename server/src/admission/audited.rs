@@ -1,0 +1,101 @@
+//! Records the writes of clients that change a secret or the receivers of alerts, whichever request they come from.
+
+use futures::future::join_all;
+use holdfast_core::{Reply, ReplyBody, State};
+use holdfast_model::record::ALERTS;
+use holdfast_proto::{KeyRange, ValueKind};
+
+use super::{Actor, Change, Failure, Write, change::Step};
+use crate::{
+    audit::{Audit, Entry},
+    context::NodeContext,
+    status::{self, Reason},
+};
+
+/// The records of a write in progress. If the caller leaves before its result, they say that it is unknown.
+pub(super) struct Audited<'a> {
+    audit: &'a Audit,
+    entries: Vec<Entry>,
+    /// A transaction without an alternative changes nothing unless it succeeds.
+    needs_success: bool,
+}
+
+impl<'a> Audited<'a> {
+    /// `None` for almost all writes.
+    pub(super) fn of(context: &'a NodeContext, write: &Write) -> Option<Self> {
+        let (Actor::Client(caller) | Actor::CertificateOwner(caller, _) | Actor::Approver { caller, .. }) = &write.actor
+        else {
+            return None;
+        };
+        let mut entries = Vec::new();
+        let mut add = |act, key: &[u8]| {
+            let entry = Entry::by_caller(caller.who(), act).target(key.to_vec());
+            entries.push(entry.reason(write.note.clone()).request(write.request.as_ref()));
+        };
+        if let Change::Destroy(key, _) = &write.change {
+            add("holdfast.v1.Secrets/Destroy", key.as_bytes());
+        }
+        for step in write.change.steps() {
+            match step {
+                Step::Put(put) if put.key.starts_with(ALERTS.as_bytes()) => add(ALERT_PUT, &put.key),
+                Step::Put(put) if put.seal.is_some() => add("holdfast.v1.Secrets/Put", &put.key),
+                Step::Put(put) if put.replace_secret => {
+                    let key = KeyRange::between(put.key.clone(), Some([&put.key[..], &[0]].concat().into()));
+                    context.read(|state| deleted(state, &key, &mut add));
+                }
+                Step::Delete(range) => context.read(|state| deleted(state, &range, &mut add)),
+                Step::Put(_) | Step::Compare(_) => {}
+            }
+        }
+        (!entries.is_empty()).then(|| Self {
+            audit: &context.audit,
+            entries,
+            needs_success: matches!(&write.change, Change::Transact(it) if it.otherwise.is_empty()),
+        })
+    }
+
+    pub(super) async fn record(mut self, result: &Result<Reply, Failure>) {
+        let is_unknown = matches!(result, Err(Failure::NotProposed(error))
+            if Reason::UnknownOutcome.is_of(&status::not_proposed(error)));
+        if is_unknown {
+            return;
+        }
+        let entries = std::mem::take(&mut self.entries).into_iter();
+        let Ok(reply) = result else {
+            return;
+        };
+        if !(self.needs_success && matches!(&reply.body, ReplyBody::Transact(it) if !it.succeeded)) {
+            join_all(entries.map(|entry| self.audit.record_done(entry.revision(reply.revision)))).await;
+        }
+    }
+}
+
+impl Drop for Audited<'_> {
+    fn drop(&mut self) {
+        for entry in self.entries.drain(..) {
+            self.audit.note(entry.reason("the outcome is unknown; see the history of the key"));
+        }
+    }
+}
+
+/// Adds the secrets and receivers in a range; if they are many, the first ones and the range itself.
+fn deleted(state: &State, range: &KeyRange, add: &mut impl FnMut(&'static str, &[u8])) {
+    let means_alerts = range.as_single().is_some() || range.is_within(&KeyRange::prefix("holdfast"));
+    let mut found = state.range(range).filter_map(|(key, entry)| {
+        match key.as_bytes().starts_with(ALERTS.as_bytes()) {
+            true => means_alerts.then_some((ALERT_DELETE, key)),
+            false => (entry.value.kind() == ValueKind::Sealed).then_some((SECRET_DELETE, key)),
+        }
+    });
+    for (act, key) in found.by_ref().take(MAX_DELETED) {
+        add(act, key.as_bytes());
+    }
+    if found.next().is_some() {
+        add(SECRET_DELETE, &[range.start(), &b"*"[..]].concat());
+    }
+}
+
+const ALERT_PUT: &str = "holdfast.v1.Alerts/Put";
+const ALERT_DELETE: &str = "holdfast.v1.Alerts/Delete";
+const SECRET_DELETE: &str = "holdfast.v1.Secrets/Delete";
+const MAX_DELETED: usize = 256;

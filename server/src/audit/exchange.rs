@@ -1,0 +1,178 @@
+//! Brings copies of audit logs up to date over the network, and chooses what a node reads of each member.
+
+use std::{io, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{Stream, future::join_all, stream};
+use holdfast_core::State;
+use holdfast_proto::{
+    NodeId,
+    peer::v1::{AuditCopyPart, AuditCopyRequest},
+};
+use tonic::Status;
+
+use super::{Log, copy::Source};
+use crate::{
+    context::NodeContext,
+    status::{self, Reason},
+};
+
+/// Continues the copy of `member`'s log with what `source` has. With `follow`, until the connection ends.
+pub(crate) async fn pull(
+    context: &NodeContext,
+    member: NodeId,
+    source: NodeId,
+    follow: bool,
+) -> Result<(), Status> {
+    let head = *copy_of(context, member).await?.heads.borrow();
+    let request = AuditCopyRequest {
+        member: member.0,
+        segment: head.segment,
+        length: head.length,
+        hash: Bytes::copy_from_slice(&head.hash),
+        follow,
+    };
+    let silent = || Reason::Deadline.status("it does not respond");
+    let peer = context.peer(source).ok_or_else(silent)?;
+    let mut client = context.peers.isolated_client(&peer)?;
+    let opening = tokio::time::timeout(context.peer_timeout(source, TIMEOUT), client.audit_copy(request));
+    let mut parts = opening.await.map_err(|_| silent())??.into_inner();
+    let patience = if follow { Duration::MAX } else { PART_TIMEOUT };
+    while let Some(part) = tokio::time::timeout(patience, parts.message()).await.map_err(|_| silent())?? {
+        let (copy, now_ms) = (context.audit.copy(member), context.replica.now_ms());
+        let appended = blocking(move || Ok(copy.append(&part, now_ms))).await?;
+        context.audit.risks.lock().copy = match &appended {
+            Err(error) if error.kind() != io::ErrorKind::InvalidData => {
+                format!("it cannot store copies of other members' audit logs: {error}")
+            }
+            _ => String::new(),
+        };
+        appended.map_err(unreadable)?;
+    }
+    Ok(())
+}
+
+/// Continues a copy with the copies of all other members that respond.
+pub(crate) async fn pull_from_others(context: &NodeContext, member: NodeId) {
+    let holders: Vec<NodeId> = context.read(|state| {
+        let holders = state.members().filter(|one| !one.removed && one.role.holds_keys());
+        holders.map(|one| one.id).filter(|id| ![context.id, member].contains(id)).collect()
+    });
+    join_all(holders.into_iter().map(|holder| pull(context, member, holder, false))).await;
+}
+
+/// Answers [`pull`], for as long as `may_read` agrees.
+pub(crate) async fn serve<F: Fn() -> bool + Send + 'static>(
+    context: Arc<NodeContext>,
+    request: AuditCopyRequest,
+    may_read: F,
+) -> Result<impl Stream<Item = Result<AuditCopyPart, Status>> + Send + use<F>, Status> {
+    let log = match NodeId(request.member) {
+        own if own == context.id => context.audit.log(),
+        other => copy_of(&context, other).await?,
+    };
+    let (source, follow) = (Source::new(&log.folder, &request), request.follow);
+    let state = (source, log.heads, context.closing.clone(), may_read);
+    Ok(stream::try_unfold(state, move |(mut source, mut heads, closing, may_read)| async move {
+        loop {
+            let head = *heads.borrow_and_update();
+            let part;
+            (part, source) = blocking(move || Ok((source.read(head)?, source))).await?;
+            if closing.is_cancelled() || !may_read() {
+                return Ok(None);
+            }
+            if let Some(part) = part {
+                return Ok(Some((part, (source, heads, closing, may_read))));
+            }
+            // Under load, the copy syncs many records at once.
+            let changed = async { tokio::join!(heads.changed(), tokio::time::sleep(PAUSE)).0 };
+            if !follow || !matches!(closing.run_until_cancelled(changed).await, Some(Ok(()))) {
+                return Ok(None);
+            }
+        }
+    }))
+}
+
+/// This node's copy of a member's log, as it is.
+pub(crate) async fn copy_of(context: &NodeContext, member: NodeId) -> Result<Log, Status> {
+    let copy = context.audit.copy(member);
+    blocking(move || copy.log()).await
+}
+
+/// The most complete log of a member that this node can get, and why it may lack the newest records.
+pub(crate) async fn best(context: &NodeContext, member: NodeId) -> Result<(Log, Option<String>), Status> {
+    if member == context.id {
+        return Ok((best_own(context).await?, None));
+    }
+    let is_removed = context.read(|state| state.member(member).is_some_and(|one| one.removed));
+    let pulled = match is_removed {
+        true => Ok(()),
+        false => pull(context, member, member, false).await,
+    };
+    if is_removed || pulled.is_err() {
+        pull_from_others(context, member).await;
+    }
+    let log = copy_of(context, member).await?;
+    let gap = pulled.err().map(|status| unknown_after(&log, &status));
+    Ok((log, gap))
+}
+
+/// A node whose own log has lost records fetches them from the copies of the others.
+async fn best_own(context: &NodeContext) -> Result<Log, Status> {
+    let own = context.audit.log();
+    let checked = own.clone();
+    if blocking(move || checked.seems_complete()).await? {
+        return Ok(own);
+    }
+    let sequence = own.heads.borrow().sequence;
+    for _ in 0..OWN_ATTEMPTS {
+        pull_from_others(context, context.id).await;
+        let copy = copy_of(context, context.id).await?;
+        if copy.heads.borrow().sequence >= sequence {
+            return Ok(copy);
+        }
+        tokio::time::sleep(10 * PAUSE).await;
+    }
+    Ok(own)
+}
+
+/// Describes what a copy lacks whose original cannot be read.
+pub(crate) fn unknown_after(copy: &Log, failure: &Status) -> String {
+    let why = match failure.code() {
+        tonic::Code::Unimplemented => "it runs an older version",
+        tonic::Code::Internal if Reason::Internal.is_of(failure) => failure.message(),
+        _ => "it does not respond",
+    };
+    match copy.heads.borrow().sequence {
+        0 => format!("{why}, and there is no copy of its records"),
+        last => format!("{why}; its copy ends with record {last}, and may lack later ones"),
+    }
+}
+
+/// Whether a member has records that are still to be kept, as far as its anchors show.
+pub(crate) fn is_kept(context: &NodeContext, state: &State, member: NodeId) -> bool {
+    let Some(known) = state.member(member) else {
+        return false;
+    };
+    let anchored = state.anchors(member).next_back().map(|anchor| anchor.at);
+    let removed = known.removal.as_ref().map(|removal| removal.at);
+    let last = anchored.max(removed).unwrap_or(known.joined_at).as_millis();
+    !known.removed || !context.audit.retention().is_over(last, context.replica.now_ms())
+}
+
+pub(crate) async fn blocking<R: Send + 'static>(
+    work: impl FnOnce() -> io::Result<R> + Send + 'static,
+) -> Result<R, Status> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|_| status::closing())?.map_err(unreadable)
+}
+
+pub(crate) fn unreadable(error: io::Error) -> Status {
+    Reason::Internal.status(format!("cannot use the audit log or its copy: {error}"))
+}
+
+/// For the start of a response.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
+const PART_TIMEOUT: Duration = Duration::from_secs(10);
+const PAUSE: Duration = Duration::from_millis(10);
+const OWN_ATTEMPTS: usize = 3;

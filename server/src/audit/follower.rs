@@ -1,0 +1,52 @@
+//! Gives each record of this node's log to a task at least once, also across restarts.
+
+use std::{fs, path::PathBuf, time::Duration};
+
+use holdfast_proto::v1::AuditRecord;
+
+use super::{Log, read::Tail};
+
+pub(crate) struct Follower {
+    tail: Tail,
+    /// Contains the last record that was handled. If it is lost, records are handled again.
+    file: PathBuf,
+}
+
+impl Follower {
+    /// Continues where the follower of this name has stopped, at first with the oldest record.
+    pub(crate) async fn start(log: Log, name: &str) -> Self {
+        let file = log.folder.join(format!("{name}.position"));
+        let text = tokio::fs::read_to_string(&file).await.unwrap_or_default();
+        let handled: u64 = text.trim().parse().unwrap_or(0);
+        Self {
+            tail: Tail::new(log, handled.saturating_add(1)),
+            file,
+        }
+    }
+
+    /// Waits for records.
+    pub(crate) async fn next(&mut self) -> Vec<AuditRecord> {
+        loop {
+            match self.tail.next(true).await {
+                Ok(records) if !records.is_empty() => return records,
+                Ok(_) => {}
+                Err(error) => tracing::warn!(%error, "could not read the audit log"),
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+
+    /// Saves the position after these records, and lets the next ones gather.
+    pub(crate) async fn handled(&self, records: &[AuditRecord]) {
+        let (file, last) = (self.file.clone(), records.last().map_or(0, |last| last.sequence));
+        let saving = tokio::task::spawn_blocking(move || {
+            let new = file.with_extension("new");
+            fs::write(&new, format!("{last}\n")).and_then(|()| fs::rename(new, file))
+        });
+        drop(saving.await);
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
