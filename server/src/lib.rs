@@ -22,7 +22,7 @@
 //! | `admission`, `cluster_version` | the one way from a request to the log; calls back the rules of the three above |
 //! | `access` | callers and their rights |
 //! | `context` | what services and tasks share: replica, peers, clocks, fence |
-//! | [`backup`], `keyring`, `audit` | backup files, the keys for secrets, the audit log |
+//! | [`backup`], `keyring`, `audit`, `escrow` | backup files, the keys for secrets, the audit log, markers of revealed secrets |
 //! | [`dir`] | the node's folder and `node.toml` |
 //! | [`identity`] | the cluster CA, certificates, join tokens, TLS |
 //! | [`status`] | errors as clients see them |
@@ -63,6 +63,7 @@ mod changes;
 mod cli;
 mod cluster_version;
 mod context;
+mod escrow;
 mod etcd;
 mod health;
 mod keyring;

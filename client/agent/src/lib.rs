@@ -25,7 +25,7 @@
 //! Modules: `settings` is the configuration file; `values` are the keys at one revision; `render` builds file
 //! contents from them; `install` writes sets to disk; `reconcile` keeps each set up to date and runs its hook;
 //! `monitor` reports the status to the cluster, systemd and monitoring systems; `exec` runs a command with keys
-//! as environment variables.
+//! as environment variables; `enroll` gets the agent's identity; `escrow` deposits secrets of this machine.
 //!
 //! Templates cannot run commands or read the time: a file must depend on the keys only.
 
@@ -35,6 +35,7 @@ mod certificate;
 mod command;
 mod enroll;
 mod error;
+mod escrow;
 mod exec;
 mod fault;
 mod install;

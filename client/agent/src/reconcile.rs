@@ -3,7 +3,7 @@
 mod certificate_status;
 mod deletion;
 mod error;
-mod hook;
+pub(crate) mod hook;
 mod hook_run;
 mod installation;
 mod probe;

@@ -37,6 +37,7 @@
 mod certificate;
 mod duration;
 mod enroll;
+mod escrow;
 mod file;
 mod guard;
 mod health;
@@ -61,6 +62,7 @@ pub(crate) use self::{
     certificate::{CertificateOutput, CertificateSettings, CertificateSource, PasswordSource},
     duration::DurationSetting,
     enroll::EnrollSettings,
+    escrow::{EscrowSettings, SecretFormat},
     file::{FileFormat, FileSettings},
     guard::Guard,
     health::{HealthCheck, HealthSettings},
@@ -99,6 +101,9 @@ pub(crate) struct Settings {
     /// The certificates. Empty after loading.
     #[serde(default, rename = "certificate")]
     certificates: Vec<CertificateSettings>,
+    /// Secrets of this machine that the agent deposits.
+    #[serde(default)]
+    pub(crate) escrow: Vec<EscrowSettings>,
     /// The socket for services of this node; disabled by default.
     pub(crate) socket: Option<SocketSettings>,
 }
@@ -201,6 +206,20 @@ impl Settings {
         }
         if let Some(http) = &self.http {
             http.check().map_err(|invalid| invalid.within("http"))?;
+        }
+        for (place, escrow) in self.escrow.iter().enumerate() {
+            escrow
+                .check()
+                .map_err(|invalid| invalid.within(&escrow.table()))?;
+            if self.escrow[..place]
+                .iter()
+                .any(|other| other.name == escrow.name)
+            {
+                return Err(InvalidField::new(
+                    escrow.table(),
+                    "two secrets have this name; rename one",
+                ));
+            }
         }
         for set in &self.sets {
             set.check()

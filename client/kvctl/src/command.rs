@@ -2,6 +2,7 @@
 //!
 //! * `kv`: keys, values, their history, import and export.
 //! * `secret`: encrypted values.
+//! * `escrow`: secrets that machines have deposited.
 //! * `certificate`: certificates of services.
 //! * `config`: layered configuration, its schemas, emergency overrides, rollouts, and which services use which revision.
 //! * `access`: identities, roles and grants.
@@ -13,6 +14,7 @@ pub(crate) mod cluster;
 pub(crate) mod completion;
 pub(crate) mod config;
 mod context;
+pub(crate) mod escrow;
 pub(crate) mod kv;
 mod lock;
 pub(crate) mod secret;
@@ -50,6 +52,7 @@ pub(crate) enum Command {
     Import(import::Import),
     Export(export::Export),
     Secret(secret::Secret),
+    Escrow(escrow::Escrow),
     Certificate(certificate::Certificate),
     Keyring(keyring::Keyring),
     Audit(audit::Audit),
@@ -103,6 +106,7 @@ async fn dispatch(command: Command, session: &Session) -> Result<ExitCode, Comma
         Command::Import(command) => command.run(session).await?,
         Command::Export(command) => command.run(session).await?,
         Command::Secret(command) => command.run(session).await?,
+        Command::Escrow(command) => command.run(session).await?,
         Command::Certificate(command) => command.run(session).await?,
         Command::Keyring(command) => command.run(session).await?,
         Command::Audit(command) => return command.run(session).await,

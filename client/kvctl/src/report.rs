@@ -62,7 +62,9 @@ fn is_converted(text: &str) -> bool {
     let is_numeric = |c: char| c.is_ascii_digit() || " .,:/-+eE%$()".contains(c);
     is_formula(text)
         || (text.chars().all(is_numeric) && text.contains(|c: char| c.is_ascii_digit()))
-        || ["true", "false"].iter().any(|word| text.eq_ignore_ascii_case(word))
+        || ["true", "false"]
+            .iter()
+            .any(|word| text.eq_ignore_ascii_case(word))
 }
 
 #[cfg(test)]
@@ -74,7 +76,11 @@ mod tests {
         let line = |cell: &str| {
             let mut line = String::new();
             csv_line(&mut line, &["7", cell], 1);
-            line.strip_prefix("7,").unwrap().strip_suffix("\r\n").unwrap().to_owned()
+            line.strip_prefix("7,")
+                .unwrap()
+                .strip_suffix("\r\n")
+                .unwrap()
+                .to_owned()
         };
         for (text, cell) in [
             ("ticket 4711", r#""ticket 4711""#),

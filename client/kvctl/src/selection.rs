@@ -71,6 +71,36 @@ impl<'a> Selection<'a> {
         Ok(page)
     }
 
+    /// Like [`Selection::read`] for the keys of a list. Without a prefix, those that the caller may list.
+    pub(crate) async fn read_allowed(&self, options: RangeOptions) -> Result<Page, ReadError> {
+        let allowed = match self.prefix.is_empty() {
+            // An agent does not answer this question for everyone.
+            true => self
+                .client
+                .access()
+                .allowed(Capability::List, KeyRange::all())
+                .await
+                .unwrap_or_default(),
+            false => Vec::new(),
+        };
+        let Some((first, others)) = allowed.split_first() else {
+            return self.read(options).await;
+        };
+        let mut page = self
+            .client
+            .range_all(first.clone(), options.clone())
+            .await?;
+        for range in others {
+            let options = RangeOptions {
+                revision: Revision::new(page.revision),
+                ..options.clone()
+            };
+            page.entries
+                .extend(self.client.range_all(range.clone(), options).await?.entries);
+        }
+        Ok(page)
+    }
+
     /// The differences of the key and the folder.
     pub(crate) async fn diff(
         &self,

@@ -78,6 +78,7 @@ mod context;
 mod coordination;
 mod core_dump;
 mod error;
+pub mod escrow;
 #[cfg(feature = "formats")]
 pub mod formats;
 #[doc(hidden)]

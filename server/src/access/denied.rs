@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use holdfast_core::access::{Capability, Decision, Rights, Target};
 use bytes::Bytes;
+use holdfast_core::access::{Capability, Decision, Rights, Target};
 use holdfast_proto::{Key, KeyRange, limits};
 use tonic::Status;
 
@@ -41,44 +41,56 @@ impl Denied {
             Target::Key(key) => key,
             Target::Range(range) => range.start(),
         };
-        Self::new(key, match decision.by {
-            // Deny overrides allow.
-            Some(rule) => format!(
-                "{author} may not {what}: {rule} denies it; nothing was changed, and no other role overrides it"
-            ),
-            None => format!(
-                "{author} may not {what}: no rule allows it; nothing was changed, ask an administrator \
+        Self::new(
+            key,
+            match decision.by {
+                // Deny overrides allow.
+                Some(rule) => format!(
+                    "{author} may not {what}: {rule} denies it; nothing was changed, and no other role overrides it"
+                ),
+                None => format!(
+                    "{author} may not {what}: no rule allows it; nothing was changed, ask an administrator \
                  for a role that allows it"
-            ),
-        })
+                ),
+            },
+        )
     }
 
     /// Creates the error for a method that the caller has no right to use on any key.
     pub(super) fn anywhere(author: &str, what: impl fmt::Display) -> Self {
-        Self::new(b"", format!(
-            "{author} may not {what} anything: no rule allows it; nothing was changed, ask an \
+        Self::new(
+            b"",
+            format!(
+                "{author} may not {what} anything: no rule allows it; nothing was changed, ask an \
              administrator for a role that allows it"
-        ))
+            ),
+        )
     }
 
     /// Creates the error for a revoked identity.
     pub(crate) fn revoked(author: &str, rights: &Rights) -> Self {
-        Self::new(b"", match rights.is_only_certificate_revoked() {
-            true => format!(
-                "this certificate of {author} was revoked; ask an administrator for a new one, or for a token"
-            ),
-            false => format!(
-                "{author} was revoked; ask an administrator for a certificate with another name"
-            ),
-        })
+        Self::new(
+            b"",
+            match rights.is_only_certificate_revoked() {
+                true => format!(
+                    "this certificate of {author} was revoked; ask an administrator for a new one, or for a token"
+                ),
+                false => format!(
+                    "{author} was revoked; ask an administrator for a certificate with another name"
+                ),
+            },
+        )
     }
 
     /// Creates the error for a put of an existing key by a caller who may only create it.
     pub(crate) fn replacing(author: &str, key: &[u8]) -> Self {
-        Self::new(key, format!(
-            "{author} may not replace {}: its rules allow only new keys; nothing was changed, use another key",
-            DisplayKey(key)
-        ))
+        Self::new(
+            key,
+            format!(
+                "{author} may not replace {}: its rules allow only new keys; nothing was changed, use another key",
+                DisplayKey(key)
+            ),
+        )
     }
 
     /// What happened and how to solve it.

@@ -125,6 +125,7 @@ pub(crate) const METHODS: &[(&str, Required)] = &[
     ("holdfast.v1.Access/Enroll", Required::Open),
     // Checks the certificate itself, because it may have expired.
     ("holdfast.v1.Access/IdentityRenew", Required::Open),
+    ("holdfast.v1.Access/Depositors", keys(&[List])),
     // Without further rights only for the caller itself.
     ("holdfast.v1.Access/Can", Required::Certificate),
     ("holdfast.v1.Fleet/Report", keys(&[Read])),

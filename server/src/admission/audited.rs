@@ -23,24 +23,35 @@ pub(super) struct Audited<'a> {
 impl<'a> Audited<'a> {
     /// `None` for almost all writes.
     pub(super) fn of(context: &'a NodeContext, write: &Write) -> Option<Self> {
-        let (Actor::Client(caller) | Actor::CertificateOwner(caller, _) | Actor::Approver { caller, .. }) = &write.actor
+        let (Actor::Client(caller)
+        | Actor::CertificateOwner(caller, _)
+        | Actor::Approver { caller, .. }) = &write.actor
         else {
             return None;
         };
         let mut entries = Vec::new();
         let mut add = |act, key: &[u8]| {
             let entry = Entry::by_caller(caller.who(), act).target(key.to_vec());
-            entries.push(entry.reason(write.note.clone()).request(write.request.as_ref()));
+            entries.push(
+                entry
+                    .reason(write.note.clone())
+                    .request(write.request.as_ref()),
+            );
         };
         if let Change::Destroy(key, _) = &write.change {
             add("holdfast.v1.Secrets/Destroy", key.as_bytes());
         }
         for step in write.change.steps() {
             match step {
-                Step::Put(put) if put.key.starts_with(ALERTS.as_bytes()) => add(ALERT_PUT, &put.key),
+                Step::Put(put) if put.key.starts_with(ALERTS.as_bytes()) => {
+                    add(ALERT_PUT, &put.key)
+                }
                 Step::Put(put) if put.seal.is_some() => add("holdfast.v1.Secrets/Put", &put.key),
                 Step::Put(put) if put.replace_secret => {
-                    let key = KeyRange::between(put.key.clone(), Some([&put.key[..], &[0]].concat().into()));
+                    let key = KeyRange::between(
+                        put.key.clone(),
+                        Some([&put.key[..], &[0]].concat().into()),
+                    );
                     context.read(|state| deleted(state, &key, &mut add));
                 }
                 Step::Delete(range) => context.read(|state| deleted(state, &range, &mut add)),
@@ -64,8 +75,10 @@ impl<'a> Audited<'a> {
         let Ok(reply) = result else {
             return;
         };
-        if !(self.needs_success && matches!(&reply.body, ReplyBody::Transact(it) if !it.succeeded)) {
-            join_all(entries.map(|entry| self.audit.record_done(entry.revision(reply.revision)))).await;
+        if !(self.needs_success && matches!(&reply.body, ReplyBody::Transact(it) if !it.succeeded))
+        {
+            join_all(entries.map(|entry| self.audit.record_done(entry.revision(reply.revision))))
+                .await;
         }
     }
 }
@@ -73,14 +86,16 @@ impl<'a> Audited<'a> {
 impl Drop for Audited<'_> {
     fn drop(&mut self) {
         for entry in self.entries.drain(..) {
-            self.audit.note(entry.reason("the outcome is unknown; see the history of the key"));
+            self.audit
+                .note(entry.reason("the outcome is unknown; see the history of the key"));
         }
     }
 }
 
 /// Adds the secrets and receivers in a range; if they are many, the first ones and the range itself.
 fn deleted(state: &State, range: &KeyRange, add: &mut impl FnMut(&'static str, &[u8])) {
-    let means_alerts = range.as_single().is_some() || range.is_within(&KeyRange::prefix("holdfast"));
+    let means_alerts =
+        range.as_single().is_some() || range.is_within(&KeyRange::prefix("holdfast"));
     let mut found = state.range(range).filter_map(|(key, entry)| {
         match key.as_bytes().starts_with(ALERTS.as_bytes()) {
             true => means_alerts.then_some((ALERT_DELETE, key)),

@@ -23,7 +23,7 @@ use tonic::{Request, Response, Status};
 use crate::{
     access::{Caller, Required},
     admission::{Body, Proposal},
-    api::convert,
+    api::{convert, kv::on_blocking_thread},
     changes::schemas,
     cluster_version,
     context::{NodeContext, deadline},
@@ -280,6 +280,18 @@ impl Access for AccessService {
             header: self.context.header(state.revision()),
             identities: identities.collect(),
         }))
+    }
+
+    async fn depositors(
+        &self,
+        request: Request<v1::DepositorsRequest>,
+    ) -> Result<Response<v1::DepositorsResponse>, Status> {
+        let state = self.newest(&request).await?;
+        let permit = Caller::of(&request).permit(&state);
+        permit.list(&KeyRange::prefix(holdfast_model::escrow::FOLDER))?;
+        let header = self.context.header(state.revision());
+        let found = on_blocking_thread(move || Ok(crate::escrow::depositors(&state))).await?;
+        Ok(Response::new(v1::DepositorsResponse { header, ..found }))
     }
 
     async fn can(

@@ -66,12 +66,18 @@ impl audit_server::Audit for AuditService {
         let copy = exchange::copy_of(context, member).await?;
         let copied = copy.heads.borrow().sequence;
         let anchored = context.read(|state| {
-            let newest = state.anchors(member).next_back().map(|anchor| anchor.sequence);
+            let newest = state
+                .anchors(member)
+                .next_back()
+                .map(|anchor| anchor.sequence);
             newest.filter(|newest| *newest > copied && exchange::is_kept(context, state, member))
         });
         let gap = match (failure, anchored) {
             (Some(failure), _) => Some(exchange::unknown_after(&copy, &failure)),
-            (_, Some(anchored)) => Some(format!("records {} to {anchored} were not copied", copied + 1)),
+            (_, Some(anchored)) => Some(format!(
+                "records {} to {anchored} were not copied",
+                copied + 1
+            )),
             _ => None,
         };
         let first = gap.map(|gap| {
@@ -129,7 +135,11 @@ impl AuditService {
         self.context.peer(member).ok_or_else(|| missing(member))
     }
 
-    async fn tail_there(&self, member: NodeId, request: v1::AuditTailRequest) -> Result<Records, Status> {
+    async fn tail_there(
+        &self,
+        member: NodeId,
+        request: v1::AuditTailRequest,
+    ) -> Result<Records, Status> {
         let mut peer = self.context.peers.isolated_client(&self.peer(member)?)?;
         let timeout = self.context.peer_timeout(member, exchange::TIMEOUT);
         let opened = tokio::time::timeout(timeout, peer.audit_tail(request)).await;
@@ -148,7 +158,10 @@ impl AuditService {
                 Err(status) => Err(status),
             },
             (_, true) => gather(checker(state, member), chain(&self.context)).await,
-            _ => self.check_there(checker(state, member), member, deadline).await,
+            _ => {
+                self.check_there(checker(state, member), member, deadline)
+                    .await
+            }
         };
         let report = checked.unwrap_or_else(|status| AuditReport {
             anchored: anchored.map_or(0, |anchor| anchor.sequence),
@@ -176,11 +189,17 @@ impl AuditService {
 }
 
 fn missing(member: NodeId) -> Status {
-    Reason::MemberMissing.status(format!("there is no member {member}; see `kvctl member list`"))
+    Reason::MemberMissing.status(format!(
+        "there is no member {member}; see `kvctl member list`"
+    ))
 }
 
 fn checker(state: &State, member: NodeId) -> Checker {
-    Checker::new(state.anchors(member).map(|anchor| (anchor.sequence, *anchor.hash.as_bytes())))
+    Checker::new(
+        state
+            .anchors(member)
+            .map(|anchor| (anchor.sequence, *anchor.hash.as_bytes())),
+    )
 }
 
 fn label(member: &Member) -> String {
@@ -210,12 +229,22 @@ async fn search(
     filter: v1::AuditSearchRequest,
 ) -> Result<impl Stream<Item = Result<v1::AuditSearchResponse, Status>> + Send, Status> {
     let state = context.replica.store().view();
-    let members = state.members().filter(|member| exchange::is_kept(&context, &state, member.id));
+    let members = state
+        .members()
+        .filter(|member| exchange::is_kept(&context, &state, member.id));
     let members: Vec<_> = members.cloned().collect();
-    let scans = members.iter().map(|member| scan(&context, &state, member, filter.since_ms));
-    let (scans, gaps): (_, Vec<_>) = try_join_all(scans.collect::<Vec<_>>()).await?.into_iter().unzip();
+    let scans = members
+        .iter()
+        .map(|member| scan(&context, &state, member, filter.since_ms));
+    let (scans, gaps): (_, Vec<_>) = try_join_all(scans.collect::<Vec<_>>())
+        .await?
+        .into_iter()
+        .unzip();
     let first = v1::AuditSearchResponse {
-        names: members.iter().map(|member| (member.id.0, label(member))).collect(),
+        names: members
+            .iter()
+            .map(|member| (member.id.0, label(member)))
+            .collect(),
         ..v1::AuditSearchResponse::default()
     };
     let search = Search::new(filter, scans, gaps.into_iter().flatten().collect());
@@ -252,7 +281,9 @@ pub(crate) fn tail(
     let state = (Tail::new(log, from), context.closing.clone());
     let records = stream::try_unfold(state, move |(mut tail, closing)| async move {
         let read = closing.run_until_cancelled(tail.next(follows)).await;
-        let records = read.ok_or_else(status::closing)?.map_err(exchange::unreadable)?;
+        let records = read
+            .ok_or_else(status::closing)?
+            .map_err(exchange::unreadable)?;
         let response = v1::AuditTailResponse {
             member: member.0,
             records,

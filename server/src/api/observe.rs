@@ -138,7 +138,9 @@ where
         let caller = Caller::among(request.extensions());
         if let Some(refusal) = self.observe.refusal(&request, &caller, &method) {
             let observe = self.observe.clone();
-            return Box::pin(async move { Ok(observe.refuse(request, &caller, &method, &refusal).await) });
+            return Box::pin(async move {
+                Ok(observe.refuse(request, &caller, &method, &refusal).await)
+            });
         }
         let context = &self.observe.context;
         if !method.required.is_of_the_policy()
@@ -196,14 +198,17 @@ where
                 let (context, who) = (observe.context.clone(), caller.who());
                 let rule = caller.permit_now(&context).rule(method.required);
                 Either::Right(async move {
-                    let (request, entry) = match context.audit.admit(class, &who, rule, request).await {
-                        Ok(admitted) => admitted,
-                        Err(refusal) => return Ok(refusal.into_http()),
-                    };
+                    let (request, entry) =
+                        match context.audit.admit(class, &who, rule, request).await {
+                            Ok(admitted) => admitted,
+                            Err(refusal) => return Ok(refusal.into_http()),
+                        };
                     let response = inner.call(request).await?;
                     let status = Status::from_header_map(response.headers());
                     match entry.zip(status.filter(|status| status.code() != tonic::Code::Ok)) {
-                        Some((entry, status)) => Ok(context.audit.note_failure(entry, status).into_http()),
+                        Some((entry, status)) => {
+                            Ok(context.audit.note_failure(entry, status).into_http())
+                        }
                         None => Ok(response),
                     }
                 })

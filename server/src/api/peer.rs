@@ -190,7 +190,8 @@ impl Node for PeerService {
     ) -> Result<Response<Self::AuditCopyStream>, Status> {
         let (context, caller) = (self.context.clone(), Caller::of(&request));
         let is_member = move || !context.is_removed(&caller.verified().public_key);
-        let parts = crate::audit::exchange::serve(self.context.clone(), request.into_inner(), is_member);
+        let parts =
+            crate::audit::exchange::serve(self.context.clone(), request.into_inner(), is_member);
         Ok(Response::new(Box::pin(parts.await?)))
     }
 

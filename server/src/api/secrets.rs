@@ -277,7 +277,7 @@ impl SecretsService {
     }
 }
 
-const REVEAL: &str = "holdfast.v1.Secrets/Reveal";
+pub(crate) const REVEAL: &str = "holdfast.v1.Secrets/Reveal";
 
 // The maximum plaintext fits into an encrypted value.
 const _: () = assert!(

@@ -45,7 +45,11 @@ impl Act {
     /// The act that describes a refused request of the method at an HTTP path.
     pub(super) fn describing(path: &str) -> Option<Self> {
         let name = path.strip_prefix('/')?;
-        ADMIN.iter().chain(DESCRIBED).find(|act| act.name == name).copied()
+        ADMIN
+            .iter()
+            .chain(DESCRIBED)
+            .find(|act| act.name == name)
+            .copied()
     }
 
     /// Adds a description of the request, a single gRPC message, to an entry.
@@ -263,10 +267,24 @@ const ADMIN: &[Act] = &[
 
 /// Their services record them, but never see a caller who has no right to use them at all.
 const DESCRIBED: &[Act] = &[
-    act!("holdfast.v1.Secrets/Reveal", v1::RevealRequest, |entry, it| entry.target(it.key).reason(it.reason)),
-    act!("holdfast.v1.Secrets/Put", v1::SecretPutRequest, |entry, it| entry.target(it.key)),
-    act!("holdfast.v1.Secrets/Destroy", v1::SecretDestroyRequest, |entry, it| entry.target(it.key)),
-    act!("holdfast.v1.Kv/Approve", v1::ApproveRequest, |entry, it| entry.target(it.key).reason(it.emergency)),
+    act!(
+        "holdfast.v1.Secrets/Reveal",
+        v1::RevealRequest,
+        |entry, it| entry.target(it.key).reason(it.reason)
+    ),
+    act!(
+        "holdfast.v1.Secrets/Put",
+        v1::SecretPutRequest,
+        |entry, it| entry.target(it.key)
+    ),
+    act!(
+        "holdfast.v1.Secrets/Destroy",
+        v1::SecretDestroyRequest,
+        |entry, it| entry.target(it.key)
+    ),
+    act!("holdfast.v1.Kv/Approve", v1::ApproveRequest, |entry, it| {
+        entry.target(it.key).reason(it.emergency)
+    }),
 ];
 
 /// Formats a role with its rules.
@@ -334,6 +352,7 @@ mod tests {
         "holdfast.v1.Access/GrantList",
         "holdfast.v1.Access/IdentityList",
         "holdfast.v1.Access/TokenList",
+        "holdfast.v1.Access/Depositors",
         "holdfast.v1.Access/Can",
         "holdfast.v1.Fleet/",
         "holdfast.peer.v1.",

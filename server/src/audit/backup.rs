@@ -24,12 +24,20 @@ pub(crate) fn write(
     to: &mut dyn Write,
 ) -> io::Result<()> {
     for member in members {
-        let folder = if member == own { folder.to_owned() } else { copy_folder(folder, member) };
+        let folder = if member == own {
+            folder.to_owned()
+        } else {
+            copy_folder(folder, member)
+        };
         for (first, path) in segment::list(&folder).unwrap_or_default() {
             let Ok(bytes) = fs::read(path) else {
                 continue;
             };
-            to.write_all([member.0, first, bytes.len() as u64].map(u64::to_be_bytes).as_flattened())?;
+            to.write_all(
+                [member.0, first, bytes.len() as u64]
+                    .map(u64::to_be_bytes)
+                    .as_flattened(),
+            )?;
             to.write_all(&bytes)?;
         }
     }

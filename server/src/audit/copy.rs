@@ -84,7 +84,9 @@ impl LogCopy {
             &part.data[HEADER_BYTES..]
         } else if (part.segment, part.offset) <= (head.segment, head.length) {
             let known = (part.segment == head.segment).then(|| head.length - part.offset);
-            known.and_then(|known| part.data.get(known as usize..)).unwrap_or_default()
+            known
+                .and_then(|known| part.data.get(known as usize..))
+                .unwrap_or_default()
         } else {
             return Err(unexpected());
         };
@@ -106,7 +108,11 @@ impl LogCopy {
             max_bytes: u64::MAX,
             ..self.retention
         };
-        let gone = if entirely { segments.len() } else { by_age.dispensable(&segments, now_ms) };
+        let gone = if entirely {
+            segments.len()
+        } else {
+            by_age.dispensable(&segments, now_ms)
+        };
         retention::delete(&segments[..gone]);
         drop(fs::remove_dir(&self.folder));
         Ok(())
@@ -114,7 +120,10 @@ impl LogCopy {
 
     /// Finds the end of the copy at first, after an error, and after a change from outside.
     fn reopen(&self, open: &mut Option<SegmentFile>) -> io::Result<()> {
-        if open.as_ref().is_some_and(|file| !file.is_short_of(self.head.borrow().length)) {
+        if open
+            .as_ref()
+            .is_some_and(|file| !file.is_short_of(self.head.borrow().length))
+        {
             return Ok(());
         }
         let (mut segments, mut head) = (segment::list(&self.folder)?, Head::default());
@@ -138,7 +147,8 @@ impl LogCopy {
             *open = Some(file);
             break;
         }
-        self.head.send_if_modified(|known| std::mem::replace(known, head) != head);
+        self.head
+            .send_if_modified(|known| std::mem::replace(known, head) != head);
         Ok(())
     }
 }
@@ -156,14 +166,20 @@ impl Source {
     /// The next part up to `head`, if there is one.
     pub(crate) fn read(&mut self, head: Head) -> io::Result<Option<AuditCopyPart>> {
         while self.segment <= head.segment {
-            let end = if self.segment == head.segment { head.length } else { u64::MAX };
+            let end = if self.segment == head.segment {
+                head.length
+            } else {
+                u64::MAX
+            };
             if let Some(part) = self.read_segment(end)? {
                 return Ok(Some(part));
             }
             if self.segment == head.segment {
                 break;
             }
-            let mut firsts = segment::list(&self.folder)?.into_iter().map(|(first, _)| first);
+            let mut firsts = segment::list(&self.folder)?
+                .into_iter()
+                .map(|(first, _)| first);
             let Some(next) = firsts.find(|first| *first > self.segment) else {
                 break;
             };
@@ -182,8 +198,12 @@ impl Source {
         };
         file.seek(SeekFrom::Start(offset))?;
         let mut data = Vec::new();
-        file.take(end.saturating_sub(offset).min(CHUNK_BYTES)).read_to_end(&mut data)?;
-        if let Some(expected) = self.expected.take_if(|expected| data.len() >= expected.len()) {
+        file.take(end.saturating_sub(offset).min(CHUNK_BYTES))
+            .read_to_end(&mut data)?;
+        if let Some(expected) = self
+            .expected
+            .take_if(|expected| data.len() >= expected.len())
+        {
             if !data.starts_with(&expected) {
                 self.offset = None;
                 return Ok(None);
@@ -217,5 +237,8 @@ fn whole_records(bytes: &[u8]) -> Option<(usize, &[u8], Hash)> {
 }
 
 fn unexpected() -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, "the received part does not continue the copy")
+    io::Error::new(
+        io::ErrorKind::InvalidData,
+        "the received part does not continue the copy",
+    )
 }

@@ -80,7 +80,12 @@ impl Audit {
     }
 
     /// Like [`Audit::note_refusal`], for a request that no service has read. Says what an important one asked for.
-    pub(crate) async fn note_unread(&self, who: Who, request: http::Request<Body>, status: &Status) {
+    pub(crate) async fn note_unread(
+        &self,
+        who: Who,
+        request: http::Request<Body>,
+        status: &Status,
+    ) {
         let (parts, body) = request.into_parts();
         let path = parts.uri.path();
         let act = Act::describing(path).filter(|_| status.code() == Code::PermissionDenied);
@@ -89,7 +94,9 @@ impl Audit {
         };
         let reading = Limited::new(body, 2 * limits::VALUE_BYTES).collect();
         let read = tokio::time::timeout(READ_TIMEOUT, reading).await;
-        let message = read.ok().and_then(|body| message_of(&body.ok()?.to_bytes()));
+        let message = read
+            .ok()
+            .and_then(|body| message_of(&body.ok()?.to_bytes()));
         let entry = act.tell(who.entry(act.name), message.unwrap_or_default());
         self.note_denied(entry.denied(status.message()));
     }
@@ -103,7 +110,9 @@ impl Audit {
         {
             let target = status.metadata().get_bin(TARGET);
             let target = target.and_then(|target| target.to_bytes().ok());
-            let entry = who().entry(path.trim_start_matches('/')).target(target.unwrap_or_default());
+            let entry = who()
+                .entry(path.trim_start_matches('/'))
+                .target(target.unwrap_or_default());
             let why = status.metadata().get(WHY);
             let why = why.and_then(|why| why.to_str().ok());
             self.note_denied(entry.denied(why.unwrap_or(status.message())));
@@ -124,7 +133,9 @@ impl Audit {
 /// Names the key that a refusal is about.
 pub(crate) fn with_target(mut status: Status, target: &[u8]) -> Status {
     if !target.is_empty() {
-        status.metadata_mut().insert_bin(TARGET, MetadataValue::from_bytes(target));
+        status
+            .metadata_mut()
+            .insert_bin(TARGET, MetadataValue::from_bytes(target));
     }
     status
 }

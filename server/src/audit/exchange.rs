@@ -35,10 +35,16 @@ pub(crate) async fn pull(
     let silent = || Reason::Deadline.status("it does not respond");
     let peer = context.peer(source).ok_or_else(silent)?;
     let mut client = context.peers.isolated_client(&peer)?;
-    let opening = tokio::time::timeout(context.peer_timeout(source, TIMEOUT), client.audit_copy(request));
+    let opening = tokio::time::timeout(
+        context.peer_timeout(source, TIMEOUT),
+        client.audit_copy(request),
+    );
     let mut parts = opening.await.map_err(|_| silent())??.into_inner();
     let patience = if follow { Duration::MAX } else { PART_TIMEOUT };
-    while let Some(part) = tokio::time::timeout(patience, parts.message()).await.map_err(|_| silent())?? {
+    while let Some(part) = tokio::time::timeout(patience, parts.message())
+        .await
+        .map_err(|_| silent())??
+    {
         let (copy, now_ms) = (context.audit.copy(member), context.replica.now_ms());
         let appended = blocking(move || Ok(copy.append(&part, now_ms))).await?;
         context.audit.risks.lock().copy = match &appended {
@@ -55,10 +61,20 @@ pub(crate) async fn pull(
 /// Continues a copy with the copies of all other members that respond.
 pub(crate) async fn pull_from_others(context: &NodeContext, member: NodeId) {
     let holders: Vec<NodeId> = context.read(|state| {
-        let holders = state.members().filter(|one| !one.removed && one.role.holds_keys());
-        holders.map(|one| one.id).filter(|id| ![context.id, member].contains(id)).collect()
+        let holders = state
+            .members()
+            .filter(|one| !one.removed && one.role.holds_keys());
+        holders
+            .map(|one| one.id)
+            .filter(|id| ![context.id, member].contains(id))
+            .collect()
     });
-    join_all(holders.into_iter().map(|holder| pull(context, member, holder, false))).await;
+    join_all(
+        holders
+            .into_iter()
+            .map(|holder| pull(context, member, holder, false)),
+    )
+    .await;
 }
 
 /// Answers [`pull`], for as long as `may_read` agrees.
@@ -73,24 +89,27 @@ pub(crate) async fn serve<F: Fn() -> bool + Send + 'static>(
     };
     let (source, follow) = (Source::new(&log.folder, &request), request.follow);
     let state = (source, log.heads, context.closing.clone(), may_read);
-    Ok(stream::try_unfold(state, move |(mut source, mut heads, closing, may_read)| async move {
-        loop {
-            let head = *heads.borrow_and_update();
-            let part;
-            (part, source) = blocking(move || Ok((source.read(head)?, source))).await?;
-            if closing.is_cancelled() || !may_read() {
-                return Ok(None);
+    Ok(stream::try_unfold(
+        state,
+        move |(mut source, mut heads, closing, may_read)| async move {
+            loop {
+                let head = *heads.borrow_and_update();
+                let part;
+                (part, source) = blocking(move || Ok((source.read(head)?, source))).await?;
+                if closing.is_cancelled() || !may_read() {
+                    return Ok(None);
+                }
+                if let Some(part) = part {
+                    return Ok(Some((part, (source, heads, closing, may_read))));
+                }
+                // Under load, the copy syncs many records at once.
+                let changed = async { tokio::join!(heads.changed(), tokio::time::sleep(PAUSE)).0 };
+                if !follow || !matches!(closing.run_until_cancelled(changed).await, Some(Ok(()))) {
+                    return Ok(None);
+                }
             }
-            if let Some(part) = part {
-                return Ok(Some((part, (source, heads, closing, may_read))));
-            }
-            // Under load, the copy syncs many records at once.
-            let changed = async { tokio::join!(heads.changed(), tokio::time::sleep(PAUSE)).0 };
-            if !follow || !matches!(closing.run_until_cancelled(changed).await, Some(Ok(()))) {
-                return Ok(None);
-            }
-        }
-    }))
+        },
+    ))
 }
 
 /// This node's copy of a member's log, as it is.
@@ -100,7 +119,10 @@ pub(crate) async fn copy_of(context: &NodeContext, member: NodeId) -> Result<Log
 }
 
 /// The most complete log of a member that this node can get, and why it may lack the newest records.
-pub(crate) async fn best(context: &NodeContext, member: NodeId) -> Result<(Log, Option<String>), Status> {
+pub(crate) async fn best(
+    context: &NodeContext,
+    member: NodeId,
+) -> Result<(Log, Option<String>), Status> {
     if member == context.id {
         return Ok((best_own(context).await?, None));
     }
@@ -157,7 +179,11 @@ pub(crate) fn is_kept(context: &NodeContext, state: &State, member: NodeId) -> b
     let anchored = state.anchors(member).next_back().map(|anchor| anchor.at);
     let removed = known.removal.as_ref().map(|removal| removal.at);
     let last = anchored.max(removed).unwrap_or(known.joined_at).as_millis();
-    !known.removed || !context.audit.retention().is_over(last, context.replica.now_ms())
+    !known.removed
+        || !context
+            .audit
+            .retention()
+            .is_over(last, context.replica.now_ms())
 }
 
 pub(crate) async fn blocking<R: Send + 'static>(

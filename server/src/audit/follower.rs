@@ -38,7 +38,10 @@ impl Follower {
 
     /// Saves the position after these records, and lets the next ones gather.
     pub(crate) async fn handled(&self, records: &[AuditRecord]) {
-        let (file, last) = (self.file.clone(), records.last().map_or(0, |last| last.sequence));
+        let (file, last) = (
+            self.file.clone(),
+            records.last().map_or(0, |last| last.sequence),
+        );
         let saving = tokio::task::spawn_blocking(move || {
             let new = file.with_extension("new");
             fs::write(&new, format!("{last}\n")).and_then(|()| fs::rename(new, file))

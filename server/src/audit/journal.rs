@@ -93,7 +93,8 @@ impl Journal {
         self.open.take_if(|file| file.is_short_of(self.head.length));
         self.reopen()?;
         let age = self.begun_ms.map_or(0, |begun| at_ms.saturating_sub(begun));
-        let is_full = self.head.length >= self.retention.segment_bytes || age >= self.retention.segment_ms;
+        let is_full =
+            self.head.length >= self.retention.segment_bytes || age >= self.retention.segment_ms;
         if self.open.is_none() || is_full {
             self.start_segment(at_ms)?;
         }

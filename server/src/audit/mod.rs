@@ -32,15 +32,15 @@ mod entry;
 pub(crate) mod exchange;
 mod files;
 mod follower;
-mod log;
-mod retention;
-pub(crate) mod search;
-mod settings;
-pub(crate) mod syslog;
 pub(crate) mod format;
 mod journal;
+mod log;
 pub(crate) mod read;
+mod retention;
+pub(crate) mod search;
 pub(crate) mod segment;
+mod settings;
+pub(crate) mod syslog;
 pub(crate) mod verify;
 
 use std::{
@@ -59,16 +59,16 @@ use tonic::Status;
 pub(crate) use self::{
     acts::Class,
     edge::{WHY, Who, with_target},
+    entry::Entry,
     follower::Follower,
+    journal::Head,
     log::Log,
     settings::Settings,
-    entry::Entry,
-    journal::Head,
 };
 use self::{
     commit::{Job, WriterStatus},
-    format::Hash,
     copy::LogCopy,
+    format::Hash,
     journal::Journal,
     retention::Retention,
 };
@@ -191,7 +191,12 @@ impl Audit {
 
     /// This node's copy of a member's log.
     pub(crate) fn copy(&self, member: NodeId) -> Arc<LogCopy> {
-        let new = || Arc::new(LogCopy::new(copy_folder(&self.folder, member), self.retention));
+        let new = || {
+            Arc::new(LogCopy::new(
+                copy_folder(&self.folder, member),
+                self.retention,
+            ))
+        };
         self.copies.lock().entry(member).or_insert_with(new).clone()
     }
 

@@ -79,7 +79,9 @@ pub(super) fn delete(segments: &[(u64, PathBuf)]) {
 }
 
 fn size(segments: &[(u64, PathBuf)]) -> u64 {
-    let sizes = segments.iter().filter_map(|(_, path)| fs::metadata(path).ok());
+    let sizes = segments
+        .iter()
+        .filter_map(|(_, path)| fs::metadata(path).ok());
     sizes.map(|metadata| metadata.len()).sum()
 }
 

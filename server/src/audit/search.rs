@@ -37,7 +37,10 @@ impl Scan {
         let head = *log.heads.borrow();
         let mut segments = segment::list(&log.folder).unwrap_or_default();
         segments.retain(|(first, _)| *first <= head.segment);
-        let firsts: Vec<_> = segments.iter().map(|(_, path)| segment::first_record(path)).collect();
+        let firsts: Vec<_> = segments
+            .iter()
+            .map(|(_, path)| segment::first_record(path))
+            .collect();
         let is_earlier = |pair: &&[Option<AuditRecord>]| match pair {
             // The order of the two shows that the clock was not set back.
             [Some(own), Some(next)] => own.at_ms <= next.at_ms && next.at_ms < since_ms,
@@ -45,7 +48,11 @@ impl Scan {
         };
         let skipped = firsts.windows(2).take_while(is_earlier).count();
         let first = firsts.into_iter().next().flatten();
-        if skipped > 0 || first.as_ref().is_some_and(|first| retention.is_over(first.at_ms, now_ms)) {
+        if skipped > 0
+            || first
+                .as_ref()
+                .is_some_and(|first| retention.is_over(first.at_ms, now_ms))
+        {
             checker.allow_later_start();
         }
         Self {
@@ -66,7 +73,11 @@ impl Scan {
     fn peek(&mut self) -> Option<u64> {
         while self.records.as_slice().is_empty() {
             let (first, path) = self.segments.next()?;
-            let end = if first == self.head.segment { self.head.length } else { u64::MAX };
+            let end = if first == self.head.segment {
+                self.head.length
+            } else {
+                u64::MAX
+            };
             let mut bytes = Vec::new();
             let read = File::open(path).and_then(|file| file.take(end).read_to_end(&mut bytes));
             let content = segment::read(first, &bytes);
@@ -74,7 +85,10 @@ impl Scan {
             self.checker.content(first, &content, unreadable.as_deref());
             self.records = content.records.into_iter();
         }
-        self.records.as_slice().first().map(|(record, _)| record.at_ms)
+        self.records
+            .as_slice()
+            .first()
+            .map(|(record, _)| record.at_ms)
     }
 
     /// Verifies the rest.
@@ -89,10 +103,16 @@ impl Scan {
         let name = self.name.clone();
         let begins = self.begins.as_ref().map(|first| {
             let at = jiff::Timestamp::from_millisecond(first.at_ms as i64).unwrap_or_default();
-            format!("records before {} ({} UTC) are no longer kept", first.sequence, at.strftime("%F %T"))
+            format!(
+                "records before {} ({} UTC) are no longer kept",
+                first.sequence,
+                at.strftime("%F %T")
+            )
         });
         let damages = self.report().damages.into_iter().take(MAX_GAPS);
-        let gaps = begins.into_iter().chain(damages.map(|damage| damage.message));
+        let gaps = begins
+            .into_iter()
+            .chain(damages.map(|damage| damage.message));
         gaps.map(|gap| format!("{name}: {gap}")).collect()
     }
 }
@@ -108,9 +128,14 @@ impl Search {
     pub(crate) fn next(mut self) -> (AuditSearchResponse, Option<Self>) {
         let mut response = AuditSearchResponse::default();
         for _ in 0..MAX_READ {
-            let waiting = self.logs.iter_mut().filter_map(|log| Some((log.peek()?, log)));
+            let waiting = self
+                .logs
+                .iter_mut()
+                .filter_map(|log| Some((log.peek()?, log)));
             let oldest = waiting.min_by_key(|(at_ms, _)| *at_ms);
-            let Some(((record, _), member)) = oldest.and_then(|(_, log)| Some((log.records.next()?, log.member))) else {
+            let Some(((record, _), member)) =
+                oldest.and_then(|(_, log)| Some((log.records.next()?, log.member)))
+            else {
                 self.gaps.extend(self.logs.into_iter().flat_map(Scan::gaps));
                 response.gaps = self.gaps;
                 return (response, None);
@@ -132,7 +157,8 @@ impl Search {
             && (filter.until_ms == 0 || record.at_ms < filter.until_ms)
             && (filter.identity.is_empty() || record.identity == filter.identity)
             && record.target.starts_with(&filter.prefix)
-            && (filter.action.is_empty() || record.act.to_ascii_lowercase().contains(&filter.action))
+            && (filter.action.is_empty()
+                || record.act.to_ascii_lowercase().contains(&filter.action))
     }
 }
 

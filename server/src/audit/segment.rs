@@ -1,7 +1,8 @@
 //! Names and content of the log's files.
 
 use std::{
-    fs, io::{self, Read as _},
+    fs,
+    io::{self, Read as _},
     path::{Path, PathBuf},
 };
 

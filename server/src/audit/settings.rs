@@ -59,7 +59,13 @@ mod tests {
     #[test]
     fn invalid_settings_are_refused() {
         assert!(Settings::parse("keep_days = 30\nsyslog = \"tcp://[::1]:514\"").is_ok());
-        for wrong in ["keep_days = 0", "max_mib = 1", "keep = 3", "syslog = \"host\"", "syslog = \"udp://host\""] {
+        for wrong in [
+            "keep_days = 0",
+            "max_mib = 1",
+            "keep = 3",
+            "syslog = \"host\"",
+            "syslog = \"udp://host\"",
+        ] {
             assert!(Settings::parse(wrong).is_err(), "{wrong}");
         }
     }

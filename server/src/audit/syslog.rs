@@ -34,7 +34,9 @@ impl TryFrom<String> for Receiver {
             None if text.starts_with('/') => Ok(Self::Unix(text.into())),
             Some(("udp", address)) if host_of(address).is_some() => Ok(Self::Udp(address.into())),
             Some(("tcp", address)) if host_of(address).is_some() => Ok(Self::Tcp(address.into())),
-            _ => Err("write the path of a socket such as /dev/log, udp://HOST:PORT or tcp://HOST:PORT"),
+            _ => Err(
+                "write the path of a socket such as /dev/log, udp://HOST:PORT or tcp://HOST:PORT",
+            ),
         }
     }
 }
@@ -50,7 +52,12 @@ impl Receiver {
             Self::Udp(address) => {
                 let found = lookup_host(address).await?.next();
                 let address = found.ok_or(io::ErrorKind::AddrNotAvailable)?;
-                let socket = UdpSocket::bind(if address.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).await?;
+                let socket = UdpSocket::bind(if address.is_ipv4() {
+                    "0.0.0.0:0"
+                } else {
+                    "[::]:0"
+                })
+                .await?;
                 socket.connect(address).await?;
                 Connection::Udp(socket)
             }
@@ -60,15 +67,26 @@ impl Receiver {
 }
 
 impl Connection {
-    pub(crate) async fn send(&mut self, node: (NodeId, &str), record: &v1::AuditRecord) -> io::Result<()> {
+    pub(crate) async fn send(
+        &mut self,
+        node: (NodeId, &str),
+        record: &v1::AuditRecord,
+    ) -> io::Result<()> {
         let mut json = holdfast_client::AuditRecord::from_wire(node.0, record.clone()).to_json();
         json["node"] = node.1.into();
-        let severity = if record.decision() == v1::AuditDecision::Allowed { INFO } else { WARNING };
+        let severity = if record.decision() == v1::AuditDecision::Allowed {
+            INFO
+        } else {
+            WARNING
+        };
         let (priority, at) = (LOG_AUDIT * 8 + severity, json["at"].as_str().unwrap_or("-"));
         let line = format!("<{priority}>1 {at} {} holdfast - audit - {json}\n", node.1);
         match self {
             // Local daemons expect the short form of syslog(3).
-            Self::Unix(socket) => socket.send(format!("<{priority}>holdfast: {json}").as_bytes()).await.map(drop),
+            Self::Unix(socket) => socket
+                .send(format!("<{priority}>holdfast: {json}").as_bytes())
+                .await
+                .map(drop),
             Self::Udp(socket) => socket.send(line.trim_end().as_bytes()).await.map(drop),
             Self::Tcp(stream) => {
                 // A write to a closed connection would succeed once, and be lost.

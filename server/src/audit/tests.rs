@@ -7,7 +7,13 @@ use super::*;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_is_acknowledged_after_its_sync() {
     let home = tempfile::tempdir().unwrap();
-    let audit = Audit::start(home.path().join("audit"), NodeId(1), Retention::default(), || 7).unwrap();
+    let audit = Audit::start(
+        home.path().join("audit"),
+        NodeId(1),
+        Retention::default(),
+        || 7,
+    )
+    .unwrap();
     let (audit, answered) = (Arc::new(audit), Arc::new(AtomicU64::new(0)));
     let callers = (0..8).map(|caller| {
         let (audit, answered) = (audit.clone(), answered.clone());

@@ -340,7 +340,10 @@ pub(crate) struct Body {
 
 impl Body {
     /// The snapshot. With the audit folder of a new node, first stores the audit logs there.
-    pub(crate) fn snapshot(mut self, audit: Option<&Path>) -> Result<Box<dyn Read + Send>, BackupError> {
+    pub(crate) fn snapshot(
+        mut self,
+        audit: Option<&Path>,
+    ) -> Result<Box<dyn Read + Send>, BackupError> {
         if self.has_audit {
             let read = crate::audit::backup::read(&mut self.reader, audit);
             read.map_err(|error| BackupError::io(&self.path, "read with its audit logs", error))?;

@@ -159,7 +159,12 @@ impl Recovery {
             } = new.content;
             let entry = Entry::by(format!("node/{}", configuration.name), "kvd/recover")
                 .target(format!("the cluster, from revision {}", state.revision()));
-            audit::record_stopped(dir.audit(), configuration.id, entry, generation::now().as_millis());
+            audit::record_stopped(
+                dir.audit(),
+                configuration.id,
+                entry,
+                generation::now().as_millis(),
+            );
             Ok(Recovered {
                 old_data: workspace.commit(dir, revision)?,
                 revision,

@@ -218,9 +218,14 @@ pub(crate) fn restore_into(
         std::slice::from_ref(advertise),
         now,
     )?;
-    let entry = Entry::by(format!("node/{}", options.name), "kvd/restore")
-        .target(format!("a backup of {} from revision {}", header.member_name, header.revision));
-    let at_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
+    let entry = Entry::by(format!("node/{}", options.name), "kvd/restore").target(format!(
+        "a backup of {} from revision {}",
+        header.member_name, header.revision
+    ));
+    let at_ms = now
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis() as u64;
     audit::record_stopped(unfinished.audit(), id, entry, at_ms);
     let certificates = IssuedCertificates {
         authority: authority.certificate(),

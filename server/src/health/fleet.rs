@@ -6,6 +6,7 @@ use bytes::Bytes;
 use holdfast_core::State;
 use holdfast_model::{
     certificate::CertificateName,
+    escrow,
     finding::Severity::{Critical, Warning},
 };
 use holdfast_proto::{KeyRange, Timestamp, v1};
@@ -23,6 +24,7 @@ pub(super) fn findings(
     let mut due = BTreeMap::new();
     let mut groups: BTreeMap<(Bytes, &str), Vec<String>> = BTreeMap::new();
     for (key, stored) in state.fleet().reports(b"") {
+        let is_escrow = key.prefix.starts_with(escrow::FOLDER.as_bytes());
         let problems = if let Some(why) = refused.since_report(&key.identity, stored) {
             vec![(REFUSED, why)]
         } else if !stored.is_stale(now) {
@@ -30,15 +32,21 @@ pub(super) fn findings(
                 .entry(&key.prefix)
                 .or_insert_with(|| due_revision(state, &key.prefix, now));
             problems(&stored.report.to_wire(), *due)
-        } else if has_quorum {
+        } else if has_quorum && !is_escrow {
             let minutes = now.millis_since(stored.received_at) / MINUTE_MS;
             vec![(SILENT, format!("has not reported for {minutes} minutes"))]
         } else {
-            // No client can report.
+            // No client can report, or it is a machine that may be switched off.
             continue;
         };
         for (id, problem) in problems {
-            let instances = groups.entry((key.prefix.clone(), id)).or_default();
+            // Each machine has a prefix of its own there.
+            let prefix = if is_escrow {
+                Bytes::from(escrow::FOLDER)
+            } else {
+                key.prefix.clone()
+            };
+            let instances = groups.entry((prefix, id)).or_default();
             instances.push(format!("{} ({}) {problem}", key.instance, key.identity));
         }
     }

@@ -196,9 +196,17 @@ fn reported(name: &str, row: &v1::MemberStatus) -> Vec<Finding> {
         on(name, SPACE),
     );
     for (id, problem, solution) in [
-        ("audit-nearly-full", &report.audit_space_problem, AUDIT_SETTINGS),
+        (
+            "audit-nearly-full",
+            &report.audit_space_problem,
+            AUDIT_SETTINGS,
+        ),
         ("audit-not-copied", &report.audit_copy_problem, SPACE),
-        ("audit-not-forwarded", &report.audit_syslog_problem, AUDIT_SETTINGS),
+        (
+            "audit-not-forwarded",
+            &report.audit_syslog_problem,
+            AUDIT_SETTINGS,
+        ),
     ] {
         add(id, Warning, problem, on(name, solution));
     }

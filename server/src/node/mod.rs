@@ -173,8 +173,13 @@ impl Node {
         let dir = Arc::new(dir);
         let backups = Arc::new(Backups::new(dir.clone()));
         let clock = clocks.clock();
-        let audit = Audit::start(dir.audit(), configuration.id, audit_settings.retention(), move || clock.wall_ms())
-            .map_err(|error| StartError::Services(error.to_string()))?;
+        let audit = Audit::start(
+            dir.audit(),
+            configuration.id,
+            audit_settings.retention(),
+            move || clock.wall_ms(),
+        )
+        .map_err(|error| StartError::Services(error.to_string()))?;
         let context = Arc::new(NodeContext {
             replica,
             cluster: configuration.cluster_id.as_str().into(),
@@ -246,6 +251,7 @@ impl Node {
         if let Some(receiver) = audit_settings.syslog {
             tasks.spawn(tasks::audit_syslog::run(context.clone(), receiver));
         }
+        tasks.spawn(crate::escrow::run(context.clone()));
         tasks.spawn(tasks::membership::run(context.clone()));
         tasks.spawn(tasks::quorum::run(context.clone()));
         tasks.spawn(tasks::addresses::run(context.clone(), dir.clone()));

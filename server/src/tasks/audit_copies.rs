@@ -39,14 +39,20 @@ async fn copy(context: Arc<NodeContext>, member: NodeId) {
         }
         if asked_others_at.is_none_or(|at| at.elapsed() > OTHERS_INTERVAL) {
             asked_others_at = Some(Instant::now());
-            let is_kept = is_present || context.read(|state| exchange::is_kept(&context, state, member));
+            let is_kept =
+                is_present || context.read(|state| exchange::is_kept(&context, state, member));
             if is_kept {
                 exchange::pull_from_others(&context, member).await;
             }
             let (copy, now_ms) = (context.audit.copy(member), context.replica.now_ms());
             drop(tokio::task::spawn_blocking(move || copy.expire(!is_kept, now_ms)).await);
         }
-        tokio::time::sleep(if is_present { POLL_INTERVAL } else { OTHERS_INTERVAL }).await;
+        tokio::time::sleep(if is_present {
+            POLL_INTERVAL
+        } else {
+            OTHERS_INTERVAL
+        })
+        .await;
     }
 }
 
@@ -55,8 +61,15 @@ async fn watch_space(context: &Arc<NodeContext>) {
     let mut heads = context.audit.log().heads;
     loop {
         let (node, segment) = (context.clone(), heads.borrow().segment);
-        drop(tokio::task::spawn_blocking(move || node.audit.check_space(node.replica.now_ms())).await);
-        if heads.wait_for(|head| head.segment != segment).await.is_err() {
+        drop(
+            tokio::task::spawn_blocking(move || node.audit.check_space(node.replica.now_ms()))
+                .await,
+        );
+        if heads
+            .wait_for(|head| head.segment != segment)
+            .await
+            .is_err()
+        {
             return;
         }
     }

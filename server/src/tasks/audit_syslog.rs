@@ -22,7 +22,8 @@ pub(crate) async fn run(context: Arc<NodeContext>, receiver: Receiver) {
                 while let Err(error) = send(&context, &receiver, &mut connection, record).await {
                     // A connection that was idle may have ended long ago.
                     if connection.take().is_none() {
-                        context.audit.risks.lock().syslog = format!("it cannot send audit records to syslog: {error}");
+                        context.audit.risks.lock().syslog =
+                            format!("it cannot send audit records to syslog: {error}");
                     }
                     tokio::time::sleep(RETRY_DELAY).await;
                 }

@@ -9,6 +9,7 @@
 //! | [`rollout`] | `rollouts/PREFIX`, and the staged values `KEY@role:rollout` |
 //! | [`proposal`] | `changes/PREFIX/ID` |
 //! | [`certificate`] | `certificates/NAME/PART` |
+//! | [`escrow`] | `escrow/MACHINE/NAME/ID`, which are ordinary secrets, and their markers |
 //! | [`record`] | tells records from a user's own keys. Alerts and all later kinds are below `holdfast/` |
 //!
 //! Invariants:
@@ -23,6 +24,7 @@
 pub mod certificate;
 pub mod cluster_version;
 pub mod duration;
+pub mod escrow;
 pub mod finding;
 pub mod layer;
 pub mod proposal;

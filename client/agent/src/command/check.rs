@@ -19,6 +19,12 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
     crate::enroll::pending(&settings)?;
     let mut problems: Vec<String> = settings.sets.iter().flat_map(check_set).collect();
     problems.extend(settings.socket.iter().flat_map(check_socket));
+    problems.extend(
+        settings
+            .escrow
+            .iter()
+            .filter_map(crate::escrow::check_program),
+    );
     if check.online && problems.is_empty() {
         let mut settings = Settings::load(&check.config)?;
         let sets = std::mem::take(&mut settings.sets);

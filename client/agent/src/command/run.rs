@@ -2,9 +2,11 @@
 
 use std::{process::ExitCode, sync::Arc};
 
+use tokio::task::JoinSet;
+
 use crate::{
-    agent::Agent, arguments::Run, error::CommandError, monitor::HttpServer, settings::Settings,
-    socket::Socket,
+    agent::Agent, arguments::Run, error::CommandError, escrow::Escrow, monitor::HttpServer,
+    settings::Settings, socket::Socket,
 };
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
@@ -27,7 +29,12 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
         }
         None => None,
     };
+    let mut escrow = JoinSet::new();
+    for secret in std::mem::take(&mut settings.escrow) {
+        escrow.spawn(Escrow::new(&agent.client, secret, &settings).run());
+    }
     agent.run_until_stopped(sets).await;
+    escrow.shutdown().await;
     if let Some(socket) = socket {
         socket.close();
     }

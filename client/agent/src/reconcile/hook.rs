@@ -4,7 +4,7 @@
 //! contents of the files.
 
 mod pid_file;
-mod program;
+pub(crate) mod program;
 
 use std::{path::PathBuf, time::Duration};
 

@@ -2,7 +2,7 @@
 
 mod destroy;
 mod generate;
-mod get;
+pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod list;
 pub(crate) mod plain_versions;

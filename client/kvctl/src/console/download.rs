@@ -28,7 +28,11 @@ pub(super) fn format(request: &Request) -> Result<ReportFormat, CommandError> {
 
 /// What a file begins with: Excel reads UTF-8 only after a byte order mark.
 pub(super) fn start(format: ReportFormat) -> &'static str {
-    if format == ReportFormat::Csv { "\u{feff}" } else { "" }
+    if format == ReportFormat::Csv {
+        "\u{feff}"
+    } else {
+        ""
+    }
 }
 
 pub(super) fn response(name: &str, format: ReportFormat, body: Body) -> Response {
@@ -38,7 +42,10 @@ pub(super) fn response(name: &str, format: ReportFormat, body: Body) -> Response
     };
     let headers = [
         ("content-type", kind.to_owned()),
-        ("content-disposition", format!("attachment; filename=\"{name}.{extension}\"")),
+        (
+            "content-disposition",
+            format!("attachment; filename=\"{name}.{extension}\""),
+        ),
     ];
     (headers, body).into_response()
 }

@@ -6,6 +6,7 @@ mod audit_report;
 mod backups;
 mod certificates;
 mod changes;
+mod escrow;
 mod fleet;
 mod overview;
 mod parameters;
@@ -131,6 +132,9 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
         ("GET", "secrets") => secrets::list(console, request).await,
         ("GET", "secrets-key") => secrets::show(console, request).await,
         ("POST", "secrets-reveal") => secrets::reveal(console, request).await,
+        ("GET", "escrow") => escrow::find(console, request).await,
+        ("GET", "escrow-report") => escrow::report(console, request).await,
+        ("GET", "escrow-download") => escrow::download(console, request).await,
         ("GET", "certificates") => certificates::list(console, request).await,
         ("GET", "certificates-show") => certificates::show(console, request).await,
         ("GET", "fleet") => fleet::show(console, request).await,

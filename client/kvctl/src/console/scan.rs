@@ -14,7 +14,8 @@ use maud::Markup;
 use super::view::PAGE_ROWS;
 
 pub(super) struct Scan<'a> {
-    pub(super) prefix: &'a [u8],
+    /// In order.
+    pub(super) ranges: Vec<KeyRange>,
     /// The first key to read; empty for the first page.
     pub(super) from: &'a [u8],
     pub(super) values: bool,
@@ -50,11 +51,16 @@ impl Scan<'_> {
         visit: impl Fn(&Entry) -> Visit,
     ) -> Result<Scanned, ReadError> {
         let deadline = Instant::now() + MAX_TIME;
-        let range = KeyRange::prefix(self.prefix.to_vec());
-        let mut cursor = self.from.max(self.prefix).to_vec();
+        let mut ranges = self.ranges.iter().peekable();
+        let mut cursor = self.from.to_vec();
         let mut scanned = Scanned::default();
         let mut read = 0;
-        loop {
+        while let Some(range) = ranges.peek() {
+            cursor = cursor.max(range.start().to_vec());
+            if !range.contains(&cursor) {
+                ranges.next();
+                continue;
+            }
             let options = RangeOptions {
                 limit: self.batch,
                 keys_only: !self.values,
@@ -89,7 +95,8 @@ impl Scan<'_> {
                 scanned.remaining = scanned.remaining.saturating_sub(1);
             }
             let Some(next) = page.next.filter(|_| page.more) else {
-                return Ok(scanned);
+                ranges.next();
+                continue;
             };
             cursor = cursor.max(next.as_bytes().to_vec());
             read += page.entries.len();
@@ -98,6 +105,7 @@ impl Scan<'_> {
                 return Ok(scanned);
             }
         }
+        Ok(scanned)
     }
 }
 

@@ -107,6 +107,27 @@ impl Console {
             .await
     }
 
+    /// The parts of a prefix in which the operator has a capability.
+    pub(super) async fn allowed(
+        &self,
+        capability: Capability,
+        prefix: &[u8],
+    ) -> Result<Vec<KeyRange>, CommandError> {
+        let range = KeyRange::prefix(prefix.to_vec());
+        Ok(self.client.access().allowed(capability, range).await?)
+    }
+
+    /// Those of the [allowed](Self::allowed) parts that are prefixes themselves.
+    pub(super) async fn allowed_prefixes(
+        &self,
+        capability: Capability,
+        prefix: &[u8],
+    ) -> Result<Vec<Vec<u8>>, CommandError> {
+        let parts = self.allowed(capability, prefix).await?.into_iter();
+        let whole = parts.filter(|part| *part == KeyRange::prefix(part.start().clone()));
+        Ok(whole.map(|part| part.start().to_vec()).collect())
+    }
+
     async fn may_in(&self, capability: Capability, range: KeyRange) -> Result<bool, CommandError> {
         Ok(self
             .client

@@ -22,8 +22,14 @@ pub(crate) fn parse(text: &str, is_end: bool) -> Result<Timestamp, String> {
     let at = text.parse::<jiff::Timestamp>().or_else(in_utc).map_err(|_| {
         "write a date such as 2026-03-31, a time in UTC such as 2026-03-31T14:00, or a duration before now such as 30d"
     })?;
-    let day = if is_end && text.len() <= "2026-03-31".len() { 86_400_000 } else { 0 };
-    Ok(Timestamp::from_millis(u64::try_from(at.as_millisecond() + day).unwrap_or(0)))
+    let day = if is_end && text.len() <= "2026-03-31".len() {
+        86_400_000
+    } else {
+        0
+    };
+    Ok(Timestamp::from_millis(
+        u64::try_from(at.as_millisecond() + day).unwrap_or(0),
+    ))
 }
 
 /// RFC 3339 with milliseconds, for JSON.

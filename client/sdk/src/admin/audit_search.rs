@@ -73,7 +73,10 @@ impl AuditClient {
         };
         let opened = self.client.call(call, |attempt| {
             // Without a time limit, which would end the stream.
-            let (mut audit, request) = (Attempt::isolated(attempt.node(), call.timeout).audit(), request.clone());
+            let (mut audit, request) = (
+                Attempt::isolated(attempt.node(), call.timeout).audit(),
+                request.clone(),
+            );
             async move { audit.search(request).await }
         });
         Ok(AuditSearch {
@@ -88,15 +91,27 @@ impl AuditSearch {
     /// The next records; `None`: the end. After an error the results are incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<AuditRecord>>, ReadError> {
         let failed = |status: tonic::Status| {
-            let why = format!("the search was interrupted ({}); repeat it", describe(&status));
+            let why = format!(
+                "the search was interrupted ({}); repeat it",
+                describe(&status)
+            );
             Failure::Refused(tonic::Status::aborted(why))
         };
         while let Some(response) = self.stream.message().await.map_err(failed)? {
-            self.names.extend(response.names.into_iter().map(|(id, name)| (NodeId(id), name)));
+            self.names.extend(
+                response
+                    .names
+                    .into_iter()
+                    .map(|(id, name)| (NodeId(id), name)),
+            );
             self.gaps.extend(response.gaps);
             if !response.records.is_empty() {
                 let records = response.members.into_iter().zip(response.records);
-                return Ok(Some(records.map(|(id, one)| AuditRecord::from_wire(NodeId(id), one)).collect()));
+                return Ok(Some(
+                    records
+                        .map(|(id, one)| AuditRecord::from_wire(NodeId(id), one))
+                        .collect(),
+                ));
             }
         }
         Ok(None)

@@ -83,6 +83,7 @@ impl_has_header!(
     TokenCreateResponse,
     TokenListResponse,
     TokenRevokeResponse,
+    DepositorsResponse,
     CanResponse,
     FleetReportResponse,
     FleetListResponse,

@@ -140,7 +140,10 @@ async fn check_and_apply(
         return Err(conflict(&state, &key, &change));
     }
     context.rehearse(&write).await?;
-    context.audit.record(act.allowed("may approve all its keys")).await?;
+    context
+        .audit
+        .record(act.allowed("may approve all its keys"))
+        .await?;
     let Some(revision) = apply(context, write, deadline).await? else {
         return Err(context.read(|state| conflict(state, &key, &change)));
     };

@@ -7,7 +7,7 @@ use std::{
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 
 use super::{HookContext, HookError};
 
@@ -25,17 +25,27 @@ pub(super) async fn run(
         .args(arguments)
         .env("HOLDFAST_SET", &context.set)
         .env("HOLDFAST_REVISION", context.revision.to_string())
-        .stdin(Stdio::null())
-        // Allows killing all child processes.
-        .process_group(0)
-        .kill_on_drop(true);
+        .stdin(Stdio::null());
     if let Some(folder) = &context.folder {
         command.env("HOLDFAST_FOLDER", folder);
     }
-    let mut child = command.spawn().map_err(|source| HookError::Start {
-        program: program.clone(),
+    wait(program, spawn(program, &mut command)?, limit).await
+}
+
+pub(crate) fn spawn(program: &str, command: &mut Command) -> Result<Child, HookError> {
+    // A group of its own allows killing all child processes.
+    let child = command.process_group(0).kill_on_drop(true).spawn();
+    child.map_err(|source| HookError::Start {
+        program: program.to_owned(),
         source,
-    })?;
+    })
+}
+
+pub(crate) async fn wait(
+    program: &str,
+    mut child: Child,
+    limit: Duration,
+) -> Result<(), HookError> {
     let mut group = ProcessGroup::of(child.id());
     match tokio::time::timeout(limit, child.wait()).await {
         Ok(Ok(status)) => {
@@ -43,7 +53,7 @@ pub(super) async fn run(
             check_status(program, status)
         }
         Ok(Err(source)) => Err(HookError::Start {
-            program: program.clone(),
+            program: program.to_owned(),
             source,
         }),
         Err(_) => {
@@ -51,7 +61,7 @@ pub(super) async fn run(
             // The group is killed when `group` is dropped.
             let _ = tokio::time::timeout(KILL_DELAY, child.wait()).await;
             Err(HookError::TimedOut {
-                program: program.clone(),
+                program: program.to_owned(),
                 limit,
             })
         }

@@ -222,6 +222,7 @@ pub(super) const METHODS: &[Method] = &[
     row("holdfast.v1.Access/TokenList", Route::Read, POLICY),
     row("holdfast.v1.Access/TokenRevoke", Route::Write, POLICY),
     row("holdfast.v1.Access/Enroll", Route::Write, POLICY),
+    row("holdfast.v1.Access/Depositors", Route::Read, POLICY),
     row("holdfast.v1.Access/Can", Route::Read, POLICY),
     row(
         "holdfast.v1.Fleet/Report",

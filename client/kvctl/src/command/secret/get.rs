@@ -55,6 +55,18 @@ pub(crate) struct Get {
 }
 
 impl Get {
+    /// Prints the current version of a key.
+    pub(crate) fn of(key: Key, reason: String) -> Self {
+        Self {
+            key,
+            revision: None,
+            local: false,
+            reason,
+            file: None,
+            binary: false,
+        }
+    }
+
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
         let revealed = self.reveal(&client.secrets()).await?;

@@ -21,7 +21,7 @@ use crate::{
 #[command(mut_arg(
     "prefix",
     prefix::optional(
-        "A key and those below it; PREFIX* selects all that begin with it [default: all]"
+        "A key and those below it; PREFIX* selects all that begin with it [default: all that you may list]"
     )
 ))]
 pub(crate) struct List {
@@ -34,7 +34,11 @@ impl List {
         let client = session.connect().await?;
         let prefix = self.prefix.keys();
         let selection = Selection::new(&client, &session.output, &prefix);
-        let page = selection.read(RangeOptions::default()).await?;
+        let options = RangeOptions {
+            keys_only: true,
+            ..RangeOptions::default()
+        };
+        let page = selection.read_allowed(options).await?;
         let secrets: Vec<&Entry> = page.entries.iter().filter(|one| one.is_secret()).collect();
         let output = &session.output;
         if session.is_json() {

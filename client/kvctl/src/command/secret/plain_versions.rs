@@ -5,9 +5,9 @@
 
 use std::time::Duration;
 
-use holdfast_client::{Capability, 
-    Client, Expected, HistoryOptions, Key, KeyRange, RangeOptions, Retention, Revision, Secret,
-    SecretPutOptions, Version,
+use holdfast_client::{
+    Capability, Client, Expected, HistoryOptions, Key, KeyRange, RangeOptions, Retention, Revision,
+    Secret, SecretPutOptions, Version,
 };
 
 use crate::{convert::text::count, error::CommandError, prompt::Prompt, session::Session};

@@ -9,7 +9,10 @@ use maud::{Markup, html};
 
 use super::{Outcome, Reply};
 use crate::{
-    command::cluster::audit::{tail::{columns, names}, verify::lines},
+    command::cluster::audit::{
+        tail::{columns, names},
+        verify::lines,
+    },
     console::{
         request::{Link, Request},
         state::Console,
@@ -31,8 +34,15 @@ struct Window {
 pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     let names = names(&console.client).await?;
     let (node, mut problems, mut reads) = (request.text("node"), Vec::new(), Vec::new());
-    for (id, _) in names.iter().filter(|(_, name)| node.is_empty() || node == **name) {
-        reads.push(Window::read(&console.client, *id, request.optional(&format!("before-{id}"))?));
+    for (id, _) in names
+        .iter()
+        .filter(|(_, name)| node.is_empty() || node == **name)
+    {
+        reads.push(Window::read(
+            &console.client,
+            *id,
+            request.optional(&format!("before-{id}"))?,
+        ));
     }
     let mut windows = Vec::new();
     for read in join_all(reads).await {
@@ -160,7 +170,9 @@ fn is_match(
             .any(|text| contains(text, "search"))
 }
 
-pub(super) fn row([node, sequence, at, identity, action, target, result, reason]: [String; 8]) -> Markup {
+pub(super) fn row(
+    [node, sequence, at, identity, action, target, result, reason]: [String; 8],
+) -> Markup {
     let tone = if result == "denied" {
         Tone::Bad
     } else {
@@ -179,5 +191,13 @@ pub(super) fn row([node, sequence, at, identity, action, target, result, reason]
     }
 }
 
-pub(super) const HEADINGS: [&str; 7] = ["When (UTC)", "Identity", "Action", "Target", "Result", "Reason", "Record"];
+pub(super) const HEADINGS: [&str; 7] = [
+    "When (UTC)",
+    "Identity",
+    "Action",
+    "Target",
+    "Result",
+    "Reason",
+    "Record",
+];
 const WINDOW_RECORDS: u64 = 2_000;

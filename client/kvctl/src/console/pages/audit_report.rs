@@ -56,14 +56,19 @@ pub(super) async fn download(console: &Console, request: &Request) -> Outcome {
     let mut export = Export::start(&console.client, filter(request)?, format).await?;
     // Read here, so that a refusal is a page.
     let first = download::start(format).to_owned() + &export.next().await?.unwrap_or_default();
-    let parts = futures::stream::try_unfold((Some(first), export), |(first, mut export)| async move {
-        let part = match first {
-            None => export.next().await.map_err(|error| error.to_string())?,
-            first => first,
-        };
-        Ok::<_, String>(part.map(|part| (part, (None, export))))
-    });
-    Ok(Reply::Other(download::response("audit", format, Body::from_stream(parts))))
+    let parts =
+        futures::stream::try_unfold((Some(first), export), |(first, mut export)| async move {
+            let part = match first {
+                None => export.next().await.map_err(|error| error.to_string())?,
+                first => first,
+            };
+            Ok::<_, String>(part.map(|part| (part, (None, export))))
+        });
+    Ok(Reply::Other(download::response(
+        "audit",
+        format,
+        Body::from_stream(parts),
+    )))
 }
 
 fn filter(request: &Request) -> Result<AuditFilter, CommandError> {

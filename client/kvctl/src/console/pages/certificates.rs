@@ -18,24 +18,17 @@ use crate::{
     console::{
         request::{Link, Request},
         state::Console,
-        view::{Tone, field, paged, table},
+        view::{Tone, paged, table},
     },
     convert::{duration, text::escape, time},
+    error::CommandError,
 };
 
 pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
-    if !console
-        .may_below(Capability::Read, CertificateName::PREFIX.as_bytes())
-        .await?
-    {
-        let content = html! {
-            (Tone::Neutral.message("Your roles do not allow reading all certificates. Enter the name of one."))
-            form.row action="certificates-show" { (field("Name", "name", "", "")) button { "Show" } }
-        };
-        return Ok(Reply::page("Certificates", content));
-    }
-    let mut all = console.client.certificates().list().await?;
-    let fleet = console.client.fleet().list(CertificateName::PREFIX).await?;
+    let Some((mut all, fleet)) = readable(console).await? else {
+        let message = Tone::Neutral.message("Your roles do not allow reading any certificate.");
+        return Ok(Reply::page("Certificates", message));
+    };
     all.sort_by_key(|one| info(one).map(|info| info.not_after));
     let (shown, links) = paged(&all, request, Link::to("certificates"))?;
     let rows = html! {
@@ -61,6 +54,30 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
         rows,
     );
     Ok(Reply::page("Certificates", html! { (table) (links) }))
+}
+
+/// The certificates that the operator may read, and the reports about them.
+async fn readable(
+    console: &Console,
+) -> Result<Option<(Vec<StoredCertificate>, Fleet)>, CommandError> {
+    let (client, folder) = (&console.client, CertificateName::PREFIX);
+    let prefixes = console
+        .allowed_prefixes(Capability::Read, folder.as_bytes())
+        .await?;
+    let Some((first, others)) = prefixes.split_first() else {
+        return Ok(None);
+    };
+    let mut fleet = client.fleet().list(first.clone()).await?;
+    for other in others {
+        fleet
+            .entries
+            .extend(client.fleet().list(other.clone()).await?.entries);
+    }
+    let mut all = Vec::new();
+    for prefix in &prefixes {
+        all.extend(client.certificates().list_below(prefix).await?);
+    }
+    Ok(Some((all, fleet)))
 }
 
 pub(super) async fn show(console: &Console, request: &Request) -> Outcome {

@@ -14,27 +14,36 @@ use crate::console::{
     state::Console,
     view::{Tone, field, paged, table},
 };
+use crate::error::CommandError;
 
 pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
     let prefix = request.text("prefix");
-    let may_read = async |folder: &str, prefix: &str| {
-        console
-            .may_below(Capability::Read, format!("{folder}{prefix}").as_bytes())
-            .await
+    let readable = async |folder: &str, prefix: &str| {
+        let allowed = console
+            .allowed_prefixes(Capability::Read, format!("{folder}{prefix}").as_bytes())
+            .await?;
+        let parts = allowed
+            .iter()
+            .map(|part| String::from_utf8_lossy(&part[folder.len()..]).into_owned());
+        Ok::<Vec<String>, CommandError>(parts.collect())
     };
-    let may_read_proposals = may_read(ProposedChange::PREFIX, &prefix).await?;
-    let may_read_rollouts = may_read(
+    let with_proposals = readable(ProposedChange::PREFIX, &prefix).await?;
+    // A rollout may be of a shorter prefix than its keys.
+    let with_rollouts = readable(
         Rollout::PREFIX,
         prefix.split('/').next().unwrap_or_default(),
     )
     .await?;
+    let (may_read_proposals, may_read_rollouts) =
+        (!with_proposals.is_empty(), !with_rollouts.is_empty());
     let (mut proposals, mut rollouts) = (Vec::new(), Vec::new());
-    if may_read_proposals {
-        proposals = console.client.changes().list(&prefix).await?;
+    for part in &with_proposals {
+        proposals.extend(console.client.changes().list(part).await?);
     }
-    if may_read_rollouts {
-        rollouts = console.client.rollouts().list(&prefix).await?;
+    for part in &with_rollouts {
+        rollouts.extend(console.client.rollouts().list(part).await?);
     }
+    rollouts.retain(|rollout| rollout.prefix.starts_with(&prefix));
     proposals.sort_by_key(|found| {
         (
             found.change.state != ChangeState::Proposed,
@@ -43,11 +52,8 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
     });
     rollouts.sort_by_key(|rollout| !rollout.state.is_active());
     let (shown, links) = paged(&proposals, request, request.link("changes", &["prefix"]))?;
-    let denied = |what: &str| {
-        Tone::Neutral.message(format!(
-            "Your roles do not allow reading all {what} here. Try a longer prefix."
-        ))
-    };
+    let denied =
+        |what: &str| Tone::Neutral.message(format!("Your roles do not allow reading {what} here."));
     let content = html! {
         form.row action="changes" role="search" {
             (field("Prefix", "prefix", &prefix, "All keys"))

@@ -20,13 +20,19 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         request.text("search").to_lowercase(),
     );
     let form = keys::search_form("fleet", request, "Instance or identity");
-    if !console.may_below(Capability::List, prefix).await? {
+    let prefixes = console.allowed_prefixes(Capability::List, prefix).await?;
+    let Some((first, others)) = prefixes.split_first() else {
         return Ok(Reply::page(
             "Fleet",
-            html! { (form) (keys::not_listable()) },
+            html! { (form) (keys::not_listable("fleet", prefix)) },
         ));
+    };
+    let mut fleet = console.client.fleet().list(first.clone()).await?;
+    for other in others {
+        fleet
+            .entries
+            .extend(console.client.fleet().list(other.clone()).await?.entries);
     }
-    let mut fleet = console.client.fleet().list(prefix.to_vec()).await?;
     fleet.entries.retain(|entry| {
         format!("{} {}", instance(entry), entry.identity)
             .to_lowercase()

@@ -25,9 +25,10 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
         request.bytes("prefix"),
         request.text("search").to_lowercase(),
     );
-    let listing = if console.may_below(Capability::List, prefix).await? {
+    let ranges = console.allowed(Capability::List, prefix).await?;
+    let listing = if !ranges.is_empty() {
         let scan = Scan {
-            prefix,
+            ranges,
             from: request.bytes("from"),
             values: false,
             batch: Scan::SEARCH,
@@ -42,7 +43,7 @@ pub(super) async fn list(console: &Console, request: &Request) -> Outcome {
             &scanned,
         )
     } else {
-        keys::not_listable()
+        keys::not_listable("secrets", prefix)
     };
     let content = html! { (keys::search_form("secrets", request, "Name")) (listing) };
     Ok(Reply::page("Secrets", content))

@@ -75,11 +75,12 @@ pub(in crate::console) fn search_form(page: &str, request: &Request, label: &str
     }
 }
 
-/// Replaces a list that the servers would refuse.
-pub(in crate::console) fn not_listable() -> Markup {
-    Tone::Neutral.message(
-        "Your roles do not allow listing all of these keys. Enter a prefix that they allow.",
-    )
+/// Replaces a list of which the operator may see nothing, and leads to what they may see.
+pub(in crate::console) fn not_listable(page: &str, prefix: &[u8]) -> Markup {
+    html! {
+        (Tone::Neutral.message("Your roles do not allow listing anything here."))
+        @if !prefix.is_empty() { p.actions { a.button href=(page) { "Show what they allow" } } }
+    }
 }
 
 /// The rows of a scan and the link that continues it. The script follows that link until the page is full.

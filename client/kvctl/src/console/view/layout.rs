@@ -82,11 +82,12 @@ fn document(title: &str, head: Markup, body: Markup) -> Html<String> {
     Html(document.into_string())
 }
 
-const SECTIONS: [(&str, &str, Option<Capability>); 9] = [
+const SECTIONS: [(&str, &str, Option<Capability>); 10] = [
     ("overview", "Overview", None),
     ("parameters", "Parameters", None),
     ("changes", "Changes", None),
     ("secrets", "Secrets", None),
+    ("escrow", "Escrow", None),
     ("certificates", "Certificates", None),
     ("fleet", "Fleet", None),
     ("access", "Access", None),

@@ -62,7 +62,11 @@ impl Report {
         if export.records == 0 && format == ReportFormat::Table {
             session.output.info("no records match");
         }
-        export.search.gaps().iter().for_each(|gap| session.output.warn(gap));
+        export
+            .search
+            .gaps()
+            .iter()
+            .for_each(|gap| session.output.warn(gap));
         Ok(())
     }
 }
@@ -73,8 +77,13 @@ pub(crate) fn filter(
     until: Option<Timestamp>,
     [identity, prefix, action]: [String; 3],
 ) -> Result<AuditFilter, CommandError> {
-    if since.zip(until).is_some_and(|(since, until)| since >= until) {
-        return Err(CommandError::usage("the report would end before it begins; swap the times"));
+    if since
+        .zip(until)
+        .is_some_and(|(since, until)| since >= until)
+    {
+        return Err(CommandError::usage(
+            "the report would end before it begins; swap the times",
+        ));
     }
     let mut filter = AuditFilter::default();
     (filter.since, filter.until, filter.action) = (since, until, action);
@@ -88,7 +97,11 @@ pub(crate) fn filter(
 }
 
 impl Export {
-    pub(crate) async fn start(client: &Client, filter: AuditFilter, format: ReportFormat) -> Result<Self, CommandError> {
+    pub(crate) async fn start(
+        client: &Client,
+        filter: AuditFilter,
+        format: ReportFormat,
+    ) -> Result<Self, CommandError> {
         Ok(Self {
             search: client.audit().search(filter).await?,
             format,
@@ -109,7 +122,9 @@ impl Export {
             self.begin(&mut text, records.as_deref().unwrap_or_default());
         }
         match records {
-            Some(records) => records.iter().for_each(|record| self.add(&mut text, record)),
+            Some(records) => records
+                .iter()
+                .for_each(|record| self.add(&mut text, record)),
             None => self.end(&mut text),
         }
         Ok(Some(text))
@@ -120,7 +135,10 @@ impl Export {
             ReportFormat::Table if first.is_empty() => {}
             ReportFormat::Table => {
                 self.widths = HEADINGS.map(str::len).into();
-                for row in first.iter().map(|record| columns(self.search.names(), record)) {
+                for row in first
+                    .iter()
+                    .map(|record| columns(self.search.names(), record))
+                {
                     for (width, cell) in self.widths.iter_mut().zip(row) {
                         *width = cell.chars().count().clamp(*width, MAX_WIDTH);
                     }
@@ -133,11 +151,21 @@ impl Export {
     }
 
     fn add(&mut self, text: &mut String, record: &AuditRecord) {
-        let node = self.search.names().get(&record.member).map_or("", String::as_str);
+        let node = self
+            .search
+            .names()
+            .get(&record.member)
+            .map_or("", String::as_str);
         match self.format {
             ReportFormat::Table => self.table_line(text, &columns(self.search.names(), record)),
             ReportFormat::Csv => {
-                let number = |number: u64| if number == 0 { String::new() } else { number.to_string() };
+                let number = |number: u64| {
+                    if number == 0 {
+                        String::new()
+                    } else {
+                        number.to_string()
+                    }
+                };
                 let cells: [&str; 12] = [
                     &time::rfc3339(record.at),
                     &number(record.sequence),
@@ -170,10 +198,16 @@ impl Export {
             ReportFormat::Table => {}
             ReportFormat::Csv => {
                 for gap in self.search.gaps() {
-                    csv_line(text, &["", "", "", "", "", "", "audit/gap", "", "", gap, "", ""], 0);
+                    csv_line(
+                        text,
+                        &["", "", "", "", "", "", "audit/gap", "", "", gap, "", ""],
+                        0,
+                    );
                 }
             }
-            ReportFormat::Json => text.push_str(&format!("\n],\"gaps\":{}}}\n", json!(self.search.gaps()))),
+            ReportFormat::Json => {
+                text.push_str(&format!("\n],\"gaps\":{}}}\n", json!(self.search.gaps())))
+            }
         }
     }
 
@@ -188,7 +222,17 @@ impl Export {
 }
 
 const CSV_HEADINGS: [&str; 12] = [
-    "at", "sequence", "revision", "unrecorded", "node", "identity", "action", "target", "result", "reason", "rule",
+    "at",
+    "sequence",
+    "revision",
+    "unrecorded",
+    "node",
+    "identity",
+    "action",
+    "target",
+    "result",
+    "reason",
+    "rule",
     "address",
 ];
 const MAX_WIDTH: usize = 60;

@@ -3,11 +3,14 @@
 use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, stream::SelectAll};
-use holdfast_client::{AuditFrom, AuditRecord, AuditTail, Client, NodeId, ReadError, Reason, Timestamp};
+use holdfast_client::{
+    AuditFrom, AuditRecord, AuditTail, Client, NodeId, ReadError, Reason, Timestamp,
+};
 
 use crate::{
-    arguments::Format, child_process::StopSignals, command::cluster::find_member::resolve_for_removal,
-    convert::time, error::CommandError, output::Output, session::Session,
+    arguments::Format, child_process::StopSignals,
+    command::cluster::find_member::resolve_for_removal, convert::time, error::CommandError,
+    output::Output, session::Session,
 };
 
 /// Show the audit log, by default the last 20 records of each member
@@ -56,7 +59,10 @@ impl Tail {
         }
         let (mut records, mut failure) = (Vec::new(), Ok(()));
         for id in &selected {
-            if let Err(error) = view.read(*id, audit.tail(*id, from, false), &mut records).await {
+            if let Err(error) = view
+                .read(*id, audit.tail(*id, from, false), &mut records)
+                .await
+            {
                 failure = Err(view.error(*id, error));
                 break;
             }
@@ -75,11 +81,21 @@ pub(crate) async fn names(client: &Client) -> Result<BTreeMap<NodeId, String>, C
     let status = client.cluster().status().await?;
     if !status.has_quorum() {
         let members = status.members.into_iter();
-        return Ok(members.map(|row| (row.member.id, row.member.name)).collect());
+        return Ok(members
+            .map(|row| (row.member.id, row.member.name))
+            .collect());
     }
     let known = client.cluster().member_list().await?;
-    let removed = known.removed.into_iter().map(|one| (one.id, format!("{} (removed)", one.name)));
-    Ok(known.members.into_iter().map(|one| (one.id, one.name)).chain(removed).collect())
+    let removed = known
+        .removed
+        .into_iter()
+        .map(|one| (one.id, format!("{} (removed)", one.name)));
+    Ok(known
+        .members
+        .into_iter()
+        .map(|one| (one.id, one.name))
+        .chain(removed)
+        .collect())
 }
 
 struct View<'a> {
@@ -105,7 +121,9 @@ impl View<'_> {
             for record in page {
                 if let Some(first) = expected.filter(|first| *first < record.sequence) {
                     let last = record.sequence - 1;
-                    self.output.warn(format_args!("{name}: records {first} to {last} are missing"));
+                    self.output.warn(format_args!(
+                        "{name}: records {first} to {last} are missing"
+                    ));
                 }
                 // Sorted by time, but in log order even if a member's clock was set back.
                 (latest, expected) = (latest.max(record.at), Some(record.sequence + 1));

@@ -1,6 +1,6 @@
 //! One folder of the tree of keys, or the results of a search in it.
 
-use holdfast_client::{Capability, Entry, Key, Value};
+use holdfast_client::{Capability, Entry, Key, KeyRange, Value};
 use maud::{Markup, html};
 
 use crate::{
@@ -22,8 +22,13 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         Ok(first) => console.may(Capability::Write, &first).await?,
         Err(_) => false,
     };
-    let values = console.may_below(Capability::Read, prefix).await?;
-    let listing = if values || console.may_below(Capability::List, prefix).await? {
+    let ranges = console.allowed(Capability::List, prefix).await?;
+    let readable = console.allowed(Capability::Read, prefix).await?;
+    let values = ranges
+        .iter()
+        .all(|range| readable.iter().any(|one| range.is_within(one)));
+    let may_import = readable == [KeyRange::prefix(prefix.to_vec())];
+    let listing = if !ranges.is_empty() {
         let search = request.text("search").to_lowercase();
         let batch = if search.is_empty() {
             Scan::LISTING
@@ -31,7 +36,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             Scan::SEARCH
         };
         let scan = Scan {
-            prefix,
+            ranges,
             from: request.bytes("from"),
             values,
             batch,
@@ -48,13 +53,13 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             &scanned,
         )
     } else {
-        keys::not_listable()
+        keys::not_listable("parameters", prefix)
     };
     let content = html! {
         div.toolbar {
             (keys::breadcrumbs("parameters", prefix))
             @if may_write {
-                @if values { a.button href=(request.link("parameters-import", &["prefix"])) { "Import a file" } }
+                @if may_import { a.button href=(request.link("parameters-import", &["prefix"])) { "Import a file" } }
                 a.button.primary href=(request.link("parameters-new", &["prefix"])) { "New parameter" }
             }
         }

@@ -1,0 +1,52 @@
+//! Decides whether a secret is replaced now.
+
+use std::time::{Duration, SystemTime};
+
+use holdfast_client::{Timestamp, escrow::Deposit};
+
+use super::record::Record;
+use crate::settings::EscrowSettings;
+
+/// Why a new secret is needed, if it is. `deposits` are newest first. An error: it is needed, but has to wait.
+pub(super) fn why(
+    settings: &EscrowSettings,
+    record: Option<&Record>,
+    deposits: &[Deposit],
+    now: SystemTime,
+) -> Result<Option<&'static str>, String> {
+    let age = |at: Timestamp| {
+        let since = SystemTime::UNIX_EPOCH + Duration::from_millis(at.as_millis());
+        now.duration_since(since).unwrap_or_default()
+    };
+    let Some(newest) = deposits.first() else {
+        return Ok(Some("the cluster has none"));
+    };
+    let Some(record) = record.filter(|record| record.key == newest.key.to_string()) else {
+        // Agents that crash again and again, or that share an identity, must not fill the store.
+        let recent = deposits
+            .iter()
+            .filter(|one| newest.at.millis_since(one.at) < DAY.as_millis() as u64);
+        let excess = recent.count().saturating_sub(FREE_PER_DAY).min(12);
+        let pause = (Duration::from_secs(30) * ((1 << excess) - 1)).min(DAY);
+        return match age(newest.at) < pause {
+            true => Err(
+                "the newest secret in the cluster is not the one in use here, and many were deposited lately; a new \
+                 one follows after a pause. Check that the agent does not crash, and that no other machine has its \
+                 identity"
+                    .to_owned(),
+            ),
+            false => Ok(Some("the newest one in the cluster is not known to be in use here")),
+        };
+    };
+    Ok(match &newest.revealed {
+        Some((_, at)) if age(*at) >= settings.after_reveal.get() => Some("it was revealed"),
+        // Somebody may be about to type it.
+        Some(_) => None,
+        // By this machine's clock on both sides, so that a wrong clock causes one replacement at most.
+        None => (age(Timestamp::from_millis(record.at_ms)) >= settings.max_age.get())
+            .then_some("it is old"),
+    })
+}
+
+const DAY: Duration = Duration::from_hours(24);
+const FREE_PER_DAY: usize = 12;

@@ -1,0 +1,97 @@
+//! Runs the program that puts a secret to use. It gets the secret on standard input, without a newline.
+
+use std::{os::unix::fs::PermissionsExt as _, path::Path, process::Stdio, time::Duration};
+
+use holdfast_client::{Key, Secret};
+use holdfast_model::escrow;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    process::Command,
+};
+use zeroize::Zeroizing;
+
+use crate::{reconcile::hook::program, settings::EscrowSettings};
+
+pub(super) async fn run(
+    settings: &EscrowSettings,
+    key: &Key,
+    secret: &Secret,
+) -> Result<(), String> {
+    let [name, arguments @ ..] = &settings.exec[..] else {
+        // The settings were validated when they were loaded.
+        return Ok(());
+    };
+    let [_, _, id] = escrow::parts(key.as_bytes()).unwrap_or_default();
+    let mut command = Command::new(name);
+    command
+        .args(arguments)
+        .env("HOLDFAST_ESCROW_KEY", key.to_string())
+        .env("HOLDFAST_ESCROW_ID", id)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
+    let mut child = program::spawn(name, &mut command).map_err(|error| error.to_string())?;
+    if let Some(mut input) = child.stdin.take() {
+        // It fits into the pipe. If the program has ended, its status decides.
+        drop(input.write_all(secret.expose()).await);
+    }
+    let errors = child.stderr.take().map(|mut errors| {
+        tokio::spawn(async move {
+            let mut text = Zeroizing::new(Vec::new());
+            drop(
+                (&mut errors)
+                    .take(MAX_ERROR_BYTES)
+                    .read_to_end(&mut text)
+                    .await,
+            );
+            drop(tokio::io::copy(&mut errors, &mut tokio::io::sink()).await);
+            text
+        })
+    });
+    let Err(error) = program::wait(name, child, settings.timeout.get()).await else {
+        return Ok(());
+    };
+    if let Some(errors) = errors
+        && let Ok(Ok(text)) = tokio::time::timeout(Duration::from_secs(1), errors).await
+        && !text.is_empty()
+    {
+        tracing::warn!(
+            program = name,
+            output = without(secret, &text),
+            "a program has failed"
+        );
+    }
+    Err(error.to_string())
+}
+
+/// A program may repeat its input in an error, in whole or in part.
+fn without(secret: &Secret, text: &[u8]) -> String {
+    let mut text = String::from_utf8_lossy(text).trim().to_owned();
+    for group in secret.text().unwrap_or_default().split('-') {
+        text = text.replace(group, "*");
+    }
+    text
+}
+
+/// Says if the program does not exist.
+pub(crate) fn check(settings: &EscrowSettings) -> Option<String> {
+    let name = settings.exec.first()?;
+    let is_program = |path: &Path| {
+        let metadata = path.metadata();
+        metadata
+            .is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
+    };
+    let exists = match name.contains('/') {
+        true => is_program(Path::new(name)),
+        false => std::env::split_paths(&std::env::var_os("PATH")?)
+            .any(|folder| is_program(&folder.join(name))),
+    };
+    (!exists).then(|| {
+        format!(
+            "{}.exec: {name} is not an executable file; install it, or give its full path",
+            settings.table()
+        )
+    })
+}
+
+const MAX_ERROR_BYTES: u64 = 2_048;

@@ -1,0 +1,77 @@
+//! `[[escrow]]`: a secret that the agent generates, deposits and puts to use.
+
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use super::{DurationSetting, InvalidField};
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EscrowSettings {
+    /// What the secret is for, such as `disk`: a part of its key.
+    pub(crate) name: String,
+    /// Program and arguments that put the secret on standard input to use, in place of the previous one.
+    pub(crate) exec: Vec<String>,
+    /// The form of the secret. Default: `digits`.
+    #[serde(default)]
+    pub(crate) format: SecretFormat,
+    /// Age at which it is replaced. Default: 180d.
+    #[serde(default = "default_max_age")]
+    pub(crate) max_age: DurationSetting,
+    /// How long it still works after it was first revealed. Default: 8h.
+    #[serde(default = "default_after_reveal")]
+    pub(crate) after_reveal: DurationSetting,
+    /// Time limit of the program, after which it and its child processes are killed. Default: 5m.
+    #[serde(default = "default_timeout")]
+    pub(crate) timeout: DurationSetting,
+}
+
+#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum SecretFormat {
+    /// Eight groups of six digits, which can be read out and typed with any keyboard layout: 159 bits.
+    #[default]
+    Digits,
+    /// Five groups of five letters and digits, for systems that require several kinds of characters: 145 bits.
+    Password,
+}
+
+impl EscrowSettings {
+    pub(crate) fn table(&self) -> String {
+        format!("escrow[{}]", self.name)
+    }
+
+    pub(super) fn check(&self) -> Result<(), InvalidField> {
+        let is_allowed =
+            |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"_-".contains(&byte);
+        if !(1..=63).contains(&self.name.len()) || !self.name.bytes().all(is_allowed) {
+            return Err(InvalidField::new(
+                "name",
+                "use 1 to 63 of a-z, 0-9, '_' and '-'",
+            ));
+        }
+        if self.exec.first().is_none_or(String::is_empty) {
+            return Err(InvalidField::new(
+                "exec",
+                "name a program, as in [\"/usr/local/sbin/set-key\"]",
+            ));
+        }
+        match self.max_age.get() < Duration::from_secs(1) {
+            true => Err(InvalidField::new("max_age", "use at least 1s")),
+            false => Ok(()),
+        }
+    }
+}
+
+fn default_max_age() -> DurationSetting {
+    DurationSetting::of(Duration::from_hours(180 * 24))
+}
+
+fn default_after_reveal() -> DurationSetting {
+    DurationSetting::of(Duration::from_hours(8))
+}
+
+fn default_timeout() -> DurationSetting {
+    DurationSetting::of(Duration::from_mins(5))
+}
