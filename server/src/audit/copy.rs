@@ -242,3 +242,6 @@ fn unexpected() -> io::Error {
         "the received part does not continue the copy",
     )
 }
+
+#[cfg(test)]
+mod tests;

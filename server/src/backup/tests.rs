@@ -227,11 +227,11 @@ fn an_encrypted_backup_opens_with_enough_shares() {
 fn newer_formats_and_other_files_are_refused() {
     let made = made();
     let mut newer = made.bytes.clone();
-    newer[11] = 2;
+    newer[11] = 3;
     fs::write(&made.path, &newer).unwrap();
     assert!(matches!(
         BackupReader::open(&made.path),
-        Err(BackupError::Newer { found: 2, .. })
+        Err(BackupError::Newer { found: 3, .. })
     ));
     fs::write(&made.path, b"PK\x03\x04 something else").unwrap();
     assert!(matches!(

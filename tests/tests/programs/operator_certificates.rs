@@ -64,7 +64,7 @@ async fn a_certificate_in_use_is_renewed_in_time() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_expired_administrator_gets_a_new_certificate_on_a_voter() {
     let cluster = one_node().await;
-    let context = age_certificate(&cluster, 400 * DAY);
+    let context = age_certificate(&cluster, 460 * DAY);
     assert_ne!(kvctl(&context, &["list"]).await.code, Some(0));
     let dir = cluster.dir(0).to_str().unwrap();
     kvd(&["operator", "renew", "--dir", dir]).await.success();

@@ -253,7 +253,7 @@ fn old_segments_are_deleted_and_the_header_names_the_new_start() {
     });
     let hashes = log.filled(20);
     let head = *hashes.last().unwrap();
-    assert_eq!(log.segments().len(), 3);
+    assert_eq!(log.segments().len(), 4);
     let report = log.check(&hashes, head);
     assert_eq!(kinds(&report), []);
     assert!(report.first > 1);
@@ -261,6 +261,28 @@ fn old_segments_are_deleted_and_the_header_names_the_new_start() {
     fs::remove_file(&log.segments()[0].1).unwrap();
     let report = log.check(&hashes, head);
     assert_eq!(kinds(&report), [(Kind::Missing, first_in_header(&log))]);
+}
+
+#[test]
+fn records_are_kept_for_their_time_and_a_lack_of_space_is_announced() {
+    const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+    let log = Log::with(Retention::new(365, 16));
+    let mut journal = log.open();
+    for day in 0..800 {
+        journal.append(vec![entry()], NOW + day * DAY_MS).unwrap();
+    }
+    let (oldest, now) = (log.records()[0].at_ms, NOW + 799 * DAY_MS);
+    assert!((365..=365 + 14).contains(&((now - oldest) / DAY_MS)));
+    assert_eq!(log.retention.space_problem(&log.folder(), now), None);
+
+    let log = Log::with(Retention::new(365, 16));
+    let mut journal = log.open();
+    while log.retention.space_problem(&log.folder(), NOW).is_none() {
+        journal
+            .append(vec![entry().reason("x".repeat(1_000)); 256], NOW)
+            .unwrap();
+        assert_eq!(log.segments()[0].0, 1);
+    }
 }
 
 /// Returns the start of the log according to its newest segment.

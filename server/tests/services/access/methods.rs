@@ -12,6 +12,8 @@ const FOR_ALL: &[&str] = &[
     "holdfast.v1.Cluster/MemberList",
     "holdfast.v1.Cluster/Join",
     "holdfast.v1.Access/Can",
+    "holdfast.v1.Access/Enroll",
+    "holdfast.v1.Access/IdentityRenew",
     "holdfast.v1.Monitoring/Health",
     "etcdserverpb.Cluster/MemberList",
     "etcdserverpb.Maintenance/Alarm",
@@ -110,7 +112,8 @@ async fn a_revoked_identity_is_refused_by_every_method() {
     access.revoke("client/gone").await.unwrap();
     for channel in [channel, gone.channel(node)] {
         for method in methods(holdfast_proto::DESCRIPTORS) {
-            if method == "holdfast.v1.Cluster/Join" {
+            // A token counts there, not the certificate.
+            if ["holdfast.v1.Cluster/Join", "holdfast.v1.Access/Enroll"].contains(&&*method) {
                 continue;
             }
             let status = call(&channel, &method).await.expect_err(&method);

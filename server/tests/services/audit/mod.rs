@@ -58,6 +58,7 @@ async fn anchored(nodes: &[&Node], member: u64) {
 fn files(dir: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(dir.join("audit")).unwrap();
     let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    files.retain(|path| path.extension().is_some_and(|it| it == "audit"));
     files.sort();
     files
 }
