@@ -17,6 +17,7 @@ pub mod leak;
 pub mod load;
 pub mod machine;
 pub mod nightly;
+pub mod operator;
 pub mod recovery;
 pub mod releases;
 pub mod scenario;

@@ -8,6 +8,7 @@
 
 pub mod agent;
 pub mod binaries;
+pub mod clock;
 pub mod cluster;
 pub mod etcd;
 pub mod fabric;

@@ -5,6 +5,7 @@
 mod certificates;
 #[cfg(debug_assertions)]
 mod crash;
+mod escrow;
 mod examples;
 mod exec;
 mod health;

@@ -7,6 +7,7 @@ mod addresses;
 mod admission;
 mod alerts;
 mod approvals;
+mod audit;
 mod backup;
 mod bandwidth;
 mod blocking;
@@ -27,6 +28,7 @@ mod hanging_disks;
 #[cfg(debug_assertions)]
 mod injected_faults;
 mod leak_scan;
+mod machines;
 mod membership;
 mod mixed_faults;
 mod namespaces;

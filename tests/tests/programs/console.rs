@@ -3,6 +3,7 @@
 mod administration;
 mod browser;
 mod changes;
+mod help_desk;
 mod http;
 mod overview;
 mod parameters;

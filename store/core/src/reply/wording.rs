@@ -290,6 +290,7 @@ mod tests {
     fn stored_messages_are_unchanged() {
         let source = [
             include_str!("../access.rs"),
+            include_str!("../access/identity.rs"),
             include_str!("../apply.rs"),
             include_str!("../authority.rs"),
             include_str!("../commit.rs"),

@@ -1,0 +1,64 @@
+//! Runs `kvctl` as one identity, with commands written as in the manual.
+
+use std::path::PathBuf;
+
+use serde_json::Value as Json;
+
+use crate::harness::{
+    Cluster,
+    program::{ProgramOutput, kvctl},
+};
+
+/// The user of a context.
+#[derive(Clone)]
+pub struct Operator {
+    /// The context file.
+    pub context: PathBuf,
+    /// Where new contexts are written.
+    folder: PathBuf,
+}
+
+impl Operator {
+    /// The first administrator.
+    pub fn of(cluster: &Cluster) -> Self {
+        Self {
+            context: cluster.context_file(),
+            folder: cluster.folder().path().to_owned(),
+        }
+    }
+
+    /// Runs a command whose arguments contain no spaces.
+    pub async fn run(&self, line: &str) -> ProgramOutput {
+        kvctl(&self.context, &line.split(' ').collect::<Vec<_>>()).await
+    }
+
+    /// The output of a command that must succeed.
+    pub async fn ok(&self, line: &str) -> String {
+        self.run(line).await.success()
+    }
+
+    /// The same as JSON.
+    pub async fn json(&self, line: &str) -> Json {
+        self.run(&format!("{line} -o json")).await.json()
+    }
+
+    /// Creates an enrolment token with these options.
+    pub async fn token(&self, options: &str) -> String {
+        self.ok(&format!("identity token {options}"))
+            .await
+            .trim()
+            .to_owned()
+    }
+
+    /// Runs `identity issue …` or `enroll …` with a new folder, and returns the new identity.
+    pub async fn create(&self, line: &str) -> Self {
+        let folder = self
+            .folder
+            .join(format!("identity-{:08x}", rand::random::<u32>()));
+        let context = self.ok(&format!("{line} --out {}", folder.display())).await;
+        Self {
+            context: context.trim().into(),
+            folder: self.folder.clone(),
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! Audit records survive their node, say what happened, and can be searched and forwarded.
+
+use std::{fs, time::Duration};
+
+use holdfast_tests::{
+    harness::{Cluster, ports, program::kvctl, wait},
+    operator::Operator,
+    recovery,
+};
+use serde_json::Value as Json;
+use tokio::{
+    io::{AsyncBufReadExt as _, BufReader},
+    net::TcpListener,
+    time::timeout,
+};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A cluster with the secret `app/s`, its administrator, and the files of its recovery shares.
+async fn start(nodes: usize) -> (Cluster, Operator, Vec<std::path::PathBuf>) {
+    let cluster = Cluster::of(nodes).await.unwrap();
+    let admin = Operator::of(&cluster);
+    let shares = recovery::set_up(&admin.context, &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    admin.ok("secret generate app/s").await;
+    (cluster, admin, shares)
+}
+
+async fn reveal_at(cluster: &Cluster, node: usize, reason: &str) {
+    let options = holdfast_client::RevealOptions {
+        reason: reason.to_owned(),
+        ..Default::default()
+    };
+    let secrets = cluster.client_of(node).unwrap().secrets();
+    secrets.reveal_with("app/s", options).await.unwrap();
+}
+
+/// A field of each record of a report.
+fn column<'a>(report: &'a Json, field: &str) -> Vec<&'a str> {
+    let records = report["records"].as_array().unwrap().iter();
+    records
+        .map(|record| record[field].as_str().unwrap())
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_outlive_a_dead_node_its_removal_and_the_whole_cluster() {
+    let (mut cluster, admin, shares) = start(3).await;
+    let reveals = "audit report --action reveal";
+    for (node, reason) in ["first", "second", "third"].into_iter().enumerate() {
+        reveal_at(&cluster, node, reason).await;
+    }
+    let all = ["first", "second", "third"];
+    let report = admin.json(reveals).await;
+    assert_eq!(
+        (column(&report, "reason"), &report["gaps"]),
+        (all.into(), &Json::Array(Vec::new()))
+    );
+
+    cluster.kill(2);
+    let tail = admin.run("audit tail --from 1").await;
+    assert!(tail.stderr.contains("n3: it does not respond"), "{tail:?}");
+    assert!(tail.success().contains("third"));
+    let report = admin.json(reveals).await;
+    assert_eq!(column(&report, "reason"), all);
+    assert!(
+        report["gaps"][0].as_str().unwrap().starts_with("n3: "),
+        "{report}"
+    );
+
+    admin.ok("member remove n3 --yes").await;
+    fs::remove_dir_all(cluster.dir(2)).unwrap();
+    cluster.forget_node(2);
+    assert!(
+        admin
+            .ok("audit verify")
+            .await
+            .contains("n3 (removed)  intact")
+    );
+    // A member that has never met the removed one, and has its name.
+    let late = cluster.add_node().await.unwrap();
+    let copy = cluster.dir(late).join("audit/copies/3");
+    wait::until_true("a copy of a copy", TIMEOUT, || copy.exists())
+        .await
+        .unwrap();
+    let (backup, both) = (cluster.folder().join("kept"), cluster.folder().join("both"));
+    let name = cluster.name(late).to_owned();
+    wait::until("a backup with all logs", TIMEOUT, || async {
+        let of_n1 = cluster.dir(late).join("audit/copies/1");
+        (of_n1.exists() && cluster.dir(late).join("audit/copies/2").exists()).then_some(())
+    })
+    .await
+    .unwrap();
+    admin
+        .ok(&format!(
+            "backup create --node {name} --out {}",
+            backup.display()
+        ))
+        .await;
+    let texts = shares
+        .iter()
+        .map(|share| fs::read_to_string(share).unwrap());
+    fs::write(&both, texts.collect::<String>()).unwrap();
+    cluster.destroy_all().unwrap();
+    let arguments = [
+        "--from",
+        backup.to_str().unwrap(),
+        "--shares-file",
+        both.to_str().unwrap(),
+    ];
+    cluster.restore(&arguments).await.unwrap();
+    assert_eq!(column(&admin.json(reveals).await, "reason"), all);
+    assert_eq!(
+        column(&admin.json("audit report --action kvd/").await, "act"),
+        ["kvd/restore"]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wiped_log_is_read_from_its_copies_and_lost_records_are_named() {
+    let (mut cluster, admin, _) = start(3).await;
+    reveal_at(&cluster, 2, "to be hidden").await;
+    wait::until("copies and an anchor", TIMEOUT, || async {
+        let verified = admin.json("audit verify --node n3").await["members"][0].clone();
+        (verified["anchored"] == verified["last"]).then_some(())
+    })
+    .await
+    .unwrap();
+    cluster.stop(2).unwrap();
+    fs::remove_dir_all(cluster.dir(2).join("audit")).unwrap();
+    cluster.run(2).unwrap();
+    wait::until("its own node to find the record", TIMEOUT, || async {
+        let audit = cluster.client_of(2).unwrap().audit();
+        let mut search = audit.search(Default::default()).await.ok()?;
+        while let Some(records) = search.next().await.ok()? {
+            if records.iter().any(|record| record.reason == "to be hidden") {
+                return Some(());
+            }
+        }
+        None
+    })
+    .await
+    .unwrap();
+
+    cluster.kill(2);
+    for node in 0..2 {
+        fs::remove_dir_all(cluster.dir(node).join("audit/copies/3")).unwrap();
+    }
+    admin.ok("member remove n3 --yes").await;
+    let verified = admin.run("audit verify").await;
+    assert!(
+        verified.code == Some(1) && verified.stdout.contains("n3 (removed)  damaged"),
+        "{verified:?}"
+    );
+    assert!(
+        admin
+            .ok("audit report --format csv")
+            .await
+            .contains("audit/gap")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn records_say_what_was_asked_and_what_happened() {
+    let (_cluster, admin, _) = start(1).await;
+    admin
+        .ok("role set writer --allow write:app/ --allow reveal+reason:other/")
+        .await;
+    let writer = admin.create("identity issue writer --role writer").await;
+    let reader = admin.create("identity issue reader --role reader").await;
+    let editor = admin.create("identity issue editor --role operator").await;
+    writer
+        .ok("secret put app/new --insecure-argv hunter2")
+        .await;
+    for client in [&writer, &reader] {
+        kvctl(
+            &client.context,
+            &["secret", "get", "app/s", "--reason", "=1+1"],
+        )
+        .await
+        .fails(1, &["may not reveal"]);
+    }
+    let proposal = admin.ok("change propose app/limit 1").await;
+    admin.ok("put app/limit 2").await;
+    editor
+        .run(&format!("change approve {}", proposal.trim()))
+        .await
+        .fails(1, &["has changed"]);
+    editor.ok("delete app/new").await;
+    admin
+        .ok("alert set ops webhook http://127.0.0.1:1/hook")
+        .await;
+
+    let rows = async |options: &str| {
+        let report = admin.json(&format!("audit report {options}")).await;
+        let row = |it: &Json| {
+            format!(
+                "{} {} {} {}",
+                it["act"], it["target"], it["allowed"], it["reason"]
+            )
+        };
+        let rows = report["records"].as_array().unwrap().iter().map(row);
+        rows.map(|row| row.replace('"', "").replace("holdfast.v1.", ""))
+            .collect::<Vec<_>>()
+    };
+    let denied = "Secrets/Reveal app/s false =1+1";
+    assert_eq!(
+        rows("--identity writer").await,
+        ["Secrets/Put app/new true ", denied]
+    );
+    assert_eq!(
+        rows("--identity reader --since 1h --prefix app/").await,
+        [denied]
+    );
+    let approval = format!("Kv/Approve changes/{} false ", proposal.trim());
+    assert_eq!(
+        rows("--identity editor").await,
+        [&approval, "Secrets/Delete app/new true "]
+    );
+    assert!(rows("--action alerts").await[0].starts_with("Alerts/Put holdfast/alerts/"));
+    assert!(rows("--until 2020-01-01").await.is_empty());
+    let csv = admin.ok("audit report --format csv").await;
+    assert!(
+        csv.contains(r#","denied","'=1+1","#) && !csv.contains("hunter2"),
+        "{csv}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn syslog_receives_the_records_that_it_has_missed() {
+    let (mut cluster, admin, _) = start(1).await;
+    let [port] = ports::free();
+    cluster.stop(0).unwrap();
+    fs::write(
+        cluster.dir(0).join("audit.toml"),
+        format!("syslog = \"tcp://127.0.0.1:{port}\""),
+    )
+    .unwrap();
+    cluster.run(0).unwrap();
+    admin.ok("secret get app/s --reason while-away").await;
+    wait::until("a finding", TIMEOUT, || async {
+        let findings = admin.run("check -o json").await.stdout;
+        findings.contains("audit-not-forwarded").then_some(())
+    })
+    .await
+    .unwrap();
+
+    let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
+    let receiving = async {
+        let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
+        for sequence in 1.. {
+            let line = lines.next_line().await.unwrap().unwrap();
+            let (head, json) = line.split_once(" n1 holdfast - audit - ").unwrap();
+            let record: Json = serde_json::from_str(json).unwrap();
+            assert!(
+                head.starts_with("<110>1 20") && record["sequence"] == sequence,
+                "{line}"
+            );
+            if record["reason"] == "while-away" {
+                break;
+            }
+        }
+    };
+    timeout(TIMEOUT, receiving).await.unwrap();
+}

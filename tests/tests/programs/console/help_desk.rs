@@ -1,0 +1,72 @@
+//! A help desk starts from what it may see, and an auditor downloads reports.
+
+use std::fs;
+
+use holdfast_tests::operator::Operator;
+
+use super::{Console, HTML, Subject, until};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs Chromium"]
+async fn a_key_is_found_and_revealed_with_a_narrow_role_and_appears_in_both_reports() {
+    let subject = Subject::start(1).await;
+    let (browser, admin) = (&subject.browser, Operator::of(&subject.cluster));
+    subject.enable_secrets().await;
+    let secrets = subject.client.secrets();
+    for key in [
+        "escrow/pc-17/disk/7F3A-11",
+        "escrow/vip/disk/0B0B-22",
+        "shop/password",
+    ] {
+        secrets.put(key, "the recovery key").await.unwrap();
+    }
+    admin
+        .ok("role set desk --allow list,reveal+reason:escrow/ --deny list:escrow/vip/")
+        .await;
+    let desk = Console::start(
+        &admin
+            .create("identity issue desk --role desk")
+            .await
+            .context,
+    );
+    browser.open(&format!("file://{}", desk.sign_in_file().display()));
+    browser.expect(".identity", "client/desk");
+    browser.follow("Parameters");
+    browser.expect("td", "escrow/");
+    browser.follow("Secrets");
+    browser.expect("td", "escrow/pc-17/disk/7F3A-11");
+    assert_eq!(browser.count("tbody tr"), 1);
+    browser.follow("Escrow");
+    browser.fill("search", "7f3a");
+    browser.follow("Find");
+    browser.check_layout("escrow");
+    browser.follow("7F3A-11");
+    browser.fill("reason", &format!("={HTML}"));
+    browser.click("Reveal");
+    browser.expect("#secret", "the recovery key");
+
+    let auditor = Console::start(&admin.context);
+    browser.open(&format!("file://{}", auditor.sign_in_file().display()));
+    browser.expect(".identity", "client/admin");
+    let download = |name: &str, words: &str| {
+        browser.click("Download CSV");
+        let file = browser.folder.join("Downloads").join(name);
+        until(name, || {
+            fs::read_to_string(&file)
+                .ok()
+                .filter(|text| text.contains(words))
+        });
+    };
+    browser.follow("Audit");
+    browser.follow("Report");
+    browser.fill("action", "reveal");
+    browser.follow("Show");
+    browser.expect("td", HTML);
+    browser.check_layout("audit-report");
+    download("audit.csv", r#""allowed","'="#);
+    browser.follow("Escrow");
+    browser.follow("Report");
+    browser.expect("tr:has(.warning)", "client/desk");
+    browser.check_layout("escrow-report");
+    download("escrow.csv", "7F3A-11");
+}
