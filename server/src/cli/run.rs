@@ -80,6 +80,7 @@ pub fn run(options: &RunOptions) -> Result<(), RunError> {
         configuration.worker_threads = options.worker_threads.or(configuration.worker_threads);
     })?;
     forbid_core_dumps()?;
+    allow_many_connections();
     if !dir.configuration().witness {
         dir.unlock_with(owner.as_caller(|| node_key::unlock(&dir, options.passphrase_fd))??);
     }
@@ -103,6 +104,16 @@ pub(crate) fn forbid_core_dumps() -> io::Result<()> {
             maximum: Some(0),
         },
     )?)
+}
+
+/// Each client needs a file descriptor, and shells start with a limit of 1,024.
+fn allow_many_connections() {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    let mut limit = getrlimit(Resource::Nofile);
+    limit.current = limit.maximum;
+    if let Err(error) = setrlimit(Resource::Nofile, limit) {
+        tracing::debug!(%error, "the limit of open files stays");
+    }
 }
 
 /// Reports to the log and to systemd whether the node serves, whenever that changes.

@@ -11,10 +11,12 @@ mod failover;
 mod files;
 mod fill;
 mod growth;
+mod machines;
 mod mirror;
 mod report;
 mod schemas;
 mod secrets;
+mod simulation;
 mod throughput;
 mod watching;
 
@@ -36,6 +38,12 @@ struct Arguments {
     /// Maximum number of keys in `growth`.
     #[arg(long, default_value_t = 1_000_000)]
     keys: u64,
+    /// Number of simulated machines in `machines`.
+    #[arg(long, default_value_t = 10_000)]
+    machines: usize,
+    /// Runs as a child process of `machines`.
+    #[arg(long, hide = true, num_args = 3, value_names = ["TOKEN", "FROM", "TO"])]
+    simulate: Vec<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -58,6 +66,8 @@ enum Bench {
     Programs,
     /// Import and export.
     Files,
+    /// Enrolment, escrow and reports with many machines.
+    Machines,
     /// Everything.
     All,
 }
@@ -69,7 +79,12 @@ async fn main() -> anyhow::Result<()> {
         rounds,
         seconds,
         keys,
+        machines,
+        simulate,
     } = Arguments::parse();
+    if let [token, from, to] = &simulate[..] {
+        return simulation::run(token, from.parse()?..to.parse()?).await;
+    }
     if cfg!(debug_assertions) {
         eprintln!("warning: the results of a debug build are meaningless; use --release");
     }
@@ -108,6 +123,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(Bench::Files) {
         files::measure().await?;
+    }
+    if wants(Bench::Machines) {
+        machines::measure(machines).await?;
     }
     Ok(())
 }

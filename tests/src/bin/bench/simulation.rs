@@ -1,0 +1,108 @@
+//! Machines that do what `kvagent` does for `[enroll]` and `[[escrow]]`, each with its own key and connections.
+//!
+//! The process prints a line when all are enrolled, and another for each line of input, after all have called again.
+
+use std::{ops::Range, sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
+use holdfast_client::{
+    Capability, Client, ClientKey, ClientOptions, Key, Report, Reporter, Secret, Subject,
+    identity::{Enrolment, EnrolmentError},
+};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+
+struct Machine {
+    name: String,
+    client: Client,
+    reporter: Reporter,
+}
+
+pub(crate) async fn run(token: &str, numbers: Range<usize>) -> anyhow::Result<()> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    )?;
+    let enrolment = Enrolment::new(token)?;
+    let started = numbers.map(|number| Machine::start(enrolment.clone().with_name(name(number))));
+    let machines: Vec<_> = stream::iter(started)
+        .buffer_unordered(AT_ONCE)
+        .try_collect()
+        .await?;
+    println!("enrolled");
+    let read_line = || std::io::stdin().read_line(&mut String::new());
+    while tokio::task::spawn_blocking(read_line).await?? > 0 {
+        let calls = machines
+            .iter()
+            .cloned()
+            .map(|machine| tokio::spawn(async move { while machine.look().await.is_err() {} }));
+        join_all(calls).await;
+        println!("called");
+    }
+    Ok(())
+}
+
+pub(crate) fn name(number: usize) -> String {
+    format!("pc-{number:05}")
+}
+
+impl Machine {
+    async fn start(enrolment: Enrolment) -> anyhow::Result<Arc<Self>> {
+        let (key, name) = (ClientKey::generate(), enrolment.name().to_owned());
+        let enrolled = loop {
+            match enrolment.request(&key).await {
+                Err(EnrolmentError::Unavailable(_)) => {}
+                result => break result?,
+            }
+        };
+        let options = ClientOptions {
+            connections_per_endpoint: 1,
+            ..ClientOptions::default()
+        };
+        let client = Client::lazy(&enrolled.context, options)?;
+        let machine = Arc::new(Self {
+            reporter: client.reporter(&name),
+            name,
+            client,
+        });
+        let id = format!("{:016X}", rand::random::<u64>());
+        let key = Key::try_from(format!("escrow/{}/disk/{id}", machine.name))?;
+        while machine.deposit(&key).await.is_err() {}
+        let polling = machine.clone();
+        tokio::spawn(async move {
+            loop {
+                tokio::time::sleep(POLL_INTERVAL).await;
+                drop(polling.look().await);
+            }
+        });
+        Ok(machine)
+    }
+
+    async fn deposit(&self, key: &Key) -> anyhow::Result<()> {
+        for capability in [Capability::Read, Capability::Create] {
+            let folder = format!("escrow/{}/", self.name);
+            self.client
+                .access()
+                .can("", capability, Some(folder.into()))
+                .await?;
+        }
+        let escrow = self.client.escrow();
+        escrow.of_machine(&self.name).await?;
+        escrow.deposit(key, Secret::from(vec![b'7'; 55])).await?;
+        escrow.confirm(key).await?;
+        self.look().await
+    }
+
+    async fn look(&self) -> anyhow::Result<()> {
+        let (_, revision) = self.client.escrow().of_machine(&self.name).await?;
+        let subject = Subject::set("escrow", format!("escrow/{}/disk/", self.name));
+        self.reporter.tell(Report::applied(subject, revision));
+        Ok(())
+    }
+}
+
+const AT_ONCE: usize = 32;
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
