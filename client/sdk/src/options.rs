@@ -34,8 +34,8 @@ pub struct ClientOptions {
     pub hedge_after: Duration,
     /// Limit for connecting, including TLS. Default 2.5 s.
     pub connect_timeout: Duration,
-    /// Interval of HTTP/2 pings on an idle connection, and the limit for their responses. Default 3
-    /// s.
+    /// Interval of HTTP/2 pings while a call or a watch receives nothing, and the limit for their responses. Default
+    /// 3 s.
     pub keep_alive: Duration,
     /// Maximum number of connections to each node; the next one opens when the others are busy.
     /// Default 2: one alone limits throughput at about 64 concurrent calls. Each costs a TLS

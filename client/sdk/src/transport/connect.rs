@@ -66,8 +66,7 @@ impl Dialer {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|_| malformed())?
             .http2_keep_alive_interval(self.keep_alive)
-            .keep_alive_timeout(self.keep_alive)
-            .keep_alive_while_idle(true);
+            .keep_alive_timeout(self.keep_alive);
         let alert = TlsAlert::default();
         let generation = Arc::new(NodeGeneration::new(Arc::clone(&self.generation)));
         let connector = Connector {
