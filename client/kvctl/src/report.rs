@@ -2,7 +2,7 @@
 
 use clap::ValueEnum;
 
-use crate::{arguments::Format, session::Session};
+use crate::{arguments::Format, convert::text::is_control, session::Session};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ReportFormat {
@@ -43,7 +43,7 @@ pub(crate) fn csv_line(to: &mut String, cells: &[impl AsRef<str>], trusted: usiz
                 '"' => to.push_str("\"\""),
                 // Some regional settings split cells here, whatever the quotes.
                 ';' if is_formula(&cell[at + 1..]) => to.push_str(";'"),
-                _ if character.is_control() => to.extend(character.escape_default()),
+                _ if is_control(character) => to.extend(character.escape_default()),
                 _ => to.push(character),
             }
         }
@@ -60,12 +60,24 @@ fn is_formula(text: &str) -> bool {
 /// Whether a spreadsheet would take it for something else than text.
 fn is_converted(text: &str) -> bool {
     let is_numeric = |c: char| c.is_ascii_digit() || " .,:/-+eE%$()".contains(c);
+    let word = text.trim_matches(|c: char| !c.is_alphabetic());
+    let is_month = |month: &str| {
+        month
+            .get(..word.len())
+            .is_some_and(|it| it.eq_ignore_ascii_case(word))
+    };
+    let is_date = word.len() >= 3 && MONTHS.split(' ').any(is_month);
     is_formula(text)
-        || (text.chars().all(is_numeric) && text.contains(|c: char| c.is_ascii_digit()))
+        || text.starts_with('#')
+        || ((is_date || text.chars().all(is_numeric))
+            && text.contains(|c: char| c.is_ascii_digit()))
         || ["true", "false"]
             .iter()
             .any(|word| text.eq_ignore_ascii_case(word))
 }
+
+const MONTHS: &str =
+    "january february march april may june july august september october november december";
 
 #[cfg(test)]
 mod tests {
@@ -87,6 +99,9 @@ mod tests {
             ("=1+1", r#""'=1+1""#),
             (" @SUM(A1)", r#""' @SUM(A1)""#),
             ("0012", r#""'0012""#),
+            ("MAR-1", r#""'MAR-1""#),
+            ("#N/A", r#""'#N/A""#),
+            ("mars-1", r#""mars-1""#),
             ("12e5", r#""'12e5""#),
             ("a\",\"b", r#""a"",""b""#),
             ("a;=1", r#""a;'=1""#),

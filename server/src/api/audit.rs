@@ -19,6 +19,7 @@ use crate::{
     audit::{
         Log, exchange,
         format::Hash,
+        mend::Segments,
         read::{self, Tail},
         search::{Scan, Search},
         segment,
@@ -211,7 +212,7 @@ fn label(member: &Member) -> String {
 
 /// Starts reading the best log of a member that this node can get. Also returns what may be missing at its end.
 async fn scan(
-    context: &NodeContext,
+    context: &Arc<NodeContext>,
     state: &State,
     member: &Member,
     since_ms: u64,
@@ -220,7 +221,11 @@ async fn scan(
     let gap = gap.map(|gap| format!("{}: {gap}", label(member)));
     let (named, checker) = ((member.id.0, label(member)), checker(state, member.id));
     let retention = (context.audit.retention(), context.replica.now_ms());
-    let scan = exchange::blocking(move || Ok(Scan::new(named, &log, checker, since_ms, retention)));
+    let (context, member) = (context.clone(), member.id);
+    let scan = exchange::blocking(move || {
+        let segments = Segments::new(context, member, &log);
+        Ok(Scan::new(named, segments, checker, since_ms, retention))
+    });
     Ok((scan.await?, gap))
 }
 
@@ -363,7 +368,7 @@ impl Gathered {
     }
 
     fn add(&mut self, data: &Bytes) -> Result<(), Status> {
-        if self.bytes.len() + data.len() > SEGMENT_BYTES {
+        if self.bytes.len() + data.len() > segment::MAX_BYTES {
             return Err(invalid("that node sent a segment above the maximum size"));
         }
         self.bytes.extend_from_slice(data);
@@ -384,5 +389,3 @@ async fn check(mut checker: Checker, segment: Option<Gathered>) -> Result<Checke
 
 /// Parts buffered for a slow network.
 const PARTS: usize = 4;
-/// The maximum size of a segment: 8 MiB and one more sync.
-const SEGMENT_BYTES: usize = 64 * 1024 * 1024;

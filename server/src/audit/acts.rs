@@ -1,7 +1,7 @@
 //! What is recorded for each method of the API. A test fails for a method that is in no list.
 
 use bytes::Bytes;
-use holdfast_proto::{access::Rule, etcd::etcdserverpb as etcd, v1};
+use holdfast_proto::{KeyRange, access::Rule, etcd::etcdserverpb as etcd, v1};
 use prost::Message;
 
 use super::Entry;
@@ -285,7 +285,38 @@ const DESCRIBED: &[Act] = &[
     act!("holdfast.v1.Kv/Approve", v1::ApproveRequest, |entry, it| {
         entry.target(it.key).reason(it.emergency)
     }),
+    act!("holdfast.v1.Kv/Range", v1::RangeRequest, |entry, it| entry
+        .target(start(it.range))),
+    act!("holdfast.v1.Kv/Put", v1::PutRequest, |entry, it| entry
+        .target(it.key)),
+    act!("holdfast.v1.Kv/Delete", v1::DeleteRequest, |entry, it| {
+        entry.target(start(it.range))
+    }),
+    act!("holdfast.v1.Kv/History", v1::HistoryRequest, |entry, it| {
+        entry.target(it.key)
+    }),
+    act!("holdfast.v1.Kv/Diff", v1::DiffRequest, |entry, it| entry
+        .target(start(it.range))),
+    act!(
+        "holdfast.v1.Kv/Rollback",
+        v1::RollbackRequest,
+        |entry, it| entry.target(start(it.range))
+    ),
+    act!("etcdserverpb.KV/Range", etcd::RangeRequest, |entry, it| {
+        entry.target(it.key)
+    }),
+    act!("etcdserverpb.KV/Put", etcd::PutRequest, |entry, it| entry
+        .target(it.key)),
+    act!(
+        "etcdserverpb.KV/DeleteRange",
+        etcd::DeleteRangeRequest,
+        |entry, it| entry.target(it.key)
+    ),
 ];
+
+fn start(range: Option<v1::KeyRange>) -> Bytes {
+    range.map_or_else(Bytes::new, |range| KeyRange::from(range).start().clone())
+}
 
 /// Formats a role with its rules.
 fn describe_role(role: &v1::AccessRole) -> String {

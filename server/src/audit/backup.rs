@@ -2,6 +2,7 @@
 //! big-endian) and its content; then 24 zeros.
 
 use std::{
+    collections::BTreeMap,
     fs,
     io::{self, Read, Write},
     path::Path,
@@ -24,12 +25,21 @@ pub(crate) fn write(
     to: &mut dyn Write,
 ) -> io::Result<()> {
     for member in members {
-        let folder = if member == own {
-            folder.to_owned()
-        } else {
-            copy_folder(folder, member)
-        };
-        for (first, path) in segment::list(&folder).unwrap_or_default() {
+        let list = |folder: &Path| segment::list(folder).unwrap_or_default();
+        let mut segments = BTreeMap::from_iter(list(&copy_folder(folder, member)));
+        if member == own {
+            // The copy of the own log has what was fetched after damage. The original may have grown since.
+            let size = |path: &Path| path.metadata().map_or(0, |it| it.len());
+            for (first, path) in list(folder) {
+                if segments
+                    .get(&first)
+                    .is_none_or(|copy| size(copy) < size(&path))
+                {
+                    segments.insert(first, path);
+                }
+            }
+        }
+        for (first, path) in segments {
             let Ok(bytes) = fs::read(path) else {
                 continue;
             };

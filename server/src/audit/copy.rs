@@ -3,6 +3,7 @@
 //! A copy only grows. If its source has other bytes at its end, it continues with the source's next segment.
 
 use std::{
+    collections::HashSet,
     fs::{self, File},
     io::{self, Read as _, Seek as _, SeekFrom},
     path::{Path, PathBuf},
@@ -100,6 +101,25 @@ impl LogCopy {
         Ok(())
     }
 
+    /// Stores a segment if it has all valid records of the present one, and more.
+    pub(super) fn improve(&self, first: u64, bytes: &[u8]) -> io::Result<()> {
+        let mut open = self.open.lock();
+        let path = self.folder.join(segment::name_of(first));
+        let present = segment::read(first, &fs::read(&path).unwrap_or_default()).records;
+        let offered = segment::read(first, bytes).records;
+        let hashes: HashSet<&Hash> = offered.iter().map(|(_, hash)| hash).collect();
+        if offered.len() <= present.len() || present.iter().any(|(_, hash)| !hashes.contains(hash))
+        {
+            return Ok(());
+        }
+        files::create_folder(&self.folder)?;
+        let new = self.folder.join("new");
+        drop(fs::remove_file(&new));
+        SegmentFile::create(&new, bytes)?;
+        *open = None;
+        fs::rename(new, path)
+    }
+
     /// Deletes what has expired, of a log that begins no new segments. With `entirely`, everything.
     pub(crate) fn expire(&self, entirely: bool, now_ms: u64) -> io::Result<()> {
         let _open = self.open.lock();
@@ -114,7 +134,9 @@ impl LogCopy {
             by_age.dispensable(&segments, now_ms)
         };
         retention::delete(&segments[..gone]);
-        drop(fs::remove_dir(&self.folder));
+        if entirely {
+            drop(fs::remove_dir_all(&self.folder));
+        }
         Ok(())
     }
 

@@ -98,7 +98,7 @@ impl Audit {
             .ok()
             .and_then(|body| message_of(&body.ok()?.to_bytes()));
         let entry = act.tell(who.entry(act.name), message.unwrap_or_default());
-        self.note_denied(entry.denied(status.message()));
+        self.note_denied(entry.denied(why(status)));
     }
 
     /// Records a request that was refused because of missing rights, if possible.
@@ -113,9 +113,7 @@ impl Audit {
             let entry = who()
                 .entry(path.trim_start_matches('/'))
                 .target(target.unwrap_or_default());
-            let why = status.metadata().get(WHY);
-            let why = why.and_then(|why| why.to_str().ok());
-            self.note_denied(entry.denied(why.unwrap_or(status.message())));
+            self.note_denied(entry.denied(why(status)));
         }
     }
 
@@ -138,6 +136,11 @@ pub(crate) fn with_target(mut status: Status, target: &[u8]) -> Status {
             .insert_bin(TARGET, MetadataValue::from_bytes(target));
     }
     status
+}
+
+fn why(status: &Status) -> &str {
+    let why = status.metadata().get(WHY).and_then(|why| why.to_str().ok());
+    why.unwrap_or(status.message())
 }
 
 /// Whether a request certainly had no effect, and is not repeated at another node.

@@ -88,6 +88,17 @@ impl Entry {
         entry
     }
 
+    /// The identity, the act, its target and its reason.
+    pub(super) fn attempt(&self) -> (&str, &str, &[u8], &str) {
+        let record = &self.record;
+        (
+            &record.identity,
+            &record.act,
+            &record.target,
+            &record.reason,
+        )
+    }
+
     pub(super) fn is_act(&self, act: &str) -> bool {
         self.record.act == act
     }

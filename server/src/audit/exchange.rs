@@ -9,7 +9,7 @@ use holdfast_proto::{
     NodeId,
     peer::v1::{AuditCopyPart, AuditCopyRequest},
 };
-use tonic::Status;
+use tonic::{Status, Streaming};
 
 use super::{Log, copy::Source};
 use crate::{
@@ -32,19 +32,9 @@ pub(crate) async fn pull(
         hash: Bytes::copy_from_slice(&head.hash),
         follow,
     };
-    let silent = || Reason::Deadline.status("it does not respond");
-    let peer = context.peer(source).ok_or_else(silent)?;
-    let mut client = context.peers.isolated_client(&peer)?;
-    let opening = tokio::time::timeout(
-        context.peer_timeout(source, TIMEOUT),
-        client.audit_copy(request),
-    );
-    let mut parts = opening.await.map_err(|_| silent())??.into_inner();
+    let mut parts = open(context, source, request).await?;
     let patience = if follow { Duration::MAX } else { PART_TIMEOUT };
-    while let Some(part) = tokio::time::timeout(patience, parts.message())
-        .await
-        .map_err(|_| silent())??
-    {
+    while let Some(part) = next_part(&mut parts, patience).await? {
         let (copy, now_ms) = (context.audit.copy(member), context.replica.now_ms());
         let appended = blocking(move || Ok(copy.append(&part, now_ms))).await?;
         context.audit.risks.lock().copy = match &appended {
@@ -58,23 +48,43 @@ pub(crate) async fn pull(
     Ok(())
 }
 
+pub(super) async fn open(
+    context: &NodeContext,
+    source: NodeId,
+    request: AuditCopyRequest,
+) -> Result<Streaming<AuditCopyPart>, Status> {
+    let peer = context.peer(source).ok_or_else(silent)?;
+    let mut client = context.peers.isolated_client(&peer)?;
+    let timeout = context.peer_timeout(source, TIMEOUT);
+    let opening = tokio::time::timeout(timeout, client.audit_copy(request));
+    Ok(opening.await.map_err(|_| silent())??.into_inner())
+}
+
+pub(super) async fn next_part(
+    parts: &mut Streaming<AuditCopyPart>,
+    patience: Duration,
+) -> Result<Option<AuditCopyPart>, Status> {
+    let part = tokio::time::timeout(patience, parts.message()).await;
+    part.map_err(|_| silent())?
+}
+
+fn silent() -> Status {
+    Reason::Deadline.status("it does not respond")
+}
+
+/// The other members that keep copies.
+pub(super) fn holders(context: &NodeContext) -> Vec<NodeId> {
+    context.read(|state| {
+        let others = state.members().filter(|one| one.id != context.id);
+        let holders = others.filter(|one| !one.removed && one.role.holds_keys());
+        holders.map(|one| one.id).collect()
+    })
+}
+
 /// Continues a copy with the copies of all other members that respond.
 pub(crate) async fn pull_from_others(context: &NodeContext, member: NodeId) {
-    let holders: Vec<NodeId> = context.read(|state| {
-        let holders = state
-            .members()
-            .filter(|one| !one.removed && one.role.holds_keys());
-        holders
-            .map(|one| one.id)
-            .filter(|id| ![context.id, member].contains(id))
-            .collect()
-    });
-    join_all(
-        holders
-            .into_iter()
-            .map(|holder| pull(context, member, holder, false)),
-    )
-    .await;
+    let others = holders(context).into_iter().filter(|id| *id != member);
+    join_all(others.map(|holder| pull(context, member, holder, false))).await;
 }
 
 /// Answers [`pull`], for as long as `may_read` agrees.
@@ -124,7 +134,7 @@ pub(crate) async fn best(
     member: NodeId,
 ) -> Result<(Log, Option<String>), Status> {
     if member == context.id {
-        return Ok((best_own(context).await?, None));
+        return Ok((context.audit.log(), None));
     }
     let is_removed = context.read(|state| state.member(member).is_some_and(|one| one.removed));
     let pulled = match is_removed {
@@ -137,25 +147,6 @@ pub(crate) async fn best(
     let log = copy_of(context, member).await?;
     let gap = pulled.err().map(|status| unknown_after(&log, &status));
     Ok((log, gap))
-}
-
-/// A node whose own log has lost records fetches them from the copies of the others.
-async fn best_own(context: &NodeContext) -> Result<Log, Status> {
-    let own = context.audit.log();
-    let checked = own.clone();
-    if blocking(move || checked.seems_complete()).await? {
-        return Ok(own);
-    }
-    let sequence = own.heads.borrow().sequence;
-    for _ in 0..OWN_ATTEMPTS {
-        pull_from_others(context, context.id).await;
-        let copy = copy_of(context, context.id).await?;
-        if copy.heads.borrow().sequence >= sequence {
-            return Ok(copy);
-        }
-        tokio::time::sleep(10 * PAUSE).await;
-    }
-    Ok(own)
 }
 
 /// Describes what a copy lacks whose original cannot be read.
@@ -199,6 +190,5 @@ pub(crate) fn unreadable(error: io::Error) -> Status {
 
 /// For the start of a response.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(1);
-const PART_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const PART_TIMEOUT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(10);
-const OWN_ATTEMPTS: usize = 3;

@@ -1,4 +1,4 @@
-//! Gives each record of this node's log to a task at least once, also across restarts.
+//! Gives each record of a log to a task at least once, also across restarts.
 
 use std::{fs, path::PathBuf, time::Duration};
 

@@ -8,7 +8,8 @@
 //!   records at once.
 //! * [`acts`] lists what is recorded, and [`edge`] records it for every service in one place.
 //! * [`verify`] checks a chain against its anchors, [`read`] streams records, and [`search`] selects them from all logs.
-//! * Each node has a [`copy`] of the others' logs, which [`exchange`] keeps current. [`backup`] puts all into a backup.
+//! * Each node has a [`copy`] of the others' logs, which [`exchange`] keeps current and [`mend`] complete. [`backup`] puts
+//!   all into a backup.
 //! * [`settings`] decide about the [`retention`] and about [`syslog`], which a [`follower`] feeds.
 //!
 //! Not here: the service ([`crate::api::audit`]), and the tasks that anchor, copy and forward ([`crate::tasks`]).
@@ -27,6 +28,7 @@ mod acts;
 pub(crate) mod backup;
 mod commit;
 mod copy;
+mod denials;
 mod edge;
 mod entry;
 pub(crate) mod exchange;
@@ -34,7 +36,7 @@ mod files;
 mod follower;
 pub(crate) mod format;
 mod journal;
-mod log;
+pub(crate) mod mend;
 pub(crate) mod read;
 mod retention;
 pub(crate) mod search;
@@ -62,12 +64,12 @@ pub(crate) use self::{
     entry::Entry,
     follower::Follower,
     journal::Head,
-    log::Log,
     settings::Settings,
 };
 use self::{
     commit::{Job, WriterStatus},
     copy::LogCopy,
+    denials::Denials,
     format::Hash,
     journal::Journal,
     retention::Retention,
@@ -79,11 +81,19 @@ pub(crate) struct Audit {
     jobs: Mutex<Option<mpsc::Sender<Job>>>,
     status: WriterStatus,
     folder: PathBuf,
-    denied: Mutex<Denied>,
+    denied: Mutex<Denials>,
     thread: Mutex<Option<JoinHandle<()>>>,
     retention: Retention,
     copies: Mutex<BTreeMap<NodeId, Arc<LogCopy>>>,
     pub(crate) risks: Mutex<Risks>,
+}
+
+/// A log that can be read: the node's own, or its copy of another.
+#[derive(Clone)]
+pub(crate) struct Log {
+    pub(crate) folder: PathBuf,
+    /// Its newest record on disk.
+    pub(crate) heads: watch::Receiver<Head>,
 }
 
 /// What endangers records that are already written. Empty: nothing.
@@ -114,7 +124,7 @@ impl Audit {
             jobs: Mutex::new(Some(jobs)),
             status,
             folder,
-            denied: Mutex::new(Denied::new(Instant::now())),
+            denied: Mutex::new(Denials::new(Instant::now())),
             thread: Mutex::new(Some(thread)),
             retention,
             copies: Mutex::default(),
@@ -157,10 +167,9 @@ impl Audit {
         drop(tokio::time::timeout(SHORT_TIMEOUT, queued).await);
     }
 
-    /// Records a denied attempt without waiting. At a high rate only some are recorded, with the number
-    /// of those left out.
+    /// Records a denied attempt without waiting, unless it is [left out](denials).
     pub(crate) fn note_denied(&self, entry: Entry) {
-        let Some(unrecorded) = self.denied.lock().admit(Instant::now()) else {
+        let Some(unrecorded) = self.denied.lock().admit(&entry, Instant::now()) else {
             return;
         };
         self.note(entry.unrecorded(unrecorded));
@@ -239,6 +248,10 @@ pub(crate) fn record_stopped(folder: PathBuf, node: NodeId, entry: Entry, at_ms:
     }
 }
 
+/// The acts of `kvd` after which records are missing. Their reason says which.
+pub(crate) const RESTORE: &str = "kvd/restore";
+pub(crate) const RECOVER: &str = "kvd/recover";
+
 fn copy_folder(folder: &Path, member: NodeId) -> PathBuf {
     folder.join("copies").join(member.0.to_string())
 }
@@ -250,38 +263,6 @@ fn not_recorded(why: &str) -> Status {
     ))
 }
 
-/// Limits the rate at which denied attempts are recorded, and counts the others.
-struct Denied {
-    left: u32,
-    since: Instant,
-    unrecorded: u64,
-}
-
-impl Denied {
-    fn new(now: Instant) -> Self {
-        Self {
-            left: DENIED_PER_SECOND,
-            since: now,
-            unrecorded: 0,
-        }
-    }
-
-    /// Returns how many attempts were left out before this one, or `None` if this one is left out too.
-    fn admit(&mut self, now: Instant) -> Option<u64> {
-        if now.saturating_duration_since(self.since) >= Duration::from_secs(1) {
-            (self.left, self.since) = (DENIED_PER_SECOND, now);
-        }
-        if self.left == 0 {
-            self.unrecorded += 1;
-            return None;
-        }
-        self.left -= 1;
-        Some(std::mem::take(&mut self.unrecorded))
-    }
-}
-
-/// Denied attempts recorded per second.
-const DENIED_PER_SECOND: u32 = 16;
 /// Records queued for the disk. Further callers wait.
 const QUEUE_LENGTH: usize = 1_024;
 const SHORT_TIMEOUT: Duration = Duration::from_millis(250);

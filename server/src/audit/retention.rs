@@ -47,6 +47,15 @@ impl Retention {
         gone.count()
     }
 
+    /// Whether the segments before these were deleted for their age or their size.
+    pub(super) fn explains_start(&self, segments: &[(u64, PathBuf)], now_ms: u64) -> bool {
+        let oldest = segments
+            .first()
+            .and_then(|(_, path)| segment::first_record(path));
+        oldest.is_some_and(|oldest| self.is_over(oldest.at_ms, now_ms))
+            || size(segments) + 2 * self.segment_bytes > self.max_bytes
+    }
+
     /// Says so if records will soon be deleted for their size, or are already.
     pub(super) fn space_problem(&self, folder: &Path, now_ms: u64) -> Option<String> {
         let segments = segment::list(folder).ok()?;

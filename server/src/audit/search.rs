@@ -1,10 +1,17 @@
 //! Merges the logs of several members by time, selects records, and verifies every segment that it reads.
 
-use std::{fs::File, io::Read as _, path::PathBuf, vec};
+use std::vec;
 
 use holdfast_proto::v1::{AuditRecord, AuditReport, AuditSearchRequest, AuditSearchResponse};
 
-use super::{Head, Log, format::Hash, retention::Retention, segment, verify::Checker};
+use super::{
+    RECOVER, RESTORE,
+    format::Hash,
+    mend::{Segment, Segments},
+    retention::Retention,
+    segment,
+    verify::Checker,
+};
 
 /// A search in progress. Its methods block on the disk.
 pub(crate) struct Search {
@@ -17,8 +24,7 @@ pub(crate) struct Search {
 pub(crate) struct Scan {
     member: u64,
     name: String,
-    head: Head,
-    segments: vec::IntoIter<(u64, PathBuf)>,
+    segments: Segments,
     records: vec::IntoIter<(AuditRecord, Hash)>,
     checker: Checker,
     /// Set if records from the requested time have been deleted.
@@ -29,15 +35,13 @@ impl Scan {
     /// Leaves out segments that end before `since_ms`.
     pub(crate) fn new(
         (member, name): (u64, String),
-        log: &Log,
+        mut segments: Segments,
         mut checker: Checker,
         since_ms: u64,
         (retention, now_ms): (Retention, u64),
     ) -> Self {
-        let head = *log.heads.borrow();
-        let mut segments = segment::list(&log.folder).unwrap_or_default();
-        segments.retain(|(first, _)| *first <= head.segment);
         let firsts: Vec<_> = segments
+            .files
             .iter()
             .map(|(_, path)| segment::first_record(path))
             .collect();
@@ -55,11 +59,11 @@ impl Scan {
         {
             checker.allow_later_start();
         }
+        segments.files.drain(..skipped);
         Self {
             member,
             name,
-            head,
-            segments: segments.split_off(skipped).into_iter(),
+            segments,
             records: Vec::new().into_iter(),
             checker,
             begins: first.filter(|first| {
@@ -72,16 +76,11 @@ impl Scan {
     /// The time of the next record.
     fn peek(&mut self) -> Option<u64> {
         while self.records.as_slice().is_empty() {
-            let (first, path) = self.segments.next()?;
-            let end = if first == self.head.segment {
-                self.head.length
-            } else {
-                u64::MAX
-            };
-            let mut bytes = Vec::new();
-            let read = File::open(path).and_then(|file| file.take(end).read_to_end(&mut bytes));
-            let content = segment::read(first, &bytes);
-            let unreadable = read.err().map(|error| error.to_string());
+            let Segment {
+                first,
+                content,
+                unreadable,
+            } = self.segments.next()?;
             self.checker.content(first, &content, unreadable.as_deref());
             self.records = content.records.into_iter();
         }
@@ -96,18 +95,15 @@ impl Scan {
         while self.peek().is_some() {
             self.records = Vec::new().into_iter();
         }
-        self.checker.finish((self.head.sequence, self.head.hash))
+        let head = self.segments.head;
+        self.checker.finish((head.sequence, head.hash))
     }
 
     fn gaps(self) -> Vec<String> {
         let name = self.name.clone();
         let begins = self.begins.as_ref().map(|first| {
-            let at = jiff::Timestamp::from_millisecond(first.at_ms as i64).unwrap_or_default();
-            format!(
-                "records before {} ({} UTC) are no longer kept",
-                first.sequence,
-                at.strftime("%F %T")
-            )
+            let (sequence, at) = (first.sequence, utc(first.at_ms));
+            format!("records before {sequence} ({at}) are no longer kept")
         });
         let damages = self.report().damages.into_iter().take(MAX_GAPS);
         let gaps = begins
@@ -140,6 +136,10 @@ impl Search {
                 response.gaps = self.gaps;
                 return (response, None);
             };
+            if [RESTORE, RECOVER].contains(&&*record.act) && record.at_ms >= self.filter.since_ms {
+                let (act, at) = (record.act.replace('/', " "), utc(record.at_ms));
+                self.gaps.push(format!("{act} at {at}: {}", record.reason));
+            }
             if self.matches(&record) {
                 response.records.push(record);
                 response.members.push(member);
@@ -160,6 +160,11 @@ impl Search {
             && (filter.action.is_empty()
                 || record.act.to_ascii_lowercase().contains(&filter.action))
     }
+}
+
+pub(crate) fn utc(at_ms: u64) -> String {
+    let at = jiff::Timestamp::from_millisecond(at_ms as i64).unwrap_or_default();
+    at.strftime("%F %T UTC").to_string()
 }
 
 /// For each response.

@@ -227,3 +227,5 @@ fn frames(mut bytes: &[u8]) -> u64 {
 /// Enough for a header and any record that this program writes.
 const FIRST_BYTES: u64 = 8 * 1024;
 const SUFFIX: &str = ".audit";
+/// The maximum size of a segment: 8 MiB and one more sync.
+pub(crate) const MAX_BYTES: usize = 64 * 1024 * 1024;

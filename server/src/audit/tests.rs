@@ -36,17 +36,3 @@ async fn a_record_is_acknowledged_after_its_sync() {
     let refused = audit.record(Entry::by("client/late", "act")).await;
     assert_eq!(refused.unwrap_err().code(), tonic::Code::Unavailable);
 }
-
-#[test]
-fn denied_attempts_are_rate_limited_and_counted() {
-    let start = Instant::now();
-    let mut denied = Denied::new(start);
-    let recorded = (0..100).filter(|_| denied.admit(start).is_some()).count();
-    assert_eq!(recorded, DENIED_PER_SECOND as usize);
-    let later = start + Duration::from_secs(1);
-    assert_eq!(
-        denied.admit(later),
-        Some(100 - u64::from(DENIED_PER_SECOND))
-    );
-    assert_eq!(denied.admit(later), Some(0));
-}

@@ -72,7 +72,7 @@ impl Checker {
             let message = format!("its rest cannot be read: {why}");
             self.damage(Kind::Unreadable, at, &name, message);
         }
-        let is_first = self.next.is_none();
+        let is_first = self.next.is_none() && !self.may_start_later;
         self.follow(first, &name, content);
         let mut flaws = content.flaws.iter().peekable();
         for (record, hash) in &content.records {

@@ -157,8 +157,9 @@ impl Recovery {
                 leases_from_ms,
                 ..
             } = new.content;
-            let entry = Entry::by(format!("node/{}", configuration.name), "kvd/recover")
-                .target(format!("the cluster, from revision {}", state.revision()));
+            let entry = Entry::by(format!("node/{}", configuration.name), audit::RECOVER)
+                .target(format!("the cluster, from revision {}", state.revision()))
+                .reason("records of the lost members that this node had not copied are missing");
             audit::record_stopped(
                 dir.audit(),
                 configuration.id,

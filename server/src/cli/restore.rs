@@ -218,9 +218,13 @@ pub(crate) fn restore_into(
         std::slice::from_ref(advertise),
         now,
     )?;
-    let entry = Entry::by(format!("node/{}", options.name), "kvd/restore").target(format!(
+    let entry = Entry::by(format!("node/{}", options.name), audit::RESTORE).target(format!(
         "a backup of {} from revision {}",
         header.member_name, header.revision
+    ));
+    let since = audit::search::utc(header.at_ms);
+    let entry = entry.reason(format!(
+        "all records since the backup of {since} are missing"
     ));
     let at_ms = now
         .duration_since(SystemTime::UNIX_EPOCH)

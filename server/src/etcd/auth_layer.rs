@@ -231,8 +231,11 @@ where
                 // Start again, because the request may have to be audited.
                 Ok(()) => service.call(request).await,
                 Err(refusal) => {
-                    let path = request.uri().path();
-                    Ok(service.layer.refuse(path, &caller, method, refusal))
+                    let audit = &api.context.audit;
+                    audit.note_unread(caller.who(), request, &refusal).await;
+                    api.context.note_if_refused(&caller);
+                    count_refused(method, refusal.code());
+                    Ok(refusal.into_http())
                 }
             }
         })

@@ -37,7 +37,10 @@ impl EtcdApi {
     /// Refuses a write to a range that contains a secret.
     pub(super) fn allow_write(&self, range: &KeyRange) -> Result<(), Status> {
         match self.context.read(|state| writes_secret(state, range)) {
-            true => Err(error::permission_denied()),
+            true => Err(crate::audit::with_target(
+                error::permission_denied(),
+                range.start(),
+            )),
             false => Ok(()),
         }
     }

@@ -9,7 +9,11 @@ use std::{
 use holdfast_proto::NodeId;
 use tokio::task::JoinSet;
 
-use crate::{audit::exchange, context::NodeContext, tasks};
+use crate::{
+    audit::{exchange, mend::Segments},
+    context::NodeContext,
+    tasks,
+};
 
 pub(crate) async fn run(context: Arc<NodeContext>) {
     let (mut copied, mut copying) = (BTreeSet::from([context.id]), JoinSet::new());
@@ -25,8 +29,8 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
             }
         }
     };
-    let both = async { tokio::join!(starting, watch_space(&context)) };
-    context.closing.run_until_cancelled(both).await;
+    let all = async { tokio::join!(starting, scrub(&context), watch_space(&context)) };
+    context.closing.run_until_cancelled(all).await;
     copying.shutdown().await;
 }
 
@@ -56,6 +60,38 @@ async fn copy(context: Arc<NodeContext>, member: NodeId) {
     }
 }
 
+/// Reads all logs, which mends them: daily, and when the members have changed.
+async fn scrub(context: &Arc<NodeContext>) {
+    let (mut done, mut ticks) = ((Vec::new(), Instant::now()), tasks::ticks(SCRUB_DELAY));
+    loop {
+        ticks.tick().await;
+        let members: Vec<_> = context.read(|state| {
+            let kept = state
+                .members()
+                .filter(|one| exchange::is_kept(context, state, one.id));
+            kept.map(|one| (one.id, one.removed)).collect()
+        });
+        if context.is_witness || (members == done.0 && done.1.elapsed() < SCRUB_INTERVAL) {
+            continue;
+        }
+        for (member, _) in members.clone() {
+            let Ok((log, _)) = exchange::best(context, member).await else {
+                continue;
+            };
+            let node = context.clone();
+            let reading = exchange::blocking(move || {
+                let segments = Segments::new(node.clone(), member, &log);
+                segments
+                    .take_while(|_| !node.closing.is_cancelled())
+                    .for_each(drop);
+                node.audit.copy(member).expire(false, node.replica.now_ms())
+            });
+            drop(reading.await);
+        }
+        done = (members, Instant::now());
+    }
+}
+
 /// Looks at the size of the own log whenever it has begun a segment.
 async fn watch_space(context: &Arc<NodeContext>) {
     let mut heads = context.audit.log().heads;
@@ -77,3 +113,5 @@ async fn watch_space(context: &Arc<NodeContext>) {
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const OTHERS_INTERVAL: Duration = Duration::from_secs(30);
+const SCRUB_DELAY: Duration = Duration::from_secs(3);
+const SCRUB_INTERVAL: Duration = Duration::from_hours(24);

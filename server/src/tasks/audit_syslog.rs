@@ -19,9 +19,10 @@ pub(crate) async fn run(context: Arc<NodeContext>, receiver: Receiver) {
         loop {
             let records = follower.next().await;
             for record in &records {
+                // A connection that was idle may have ended long ago.
+                let mut was_open = connection.is_some();
                 while let Err(error) = send(&context, &receiver, &mut connection, record).await {
-                    // A connection that was idle may have ended long ago.
-                    if connection.take().is_none() {
+                    if !std::mem::take(&mut was_open) {
                         context.audit.risks.lock().syslog =
                             format!("it cannot send audit records to syslog: {error}");
                     }
@@ -42,16 +43,22 @@ async fn send(
     record: &AuditRecord,
 ) -> io::Result<()> {
     let node = (context.id, context.name.as_str());
-    let sending = async {
-        if let Some(open) = connection {
-            return open.send(node, record).await;
-        }
-        let mut new = receiver.connect().await?;
-        new.send(node, record).await?;
-        *connection = Some(new);
-        Ok(())
+    let mut open = match connection.take() {
+        Some(open) => open,
+        None => tokio::time::timeout(TIMEOUT, receiver.connect()).await??,
     };
-    tokio::time::timeout(TIMEOUT, sending).await?
+    // Another connection to a receiver that does not read would only swallow more records.
+    let stalled = async {
+        tokio::time::sleep(TIMEOUT).await;
+        context.audit.risks.lock().syslog = "syslog does not read its audit records".to_owned();
+        std::future::pending().await
+    };
+    tokio::select! {
+        sent = open.send(node, record) => sent?,
+        never = stalled => never,
+    }
+    *connection = Some(open);
+    Ok(())
 }
 
 const TIMEOUT: Duration = Duration::from_secs(10);

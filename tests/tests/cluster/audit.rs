@@ -1,7 +1,8 @@
 //! Audit records survive their node, say what happened, and can be searched and forwarded.
 
-use std::{fs, time::Duration};
+use std::{fs, os::unix::fs::FileExt as _, path::Path, time::Duration};
 
+use holdfast_client::{AuditFrom, Consistency, NodeId};
 use holdfast_tests::{
     harness::{Cluster, ports, program::kvctl, wait},
     operator::Operator,
@@ -110,7 +111,12 @@ async fn records_outlive_a_dead_node_its_removal_and_the_whole_cluster() {
         both.to_str().unwrap(),
     ];
     cluster.restore(&arguments).await.unwrap();
-    assert_eq!(column(&admin.json(reveals).await, "reason"), all);
+    let report = admin.json(reveals).await;
+    assert_eq!(column(&report, "reason"), all);
+    assert!(
+        report["gaps"].to_string().contains("since the backup"),
+        "{report}"
+    );
     assert_eq!(
         column(&admin.json("audit report --action kvd/").await, "act"),
         ["kvd/restore"]
@@ -162,6 +168,109 @@ async fn a_wiped_log_is_read_from_its_copies_and_lost_records_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_and_incomplete_copies_are_mended_from_other_members() {
+    let (mut cluster, admin, _) = start(3).await;
+    for reason in ["first", "second"] {
+        reveal_at(&cluster, 2, reason).await;
+    }
+    let segment = |dir: &Path| dir.join("audit/copies/3/00000000000000000001.audit");
+    let whole = fs::read(cluster.dir(2).join("audit/00000000000000000001.audit")).unwrap();
+    let is_whole = |dir: &Path| fs::read(segment(dir)).is_ok_and(|copy| copy.starts_with(&whole));
+    wait::until_true("copies", TIMEOUT, || {
+        (0..2).all(|node| is_whole(cluster.dir(node)))
+    })
+    .await
+    .unwrap();
+    wait::until("an anchor", TIMEOUT, || async {
+        let verified = admin.json("audit verify --node n3").await["members"][0].clone();
+        (verified["anchored"] == verified["last"]).then_some(())
+    })
+    .await
+    .unwrap();
+
+    let damaged = fs::File::options()
+        .write(true)
+        .open(segment(cluster.dir(0)))
+        .unwrap();
+    damaged.write_all_at(b"rot", 101).unwrap();
+    let audit = cluster.client_of(0).unwrap().audit();
+    let mut search = audit.search(Default::default()).await.unwrap();
+    while search.next().await.unwrap().is_some() {}
+    assert!(
+        search.gaps().is_empty() && is_whole(cluster.dir(0)),
+        "{:?}",
+        search.gaps()
+    );
+
+    // A new member copies what the original has lost, without being asked.
+    cluster.stop(2).unwrap();
+    fs::remove_dir_all(cluster.dir(2).join("audit")).unwrap();
+    cluster.run(2).unwrap();
+    let late = cluster.add_node().await.unwrap();
+    wait::until_true("the lost records", TIMEOUT, || is_whole(cluster.dir(late)))
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reveal_without_a_majority_is_marked_although_its_node_is_lost() {
+    let (mut cluster, admin, _) = start(5).await;
+    admin.ok("secret generate escrow/pc/disk/1").await;
+    cluster.wait_until_converged().await.unwrap();
+    (0..3).for_each(|node| cluster.kill(node));
+    let options = holdfast_client::RevealOptions {
+        consistency: Consistency::Local,
+        ..Default::default()
+    };
+    cluster
+        .client_of(4)
+        .unwrap()
+        .secrets()
+        .reveal_with("escrow/pc/disk/1", options)
+        .await
+        .unwrap();
+    let copy = cluster
+        .dir(3)
+        .join("audit/copies/5/00000000000000000001.audit");
+    let is_copied =
+        || String::from_utf8_lossy(&fs::read(&copy).unwrap_or_default()).contains("escrow/pc/");
+    wait::until_true("a copy", TIMEOUT, is_copied)
+        .await
+        .unwrap();
+    cluster.kill(4);
+    (0..3).for_each(|node| cluster.run(node).unwrap());
+    admin.ok("member remove n5 --yes --timeout 30s").await;
+    wait::until("the mark", TIMEOUT, || async {
+        admin
+            .ok("escrow report")
+            .await
+            .contains("revealed")
+            .then_some(())
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: lasts longer than a client's timeout"]
+async fn a_quiet_log_is_followed_through_several_restarts() {
+    let (mut cluster, _, _) = start(1).await;
+    let audit = cluster.client().await.unwrap().audit();
+    let mut tail = audit.tail(NodeId(1), AuditFrom::Sequence(1_000), true);
+    let restarts = async {
+        for _ in 0..4 {
+            tokio::time::sleep(Duration::from_secs(6)).await;
+            cluster.kill(0);
+            cluster.run(0).unwrap();
+        }
+    };
+    tokio::select! {
+        ended = tail.next() => panic!("{ended:?}"),
+        () = restarts => {}
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_say_what_was_asked_and_what_happened() {
     let (_cluster, admin, _) = start(1).await;
     admin
@@ -173,6 +282,7 @@ async fn records_say_what_was_asked_and_what_happened() {
     writer
         .ok("secret put app/new --insecure-argv hunter2")
         .await;
+    writer.ok("put app/plain 1").await;
     for client in [&writer, &reader] {
         kvctl(
             &client.context,
@@ -217,6 +327,11 @@ async fn records_say_what_was_asked_and_what_happened() {
     assert_eq!(
         rows("--identity editor").await,
         [&approval, "Secrets/Delete app/new true "]
+    );
+    reader.run("delete app/limit").await.fails(1, &["may not"]);
+    assert_eq!(
+        rows("--action kv/delete").await,
+        ["Kv/Delete app/limit false "]
     );
     assert!(rows("--action alerts").await[0].starts_with("Alerts/Put holdfast/alerts/"));
     assert!(rows("--until 2020-01-01").await.is_empty());

@@ -59,7 +59,7 @@ fn color_length(text: &str) -> usize {
 }
 
 /// Also the characters that change the direction of the text around them.
-fn is_control(character: char) -> bool {
+pub(crate) fn is_control(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }

@@ -1,6 +1,9 @@
 //! The audit log: who revealed which secret, and who changed the cluster.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_proto::{NodeId, Timestamp, v1};
@@ -127,7 +130,8 @@ pub struct AuditDamage {
 pub struct AuditTail {
     client: Client,
     request: v1::AuditTailRequest,
-    stream: Option<(Arc<Node>, Streaming<v1::AuditTailResponse>)>,
+    /// With its node, and when it was opened.
+    stream: Option<(Arc<Node>, Instant, Streaming<v1::AuditTailResponse>)>,
     failing_since: Option<Instant>,
     gap: Option<String>,
 }
@@ -237,19 +241,22 @@ impl AuditTail {
                 }
             };
             nodes.record_response(&node, Needs::Node);
-            self.stream = Some((node, stream));
+            self.stream = Some((node, Instant::now(), stream));
         }
         match &mut self.stream {
-            Some((_, stream)) => stream.message().await,
+            Some((.., stream)) => stream.message().await,
             None => Ok(None),
         }
     }
 
     /// Waits before the next attempt. Returns an error if a retry is useless.
     async fn recover(&mut self, status: Status) -> Result<(), ReadError> {
-        let node = self.stream.take().map(|(node, _)| node);
-        let class = match &node {
-            Some(node) => node.classify(&status),
+        let class = match self.stream.take() {
+            Some((node, opened, _)) => {
+                // A log may have no new records for a long time.
+                self.failing_since.take_if(|_| opened.elapsed() > SETTLED);
+                node.classify(&status)
+            }
             None => crate::reason::classify(&status),
         };
         match class {
@@ -363,3 +370,5 @@ fn damage(wire: v1::AuditDamage) -> AuditDamage {
 }
 
 const RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(200);
+/// A stream that has lasted this long has worked.
+const SETTLED: Duration = Duration::from_secs(1);

@@ -3,7 +3,8 @@
 use std::{io::Read as _, path::PathBuf};
 
 use holdfast_client::{
-    Client, Key, PutOptions, ReadError, Reason, Value, ValueKind, WriteError, formats, guarded_fs,
+    Capability, Client, Key, KeyRange, PutOptions, ReadError, Reason, Value, ValueKind, WriteError,
+    formats, guarded_fs,
 };
 use serde_json::json;
 
@@ -113,11 +114,15 @@ impl Put {
         raw: RawValue,
         client: &Client,
     ) -> Result<Value, CommandError> {
-        let existing = match client.get(self.key.clone()).await {
-            Ok(existing) => existing,
-            // Writing does not require the right to read.
-            Err(ReadError::Denied { .. }) => None,
-            Err(error) => return Err(error.into()),
+        // Writing does not require the right to read, and a refusal would be in the audit log.
+        let (access, key) = (client.access(), KeyRange::single(&self.key));
+        let existing = match access.can("", Capability::Read, Some(key)).await {
+            Ok(decision) if !decision.allowed => None,
+            Err(error @ ReadError::Unreachable { .. }) => return Err(error.into()),
+            _ => match client.get(self.key.clone()).await {
+                Err(ReadError::Denied { .. }) => None,
+                existing => existing?,
+            },
         };
         // Only `--type bytes` announces base64. Keys written through etcd have bytes, too.
         let raw = match raw {

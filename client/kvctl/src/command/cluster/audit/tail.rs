@@ -184,7 +184,10 @@ pub(crate) fn columns(names: &BTreeMap<NodeId, String>, record: &AuditRecord) ->
         (_, given) => given.to_owned(),
     };
     if record.unrecorded > 0 {
-        reason += &format!(" (and {} more like it before)", record.unrecorded);
+        reason += &format!(
+            " (after {} denials that were not recorded)",
+            record.unrecorded
+        );
     }
     [
         name.map_or_else(|| record.member.to_string(), String::clone),
