@@ -4,6 +4,7 @@
 //! not lost when the node restarts before there is one.
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -17,37 +18,58 @@ use holdfast_proto::{
     Key, KeyRange, Value,
     v1::{self, AuditDecision, AuditRecord},
 };
+use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
 use crate::{
     admission::{Actor, Write},
     api::secrets::REVEAL,
-    audit::Follower,
+    audit::{Follower, Log, exchange},
     context::NodeContext,
 };
 
-/// Marks the secrets that this node has revealed, until it stops.
+/// Marks the secrets that this node has revealed, and those that removed members may have left unmarked.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let marking = async {
-        let mut follower = Follower::start(context.audit.log(), "escrow").await;
+    let (mut followed, mut following) = (BTreeSet::new(), JoinSet::new());
+    following.spawn(follow(context.clone(), context.audit.log()));
+    let starting = async {
         loop {
-            let records = follower.next().await;
-            for record in records.iter().filter(|record| is_reveal(record)) {
-                while let Err(status) = mark(&context, record).await {
-                    tracing::debug!(
-                        why = status.message(),
-                        "a revealed secret is not marked yet"
-                    );
-                    if status.code() == Code::InvalidArgument {
-                        break;
-                    }
-                    tokio::time::sleep(RETRY_DELAY).await;
+            tokio::time::sleep(RETRY_DELAY).await;
+            let removed: Vec<_> = context.read(|state| {
+                let removed = state.members().filter(|one| one.removed);
+                removed.map(|one| one.id).collect()
+            });
+            for member in removed {
+                if followed.insert(member)
+                    && let Ok(copy) = exchange::copy_of(&context, member).await
+                {
+                    following.spawn(follow(context.clone(), copy));
                 }
             }
-            follower.handled(&records).await;
         }
     };
-    context.closing.run_until_cancelled(marking).await;
+    context.closing.run_until_cancelled(starting).await;
+    following.shutdown().await;
+}
+
+async fn follow(context: Arc<NodeContext>, log: Log) {
+    let mut follower = Follower::start(log, "escrow").await;
+    loop {
+        let records = follower.next().await;
+        for record in records.iter().filter(|record| is_reveal(record)) {
+            while let Err(status) = mark(&context, record).await {
+                tracing::debug!(
+                    why = status.message(),
+                    "a revealed secret is not marked yet"
+                );
+                if status.code() == Code::InvalidArgument {
+                    break;
+                }
+                tokio::time::sleep(RETRY_DELAY).await;
+            }
+        }
+        follower.handled(&records).await;
+    }
 }
 
 fn is_reveal(record: &AuditRecord) -> bool {
@@ -75,6 +97,16 @@ async fn mark(context: &Arc<NodeContext>, reveal: &AuditRecord) -> Result<(), St
         context.write(write, deadline).await?;
     }
     Ok(())
+}
+
+/// Whether a rollback or a restore of this range leaves a key as it is: a machine's disk does not go back with the store.
+pub(crate) fn is_spared(state: &State, range: &KeyRange, key: &Key) -> bool {
+    let secret = escrow::marked(key.as_bytes()).unwrap_or(key.as_bytes());
+    range.as_single().is_none()
+        && escrow::parts(secret).is_some()
+        && state
+            .get(secret)
+            .is_some_and(|entry| &*entry.meta.note == escrow::NOTE)
 }
 
 /// `Access.Depositors`, without the header.

@@ -14,6 +14,17 @@ is_used() { printf '%s\n' "$slots" | grep -q "^  $1: luks2\$"; }
 # Asks for the key, so the last one that opens the device is never removed.
 remove() { cryptsetup luksKillSlot --key-file "$key_file" "$device" "$1" </dev/null; }
 
+mark() { printf '{"type":"holdfast-escrow","keyslots":[%s],"id":"%s"}' "$1" "$2" |
+    cryptsetup token import --token-id 31 --token-replace "$device"; }
+
+if ! printf '%s\n' "$slots" | grep -q '^  31: holdfast-escrow$'; then
+    if printf '%s\n' "$slots" | sed '/^Digests:/q' | grep -q '^  3[01]: '; then
+        echo "key slot or token 30 or 31 of $device is in use; move it to another number" >&2
+        exit 1
+    fi
+    mark '' ''
+fi
+
 if is_used 30 && ! is_used 31; then new=31 old=30; else new=30 old=31; fi
 # Both are used after an interruption, and both keys are deposited.
 if is_used $new; then remove $new; fi
@@ -24,5 +35,4 @@ cryptsetup luksAddKey --key-file "$key_file" --key-slot $new --pbkdf pbkdf2 --pb
 if is_used $old; then remove $old; fi
 
 # For the person at a locked machine: cryptsetup token export --token-id 31 DEVICE
-printf '{"type":"holdfast-escrow","keyslots":["%s"],"id":"%s"}' $new "$HOLDFAST_ESCROW_ID" |
-    cryptsetup token import --token-id 31 --token-replace "$device"
+mark "\"$new\"" "$HOLDFAST_ESCROW_ID"

@@ -26,9 +26,31 @@ pub(crate) fn pending(settings: &Settings) -> Result<Option<(Enrolment, &Path)>,
     }))
 }
 
+/// For commands that need a server, and must not use up a token.
+pub(crate) fn require_done(settings: &Settings) -> Result<(), CommandError> {
+    match pending(settings)? {
+        Some(_) => Err(CommandError::new(
+            Exit::Failed,
+            "this machine is not enrolled yet; start the agent first",
+        )),
+        None => Ok(()),
+    }
+}
+
 /// Enrols if that is pending. With `waits`, also after the servers were unreachable for any time.
 pub(crate) async fn if_pending(settings: &Settings, waits: bool) -> Result<(), CommandError> {
     let Some((enrolment, context)) = pending(settings)? else {
+        if let Some((enroll, context)) = settings.enroll.as_ref().zip(settings.context.as_deref())
+            && is_newer(&enroll.token_file, context)
+        {
+            crate::logging::start();
+            let folder = context.with_file_name("");
+            tracing::warn!(
+                folder = %folder.display(),
+                "the token is not used, because this machine has an identity; to enrol again, delete the context \
+                 with its certificates and key"
+            );
+        }
         return Ok(());
     };
     crate::logging::start();
@@ -51,6 +73,11 @@ pub(crate) async fn if_pending(settings: &Settings, waits: bool) -> Result<(), C
             Err(error) => return Err(CommandError::from_error(Exit::Failed, &error)),
         }
     }
+}
+
+fn is_newer(one: &Path, other: &Path) -> bool {
+    let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+    modified(one) > modified(other)
 }
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);

@@ -7,6 +7,7 @@
 //!
 //! * **The program gets only a secret that the cluster has just acknowledged.** So whichever secret works after a crash is
 //!   stored, and nothing changes while the servers are down.
+//! * **One program runs at a time**, also if a killed agent has left its program running.
 //! * **No secret is written to this machine's disk.** After a crash the agent finds an unconfirmed deposit, and starts again
 //!   with a new secret.
 
@@ -77,7 +78,7 @@ impl Escrow {
             problem = now;
             self.report(problem.clone());
             let pause = if problem.is_some() {
-                retry.min(interval)
+                retry.min(MAX_INTERVAL)
             } else {
                 interval
             };
@@ -92,7 +93,12 @@ impl Escrow {
 
     async fn round(&mut self) -> Result<(), String> {
         let deposits = self.deposits().await?;
-        let record = self.file.load().await;
+        let mut record = self.file.load().await;
+        if let Some(record) = &mut record
+            && record.notice_reveal(&deposits, SystemTime::now())
+        {
+            self.file.save(record.clone()).await?;
+        }
         if self.pending.is_none() {
             let Some(why) = due::why(
                 &self.settings,
@@ -119,13 +125,14 @@ impl Escrow {
         let Some((key, secret)) = &self.pending else {
             return Ok(());
         };
+        let lock = self.file.lock().await?;
         let (escrow, copy) = (self.client.escrow(), Secret::from(secret.expose().clone()));
         escrow
             .deposit(key, copy)
             .await
             .map_err(|error| error.to_string())?;
         crash_at("escrow stored");
-        program::run(&self.settings, key, secret).await?;
+        program::run(&self.settings, key, secret, lock).await?;
         crash_at("escrow used");
         self.file.save(Record::new(key, SystemTime::now())).await?;
         crash_at("escrow recorded");
@@ -141,7 +148,13 @@ impl Escrow {
             .confirm(key)
             .await
             .map_err(|error| error.to_string())?;
-        self.deposits().await.map(drop)
+        // One that was deleted and brought back cannot be confirmed.
+        let is_unconfirmed =
+            |one: &Deposit| one.key == *key && one.state == DepositState::Unconfirmed;
+        if self.deposits().await?.iter().any(is_unconfirmed) {
+            self.pending = Some(secret::generate(&self.prefix(), self.settings.format)?);
+        }
+        Ok(())
     }
 
     /// The deposits of this name, newest first.

@@ -32,3 +32,10 @@ pub fn parts(key: &[u8]) -> Option<[&str; 3]> {
 pub fn folder_of(machine: &str) -> String {
     format!("{FOLDER}{machine}/")
 }
+
+/// The key of the secret, if this is the key of a marker.
+pub fn marked(key: &[u8]) -> Option<&[u8]> {
+    parts(key)?;
+    let mut suffixes = [ACTIVE, REVEALED].into_iter();
+    suffixes.find_map(|suffix| key.strip_suffix(suffix.as_bytes()))
+}

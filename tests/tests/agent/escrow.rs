@@ -1,5 +1,6 @@
 //! An agent enrols itself and keeps a secret in escrow. Whatever happens, the one in use is stored.
 
+mod mishaps;
 mod years;
 
 use std::{fs, path::Path, process::Command};
@@ -131,7 +132,9 @@ async fn a_help_desk_finds_and_reveals_a_key_which_is_then_replaced() {
         .fails(1, &["reason is required"]);
     assert_eq!(problems(desk, "").await, ["missing idle"]);
 
-    assert_eq!(subject.reveal(&id[..7].to_lowercase()).await, password);
+    let short = format!("escrow reveal {} --reason x", &id[..7]);
+    desk.run(&short).await.fails(1, &["less than 8"]);
+    assert_eq!(subject.reveal(&id[..9].to_lowercase()).await, password);
     wait::until("the mark", TIMEOUT, || async {
         (problems(desk, "").await == ["missing idle", "revealed pc-17"]).then_some(())
     })
@@ -273,6 +276,16 @@ async fn the_deposited_key_opens_a_luks_image_also_after_an_interrupted_replacem
         "luksFormat -q --type luks2 {fast} --key-file own.key image"
     ))
     .unwrap();
+
+    let foreign = format!("luksAddKey {fast} --key-file own.key --key-slot 31 image own.key");
+    cryptsetup(&foreign).unwrap();
+    subject.agent.start().unwrap();
+    until("a refusal", || {
+        subject.agent.log().contains("is in use; move it")
+    })
+    .await;
+    subject.agent.kill();
+    cryptsetup("luksKillSlot --key-file own.key image 31").unwrap();
 
     let (mut id, mut earlier) = (String::new(), Vec::<String>::new());
     for round in 0..3 {

@@ -26,6 +26,7 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
             .filter_map(crate::escrow::check_program),
     );
     if check.online && problems.is_empty() {
+        crate::enroll::require_done(&settings)?;
         let mut settings = Settings::load(&check.config)?;
         let sets = std::mem::take(&mut settings.sets);
         let mut agent = Agent::new(&settings, true)?;

@@ -17,8 +17,9 @@ use crate::{
 pub(crate) async fn run(render: &Render) -> Result<ExitCode, CommandError> {
     let mut settings = Settings::load(&render.config)?;
     let sets = select_sets(&mut settings, &render.sets)?;
-    if !render.dry_run {
-        crate::enroll::if_pending(&settings, !render.once).await?;
+    match render.dry_run {
+        true => crate::enroll::require_done(&settings)?,
+        false => crate::enroll::if_pending(&settings, !render.once).await?,
     }
     let mut agent = Agent::new(&settings, render.dry_run)?;
     if render.dry_run || render.once {

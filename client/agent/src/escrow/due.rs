@@ -2,9 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_client::{Timestamp, escrow::Deposit};
+use holdfast_client::escrow::Deposit;
 
-use super::record::Record;
+use super::record::{Record, millis};
 use crate::settings::EscrowSettings;
 
 /// Why a new secret is needed, if it is. `deposits` are newest first. An error: it is needed, but has to wait.
@@ -14,10 +14,8 @@ pub(super) fn why(
     deposits: &[Deposit],
     now: SystemTime,
 ) -> Result<Option<&'static str>, String> {
-    let age = |at: Timestamp| {
-        let since = SystemTime::UNIX_EPOCH + Duration::from_millis(at.as_millis());
-        now.duration_since(since).unwrap_or_default()
-    };
+    // Also into the future, so that a clock that was wrong does not postpone a replacement.
+    let age = |at_ms: u64| Duration::from_millis(millis(now).abs_diff(at_ms));
     let Some(newest) = deposits.first() else {
         return Ok(Some("the cluster has none"));
     };
@@ -28,7 +26,7 @@ pub(super) fn why(
             .filter(|one| newest.at.millis_since(one.at) < DAY.as_millis() as u64);
         let excess = recent.count().saturating_sub(FREE_PER_DAY).min(12);
         let pause = (Duration::from_secs(30) * ((1 << excess) - 1)).min(DAY);
-        return match age(newest.at) < pause {
+        return match age(newest.at.as_millis()) < pause {
             true => Err(
                 "the newest secret in the cluster is not the one in use here, and many were deposited lately; a new \
                  one follows after a pause. Check that the agent does not crash, and that no other machine has its \
@@ -38,13 +36,11 @@ pub(super) fn why(
             false => Ok(Some("the newest one in the cluster is not known to be in use here")),
         };
     };
-    Ok(match &newest.revealed {
-        Some((_, at)) if age(*at) >= settings.after_reveal.get() => Some("it was revealed"),
-        // Somebody may be about to type it.
-        Some(_) => None,
-        // By this machine's clock on both sides, so that a wrong clock causes one replacement at most.
-        None => (age(Timestamp::from_millis(record.at_ms)) >= settings.max_age.get())
-            .then_some("it is old"),
+    // By this machine's clock on both sides, so that a wrong clock causes one replacement at most.
+    Ok(match record.revealed_ms {
+        // Until then, somebody may be about to type it.
+        Some(at_ms) => (age(at_ms) >= settings.after_reveal.get()).then_some("it was revealed"),
+        None => (age(record.at_ms) >= settings.max_age.get()).then_some("it is old"),
     })
 }
 

@@ -1,6 +1,8 @@
 //! Runs the program that puts a secret to use. It gets the secret on standard input, without a newline.
 
-use std::{os::unix::fs::PermissionsExt as _, path::Path, process::Stdio, time::Duration};
+use std::{
+    fs::File, os::unix::fs::PermissionsExt as _, path::Path, process::Stdio, time::Duration,
+};
 
 use holdfast_client::{Key, Secret};
 use holdfast_model::escrow;
@@ -12,10 +14,12 @@ use zeroize::Zeroizing;
 
 use crate::{reconcile::hook::program, settings::EscrowSettings};
 
+/// The program inherits `lock`, and so holds it if the agent is killed.
 pub(super) async fn run(
     settings: &EscrowSettings,
     key: &Key,
     secret: &Secret,
+    lock: File,
 ) -> Result<(), String> {
     let [name, arguments @ ..] = &settings.exec[..] else {
         // The settings were validated when they were loaded.
@@ -30,7 +34,9 @@ pub(super) async fn run(
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
+    let inherited = rustix::io::dup(&lock).map_err(|error| error.to_string())?;
     let mut child = program::spawn(name, &mut command).map_err(|error| error.to_string())?;
+    drop(inherited);
     if let Some(mut input) = child.stdin.take() {
         // It fits into the pipe. If the program has ended, its status decides.
         drop(input.write_all(secret.expose()).await);
@@ -48,7 +54,10 @@ pub(super) async fn run(
             text
         })
     });
-    let Err(error) = program::wait(name, child, settings.timeout.get()).await else {
+    let ended = program::wait(name, child, settings.timeout.get()).await;
+    // Also for what it has left running in the background.
+    drop(lock.unlock());
+    let Err(error) = ended else {
         return Ok(());
     };
     if let Some(errors) = errors

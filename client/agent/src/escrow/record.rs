@@ -2,35 +2,48 @@
 //! installation, the agent deposits a new secret.
 
 use std::{
-    fs::File,
+    fs::{File, TryLockError},
     io::{self, Write as _},
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
-use holdfast_client::{Key, guarded_fs};
+use holdfast_client::{Key, escrow::Deposit, guarded_fs};
 use serde::{Deserialize, Serialize};
 
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) key: String,
     /// By this machine's clock.
     pub(super) at_ms: u64,
+    /// When this machine learned that the secret was revealed. The cluster may forget that in a restore.
+    pub(super) revealed_ms: Option<u64>,
 }
 
 pub(super) struct RecordFile(PathBuf);
 
 impl Record {
     pub(super) fn new(key: &Key, at: SystemTime) -> Self {
-        let since = at
-            .duration_since(SystemTime::UNIX_EPOCH)
-            .unwrap_or_default();
         Self {
             key: key.to_string(),
-            at_ms: since.as_millis() as u64,
+            at_ms: millis(at),
+            revealed_ms: None,
         }
     }
+
+    /// Returns whether the reveal of this secret is news.
+    pub(super) fn notice_reveal(&mut self, deposits: &[Deposit], now: SystemTime) -> bool {
+        let is_revealed = |one: &Deposit| one.revealed.is_some() && one.key.to_string() == self.key;
+        let is_news = self.revealed_ms.is_none() && deposits.iter().any(is_revealed);
+        self.revealed_ms = self.revealed_ms.or(is_news.then(|| millis(now)));
+        is_news
+    }
+}
+
+pub(super) fn millis(at: SystemTime) -> u64 {
+    let since = at.duration_since(SystemTime::UNIX_EPOCH);
+    since.unwrap_or_default().as_millis() as u64
 }
 
 impl RecordFile {
@@ -42,6 +55,30 @@ impl RecordFile {
         let path = self.0.clone();
         let read = tokio::task::spawn_blocking(move || guarded_fs::read(path));
         serde_json::from_slice(&read.await.ok()?.ok()?).ok()
+    }
+
+    /// Locks a file beside the record.
+    pub(super) async fn lock(&self) -> Result<File, String> {
+        let path = self.0.with_extension("lock");
+        let locked = tokio::task::spawn_blocking(move || {
+            guarded_fs::create_dir_all(&path.with_file_name(""), 0o711)?;
+            let mut options = File::options();
+            let file =
+                guarded_fs::open_to_write(&path, options.write(true).create(true).mode(0o600))?;
+            io::Result::Ok(file.try_lock().map(|()| file))
+        });
+        match locked
+            .await
+            .unwrap_or_else(|error| Err(io::Error::other(error)))
+        {
+            Ok(Ok(file)) => Ok(file),
+            Ok(Err(TryLockError::WouldBlock)) => {
+                Err("the program of an earlier agent still runs; end it if it hangs".to_owned())
+            }
+            Ok(Err(TryLockError::Error(error))) | Err(error) => {
+                Err(format!("cannot lock {}: {error}", self.0.display()))
+            }
+        }
     }
 
     pub(super) async fn save(&self, record: Record) -> Result<(), String> {

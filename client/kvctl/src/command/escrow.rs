@@ -4,6 +4,7 @@ pub(crate) mod report;
 
 use clap::Subcommand;
 use holdfast_client::escrow::{Deposit, DepositState};
+use holdfast_model::cluster_version::MACHINES;
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -31,7 +32,7 @@ enum Action {
     },
     /// Open the key that a machine uses, or the one with an id. The machine then replaces it
     Reveal {
-        /// Name of a machine, or the start of an id
+        /// Name of a machine, or at least the first 8 characters of an id
         text: String,
         /// Which of the machine's keys, such as disk [default: its only one]
         #[arg(long)]
@@ -53,7 +54,7 @@ impl Escrow {
         match self.action {
             Action::Find { text } => find(session, &text.unwrap_or_default()).await,
             Action::Reveal { text, name, reason } => {
-                let mut found = session.connect().await?.escrow().find(&text).await?;
+                let mut found = search(session, &text).await?;
                 found.retain(|one| name.as_ref().is_none_or(|name| one.name == *name));
                 let chosen = choose(session, &text, &found)?;
                 session
@@ -66,8 +67,19 @@ impl Escrow {
     }
 }
 
+async fn search(session: &Session, text: &str) -> Result<Vec<Deposit>, CommandError> {
+    let client = session.connect().await?;
+    let found = client.escrow().find(text).await?;
+    if found.is_empty() && client.cluster().info().await?.version < MACHINES {
+        return Err(CommandError::failed(
+            "older nodes cannot search for deposits; update every node first, or use `kvctl secret get`",
+        ));
+    }
+    Ok(found)
+}
+
 async fn find(session: &Session, text: &str) -> Result<(), CommandError> {
-    let found = session.connect().await?.escrow().find(text).await?;
+    let found = search(session, text).await?;
     if session.is_json() {
         let keys: Vec<Json> = found.iter().map(deposit_json).collect();
         return session.output.json(&json!({ "keys": keys }));
@@ -101,9 +113,12 @@ fn choose<'a>(
         .filter(|one| one.machine.eq_ignore_ascii_case(text))
         .collect();
     let is_active = |one: &&Deposit| one.state == DepositState::Active;
+    // A shorter one may be the name of a machine that has no key.
+    let is_long = text.chars().filter(char::is_ascii_alphanumeric).count() >= MIN_ID;
+    let has_id = |one: &&Deposit| one.has_id(text) && (is_long || one.id.len() == text.len());
     let candidates: Vec<_> = match of_machine.iter().any(is_active) {
         true => of_machine.iter().copied().filter(is_active).collect(),
-        false if of_machine.is_empty() => found.iter().filter(|one| one.has_id(text)).collect(),
+        false if of_machine.is_empty() => found.iter().filter(has_id).collect(),
         false => of_machine.clone(),
     };
     let [chosen] = candidates[..] else {
@@ -111,7 +126,7 @@ fn choose<'a>(
             match (candidates.len(), found.len()) {
                 (0, 0) => format!("no machine and no id matches {text}; nothing was opened"),
                 (0, _) => format!(
-                    "{text} is only a part of a name; nothing was opened, see `kvctl escrow find`"
+                    "{text} is only a part of a name, or less than {MIN_ID} characters of an id; nothing was opened, see `kvctl escrow find`"
                 ),
                 (keys, _) => format!(
                     "{} match {text}; nothing was opened, choose one by its id (`kvctl escrow find`) or with --name",
@@ -159,3 +174,5 @@ fn deposit_json(deposit: &Deposit) -> Json {
         "revealed_by": deposit.revealed.as_ref().map(|(by, _)| by),
     })
 }
+
+const MIN_ID: usize = 8;

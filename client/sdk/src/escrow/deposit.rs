@@ -35,18 +35,18 @@ pub struct Deposit {
 pub enum DepositState {
     /// It is the newest one that the machine has put to use.
     Active,
-    /// The machine has stored it, and may or may not have put it to use.
+    /// The machine may or may not use it: it has not confirmed it yet, or it was deleted and brought back.
     Unconfirmed,
     /// A later one is active. It may still open an old copy of a disk.
     Replaced,
 }
 
 impl Deposit {
-    /// Whether its id begins with this text, apart from case, hyphens and spaces.
+    /// Whether its id begins with this text, apart from case, hyphens, braces and spaces.
     pub fn has_id(&self, start: &str) -> bool {
         fn plain(id: &str) -> impl Iterator<Item = u8> {
             id.bytes()
-                .filter(|byte| !b"- ".contains(byte))
+                .filter(|byte| !b"- {}".contains(byte))
                 .map(|byte| byte.to_ascii_lowercase())
         }
         let length = plain(start).count();
@@ -83,9 +83,11 @@ pub(super) fn all(entries: &[Entry]) -> Vec<Deposit> {
             id,
             at: secret.at,
             revision: secret.modified,
-            state: match secret.note == NOTE && marker(secret, ACTIVE).is_none() {
-                true => DepositState::Unconfirmed,
-                false => DepositState::Active,
+            state: match marker(secret, ACTIVE) {
+                None if secret.note == NOTE => DepositState::Unconfirmed,
+                // Both were brought back by a rollback or a restore, which says nothing about the machine.
+                Some(marker) if marker.modified == secret.modified => DepositState::Unconfirmed,
+                _ => DepositState::Active,
             },
             revealed: revealed.map(|marker| (marker.author.clone(), marker.at)),
         })
@@ -95,6 +97,13 @@ pub(super) fn all(entries: &[Entry]) -> Vec<Deposit> {
         (&a.machine, &a.name, Reverse(a.revision)).cmp(&(&b.machine, &b.name, Reverse(b.revision)))
     });
     for versions in deposits.chunk_by_mut(is_same_purpose) {
+        for same_age in versions.chunk_by_mut(|one, other| one.revision == other.revision) {
+            if same_age.len() > 1 {
+                same_age
+                    .iter_mut()
+                    .for_each(|one| one.state = DepositState::Unconfirmed);
+            }
+        }
         let older = versions
             .iter_mut()
             .skip_while(|one| one.state != DepositState::Active);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_model::record::Record;
+use holdfast_model::{escrow, record::Record};
 
 use crate::{
     Client, Entry, Key, KeyRange, RangeOptions, ReadError, Revision, Transacted, WriteError,
@@ -87,6 +87,10 @@ pub async fn compare(
         }
     }
     let mut plan = comparison.finish();
+    // They belong to secrets, which stay, too.
+    let markers = plan.changes().iter().map(|change| change.key.clone());
+    let markers = markers.filter(|key| escrow::marked(key.as_bytes()).is_some());
+    plan.keep(&markers.collect());
     let deleted = plan
         .changes()
         .iter()

@@ -190,6 +190,7 @@ impl Planner {
             wanted.map(|(key, entry)| Ok((key, self.put(state, key, entry)?.map(Operation::Put))));
         let added = state.range(&self.range).filter(is_included);
         let added = added.filter(|(key, _)| self.sync && self.backup.get(key.as_bytes()).is_none());
+        let added = added.filter(|(key, _)| !crate::escrow::is_spared(state, &self.range, key));
         let deletions = added.map(|(key, _)| {
             let deletion = v1::DeleteOperation {
                 range: Some(KeyRange::single(key).into()),

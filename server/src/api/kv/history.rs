@@ -159,9 +159,8 @@ pub(super) fn changed(
         .diff(range, from, to)
         .map_err(|error| status::not_readable(&error))?;
     let is_record = |key: &Key| {
-        [from, to]
-            .into_iter()
-            .any(|at| records::was_left_out(store, state, range, key, at))
+        let was_left_out = |at| records::was_left_out(store, state, range, key, at);
+        was_left_out(from) || was_left_out(to) || crate::escrow::is_spared(state, range, key)
     };
     changed.retain(|difference| !(without_records && is_record(&difference.key)));
     Ok(changed)
