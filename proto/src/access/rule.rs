@@ -124,19 +124,22 @@ impl Rule {
         &self.prefix
     }
 
-    /// The prefix for the identity with this name.
+    /// The prefix for the identity with this name. An `{identity}` that would also match longer names stays as it is: earlier
+    /// releases have accepted such rules, which matched nothing.
     pub fn prefix_for(&self, name: &str) -> Bytes {
-        match std::str::from_utf8(&self.prefix) {
-            Ok(prefix) if prefix.contains(IDENTITY) => prefix.replace(IDENTITY, name).into(),
-            _ => self.prefix.clone(),
+        let ends_name = |c: char| !c.is_ascii_alphanumeric() && !"._-{".contains(c);
+        let prefix = std::str::from_utf8(&self.prefix).unwrap_or_default();
+        let mut rests = prefix.split(IDENTITY).skip(1);
+        match self.has_identity() && rests.all(|rest| rest.starts_with(ends_name)) {
+            true => prefix.replace(IDENTITY, name).into(),
+            false => self.prefix.clone(),
         }
     }
 
-    /// The text after each `{identity}` in the prefix.
+    /// Whether the prefix contains `{identity}`.
     #[doc(hidden)]
-    pub fn after_identities(&self) -> impl Iterator<Item = &str> {
-        let prefix = std::str::from_utf8(&self.prefix).unwrap_or_default();
-        prefix.split(IDENTITY).skip(1)
+    pub fn has_identity(&self) -> bool {
+        std::str::from_utf8(&self.prefix).is_ok_and(|prefix| prefix.contains(IDENTITY))
     }
 
     /// Whether `reveal` requires a reason.

@@ -8312,9 +8312,6 @@ pub struct IdentityIssueResponse {
     pub authority: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
     pub expires_at_ms: u64,
-    /// as requested; older versions ignore the request
-    #[prost(enumeration = "Renewal", tag = "5")]
-    pub renewal: i32,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentityRenewRequest {

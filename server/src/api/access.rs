@@ -324,6 +324,8 @@ impl Access for AccessService {
             (false, range) => Some(checked_range(capability, convert::range(range)?)?),
         };
         let rights = state.access().rights(identity);
+        // Agents ask before they try.
+        self.context.note_if_refused(&caller);
         let mut decision = decide(&rights, capability, range.as_ref());
         let schema = range
             .filter(|range| range.as_single().is_some() && state.range(range).next().is_some());
@@ -405,20 +407,15 @@ fn body_of(change: Change) -> Body {
 
 /// Whether older nodes would misread a role. Refuses an `{identity}` that would also match longer names.
 fn needs_new_version(role: &Role) -> Result<bool, Status> {
-    let ends_name = |c: char| !c.is_ascii_alphanumeric() && !"._-{".contains(c);
     let mut is_new = false;
     for rule in role.rules() {
-        if !rule
-            .after_identities()
-            .all(|after| after.starts_with(ends_name))
-        {
+        if rule.has_identity() && rule.prefix_for("name") == rule.prefix() {
             return Err(invalid(format!(
                 "{rule} would also apply to the keys of identities with a longer name; nothing was changed, \
                  write {{identity}}/"
             )));
         }
-        is_new |= rule.capabilities().contains(Capability::Create)
-            || rule.after_identities().next().is_some();
+        is_new |= rule.capabilities().contains(Capability::Create) || rule.has_identity();
     }
     Ok(is_new)
 }

@@ -7,7 +7,7 @@ use holdfast_proto::{Timestamp, limits, v1};
 use parking_lot::Mutex;
 
 use super::NodeContext;
-use crate::{access::Caller, identity::tls::CertificateStatus};
+use crate::{access::Caller, audit::search::utc, identity::tls::CertificateStatus};
 
 #[derive(Default)]
 pub(crate) struct RefusedClients {
@@ -19,7 +19,15 @@ pub(crate) struct RefusedClients {
 struct Attempts {
     first: v1::RefusedClient,
     last_ms: u64,
-    has_expired: bool,
+    cause: Cause,
+}
+
+#[derive(Clone, Copy)]
+enum Cause {
+    /// For good.
+    Ended,
+    Expired,
+    Unknown,
 }
 
 impl NodeContext {
@@ -32,10 +40,15 @@ impl NodeContext {
         let rights = self.read(|state| state.access().rights_with(identity, shown));
         let is_retired =
             self.trust.certificate_status(&certificate.holder) == CertificateStatus::Retired;
-        let why = match (rights.is_revoked(), is_retired) {
-            (true, _) => REVOKED.to_owned(),
-            (_, true) => OLD_CA.to_owned(),
-            _ if certificate.had_expired => expiry(CERTIFICATE, certificate.expires),
+        let (cause, why) = match (rights.is_revoked(), is_retired) {
+            (true, _) => (Cause::Ended, REVOKED.to_owned()),
+            (_, true) => (Cause::Ended, OLD_CA.to_owned()),
+            _ if certificate.had_expired => {
+                (Cause::Expired, expiry(CERTIFICATE, certificate.expires))
+            }
+            _ if self.read(|state| is_unknown(state, identity)) => {
+                (Cause::Unknown, UNKNOWN.to_owned())
+            }
             _ => return,
         };
         let now_ms = self.replica.now_ms();
@@ -54,7 +67,7 @@ impl NodeContext {
             let attempts = own.entry(shown.id).or_insert(Attempts {
                 first,
                 last_ms: now_ms,
-                has_expired: !rights.is_revoked() && !is_retired,
+                cause,
             });
             attempts.last_ms = now_ms;
         }
@@ -62,16 +75,20 @@ impl NodeContext {
 }
 
 impl RefusedClients {
-    /// Those of this node, except clients that have renewed their certificate since.
+    /// Those of this node, except clients that have got access since.
     pub(crate) fn own(&self, state: &State, now_ms: u64) -> Vec<v1::RefusedClient> {
-        let is_renewed = |id, one: &Attempts| {
-            let known = state.access().identity(&one.first.identity);
-            let listed = known.and_then(|known| known.certificate(id));
-            one.has_expired && listed.is_some_and(|listed| listed.expires_at_ms > now_ms)
+        let has_access = |id, one: &Attempts| match one.cause {
+            Cause::Ended => false,
+            Cause::Expired => {
+                let known = state.access().identity(&one.first.identity);
+                let listed = known.and_then(|known| known.certificate(id));
+                listed.is_some_and(|listed| listed.expires_at_ms > now_ms)
+            }
+            Cause::Unknown => !is_unknown(state, &one.first.identity),
         };
         let own = self.own.lock();
         own.iter()
-            .filter(|(id, one)| one.is_recent(now_ms) && !is_renewed(**id, one))
+            .filter(|(id, one)| one.is_recent(now_ms) && !has_access(**id, one))
             .map(|(_, one)| one.first.clone())
             .collect()
     }
@@ -95,14 +112,20 @@ impl Attempts {
     }
 }
 
+fn is_unknown(state: &State, identity: &str) -> bool {
+    let access = state.access();
+    access.identity(identity).is_none() && access.roles_of(identity).is_empty()
+}
+
 /// Says when a certificate expired.
 pub(crate) fn expiry(what: &str, at: Timestamp) -> String {
-    let at = jiff::Timestamp::from_millisecond(at.as_millis() as i64).unwrap_or_default();
-    format!("{what} expired at {} UTC", at.strftime("%F %T"))
+    format!("{what} expired at {}", utc(at.as_millis()))
 }
 
 pub(crate) const CERTIFICATE: &str = "its certificate";
 pub(crate) const REVOKED: &str = "its certificate was revoked";
 pub(crate) const OLD_CA: &str = "its certificate is of an old CA, which was retired";
+const UNKNOWN: &str =
+    "its identity was lost in a restore; grant its roles again (`kvctl grant add`)";
 /// The replicated state shows all others that have ever reported.
 const MAX_CLIENTS: usize = 100;

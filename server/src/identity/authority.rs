@@ -221,10 +221,26 @@ impl CertificateAuthority {
         now: SystemTime,
         validity: Duration,
     ) -> Result<CertificateDer<'static>, AuthorityError> {
+        self.sign_marked(name, public_key, now, validity, false)
+    }
+
+    /// A temporary certificate says so itself, because the cluster may lose its entry in a restore.
+    pub(crate) fn sign_marked(
+        &self,
+        name: &str,
+        public_key: &PublicKey,
+        now: SystemTime,
+        validity: Duration,
+        is_temporary: bool,
+    ) -> Result<CertificateDer<'static>, AuthorityError> {
         if !is_client_name(name) {
             return Err(AuthorityError::Name(name.to_owned()));
         }
         let mut parameters = parameters(&self.cluster, name, now, validity);
+        if is_temporary {
+            let subject = &mut parameters.distinguished_name;
+            subject.push(DnType::OrganizationalUnitName, TEMPORARY);
+        }
         parameters.subject_alt_names = vec![self.uri("client", name)?];
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         self.sign(parameters, public_key)
@@ -364,6 +380,8 @@ const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
 pub const LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// How far a clock may be behind the clock of the node that signed.
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(60 * 60);
+/// The organizational unit of a certificate that is never renewed.
+pub(super) const TEMPORARY: &str = "temporary";
 
 #[cfg(test)]
 mod tests;

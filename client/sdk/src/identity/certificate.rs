@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_model::cluster_version::MACHINES;
 use holdfast_proto::{Timestamp, v1};
 
 use crate::{AccessClient, IssuedCertificate, ReadError, Reason, WriteError, admin::access::time};
@@ -48,6 +49,17 @@ impl AccessClient {
         validity: Option<Duration>,
         renewal: Renewal,
     ) -> Result<IssuedCertificate, WriteError> {
+        // An older node would ignore the choice.
+        if renewal != Renewal::ByValidity {
+            let cluster = self.client.cluster().info().await;
+            if cluster.map_err(WriteError::before_writing)?.version < MACHINES {
+                return Err(WriteError::Invalid {
+                    message: format!(
+                        "a choice about renewals needs cluster version {MACHINES}; update every node first"
+                    ),
+                });
+            }
+        }
         let write = self.client.begin_write();
         let mut request = v1::IdentityIssueRequest {
             request: Some(write.id().into()),
@@ -66,14 +78,6 @@ impl AccessClient {
             async move { attempt.access().identity_issue(request).await }
         });
         let response = response.await?.message;
-        if response.renewal != request.renewal {
-            return Err(WriteError::Refused {
-                reason: Reason::NotPossible,
-                message:
-                    "the server is too old for a choice about renewals; update every node first"
-                        .into(),
-            });
-        }
         Ok(IssuedCertificate {
             certificate: response.certificate,
             authority: response.authority,

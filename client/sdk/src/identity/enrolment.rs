@@ -46,7 +46,7 @@ pub struct Enrolment {
 pub struct Enrolled {
     /// `client/NAME`.
     pub identity: String,
-    /// The roles of the token.
+    /// Its roles: those of the token, and those that the name had before.
     pub roles: Vec<String>,
     /// When the certificate expires.
     pub expires_at: Timestamp,
@@ -148,6 +148,7 @@ impl Enrolment {
     pub async fn write_context(&self, path: impl AsRef<Path>) -> Result<Enrolled, EnrolmentError> {
         let path = path.as_ref().to_owned();
         let files = ContextFiles(path.clone());
+        let _lock = files.blocking(ContextFiles::lock).await?;
         let (key, is_new) = files.blocking(ContextFiles::key).await?;
         let mut enrolled = match self.request(&key).await {
             Err(error @ EnrolmentError::Refused(_)) if is_new => {
@@ -258,6 +259,14 @@ impl ContextFiles {
         done.map_err(io::Error::other).map_err(unusable(&self.0))?
     }
 
+    /// Creates the folder, and waits for other enrolments into it. Not every system can lock a folder.
+    fn lock(&self) -> Result<Option<fs::File>, EnrolmentError> {
+        let folder = self.0.with_file_name("");
+        guarded_fs::create_dir_all(&folder, 0o755).map_err(unusable(&folder))?;
+        let opened = fs::File::open(Path::new(".").join(folder));
+        Ok(opened.ok().filter(|folder| folder.lock().is_ok()))
+    }
+
     /// The key of an interrupted enrolment, or a new one and `true`.
     fn key(&self) -> Result<(ClientKey, bool), EnrolmentError> {
         let path = self.0.with_extension("key");
@@ -276,8 +285,7 @@ impl ContextFiles {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(unusable(&path)(error)),
         }
-        let (key, folder) = (ClientKey::generate(), self.0.with_file_name(""));
-        guarded_fs::create_dir_all(&folder, 0o755).map_err(unusable(&folder))?;
+        let key = ClientKey::generate();
         write(&path, key.pem().expose().as_bytes(), 0o600)?;
         Ok((key, true))
     }

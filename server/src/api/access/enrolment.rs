@@ -1,6 +1,9 @@
 //! `Access.TokenCreate` and `Access.Enroll`.
 
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use holdfast_core::{
@@ -95,6 +98,11 @@ pub(super) async fn enroll(
         issue::identity(&request.name)?,
         TokenDigest::of(&request.secret),
     );
+    if !request.name.starts_with(char::is_alphanumeric) {
+        return Err(invalid(
+            "the name of a machine begins with a letter or a digit",
+        ));
+    }
     let public_key = PublicKey::from_request(&request.certificate_request).map_err(invalid)?;
     let authority = certificates::held(context)?;
     let id = ShownCertificate::id_of(public_key.der());
@@ -109,7 +117,10 @@ pub(super) async fn enroll(
     let address = caller.address().map(|address| address.ip());
     let token = match check() {
         Ok(token) => token,
-        Err(_) if !service.attempts.admit(address, Instant::now()) => {
+        Err(status) if !service.attempts.admit(address, Instant::now()) => {
+            if Reason::NameTaken.is_of(&status) {
+                return Err(status);
+            }
             return Err(Reason::TooMany.status(
                 "too many enrolments from this address have failed; wait a minute, and use a valid token",
             ));
@@ -120,12 +131,22 @@ pub(super) async fn enroll(
         }
     };
     let validity = Duration::from_millis(token.validity_ms);
-    let mut signed = Signed::new(context, &authority, &identity, &public_key, validity)?;
-    signed.listed.token = token.id;
-    signed.listed.set_renewal(match token.temporary {
+    let renewal = match token.temporary {
         true => v1::Renewal::Temporary,
         false => v1::Renewal::Allowed,
-    });
+    };
+    let mut signed = Signed::new(
+        context,
+        &authority,
+        &identity,
+        &public_key,
+        validity,
+        renewal,
+    )?;
+    signed.listed.token = token.id;
+    let earlier = context.read(|state| state.access().roles_of(&identity));
+    let roles = earlier.iter().map(ToString::to_string).chain(token.roles);
+    let roles = Vec::from_iter(BTreeSet::from_iter(roles));
     let entry = Entry::by_caller(Who::new(identity.clone(), caller.address()), ENROLL)
         .target(format!("{identity}: certificate {id:016x}"))
         .allowed(format!("holds token {:016x} of {}", token.id, token.author));
@@ -145,7 +166,7 @@ pub(super) async fn enroll(
         authority: signed.authority,
         expires_at_ms: signed.listed.expires_at_ms,
         endpoints: context.read(endpoints),
-        roles: token.roles,
+        roles,
     })
 }
 

@@ -42,8 +42,14 @@ pub(super) async fn issue(
         cluster_version::require(context, MACHINES, "a choice about renewals", deadline).await?;
     }
     let authority = certificates::held(context)?;
-    let mut signed = Signed::new(context, &authority, &identity, &public_key, validity)?;
-    signed.listed.set_renewal(renewal);
+    let signed = Signed::new(
+        context,
+        &authority,
+        &identity,
+        &public_key,
+        validity,
+        renewal,
+    )?;
     let expires_at_ms = signed.listed.expires_at_ms;
     let body = match context.read(State::cluster_version) >= MACHINES {
         true => body_of(Change::Certify(log::Certify {
@@ -63,7 +69,6 @@ pub(super) async fn issue(
         certificate: signed.certificate,
         authority: signed.authority,
         expires_at_ms,
-        renewal: renewal.into(),
     })
 }
 
@@ -74,11 +79,13 @@ impl Signed {
         identity: &str,
         public_key: &PublicKey,
         validity: Duration,
+        renewal: v1::Renewal,
     ) -> Result<Self, Status> {
         let (now_ms, validity_ms) = (context.replica.now_ms(), validity.as_millis() as u64);
         let now = std::time::UNIX_EPOCH + Duration::from_millis(now_ms);
         let name = identity.trim_start_matches("client/");
-        let certificate = authority.sign_client_for(name, public_key, now, validity);
+        let is_temporary = renewal == v1::Renewal::Temporary;
+        let certificate = authority.sign_marked(name, public_key, now, validity, is_temporary);
         Ok(Self {
             certificate: Bytes::copy_from_slice(&certificate.map_err(invalid)?),
             authority: Bytes::copy_from_slice(authority.certificate()),
@@ -87,6 +94,7 @@ impl Signed {
                 issued_at_ms: now_ms,
                 expires_at_ms: now_ms + validity_ms,
                 validity_ms,
+                renewal: renewal.into(),
                 ..v1::IdentityCertificate::default()
             },
         })

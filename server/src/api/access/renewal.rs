@@ -58,11 +58,16 @@ pub(super) async fn renew(
 
     let known = state.access().identity(identity);
     let before = known.and_then(|known| known.certificate(shown.id)).copied();
+    let is_listed = before.is_some();
     let before = before.unwrap_or(v1::IdentityCertificate {
         id: shown.id,
         issued_at_ms: shown.issued.as_millis(),
         expires_at_ms: certificate.expires.as_millis(),
         validity_ms: certificate.expires.millis_since(shown.issued),
+        renewal: match certificate.is_temporary {
+            true => v1::Renewal::Temporary.into(),
+            false => v1::Renewal::Unspecified.into(),
+        },
         ..v1::IdentityCertificate::default()
     });
     let is_administrator = rights.allow(Capability::AdminPolicy, Target::Cluster);
@@ -80,7 +85,14 @@ pub(super) async fn renew(
         let authority = certificates::held_by_generation(context, generation)?;
         let key = PublicKey::from_der(&certificate.holder.2.public_key).map_err(invalid)?;
         let validity = Duration::from_millis(listed.expires_at_ms - now_ms);
-        let signed = Signed::new(context, &authority, identity, &key, validity)?;
+        let signed = Signed::new(
+            context,
+            &authority,
+            identity,
+            &key,
+            validity,
+            listed.renewal(),
+        )?;
         (response.certificate, response.authority) = (signed.certificate, signed.authority);
     }
     listed.issued_at_ms = match cause {
@@ -90,7 +102,8 @@ pub(super) async fn renew(
         None if listed != before => now_ms,
         _ => before.issued_at_ms,
     };
-    if listed != before {
+    // One that only follows the CA is shorter than its original, so only its entry knows the validity.
+    if listed != before || (is_old && !is_listed) {
         listed.renewed = true;
         let body = body_of(Change::Certify(log::Certify {
             identity: identity.clone(),

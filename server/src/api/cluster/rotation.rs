@@ -2,7 +2,7 @@
 //! `Cluster.ReplaceAuthority` have in common, and `Cluster.RetireAuthority`.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -105,6 +105,7 @@ pub(super) async fn progress(
     // A planned rotation also waits for clients that have not connected since it started.
     if let Some(cause) = cause.filter(|cause| cause.member.is_none()) {
         clients.extend(context.read(|state| certified_before(state, cause.at)));
+        clients.extend(context.read(|state| with_silent_copy(state, cause.at)));
     }
     let retired = context.read(|state| retired_before(state, authority.generation));
     v1::AuthorityRotation {
@@ -139,6 +140,24 @@ fn certified_before(state: &State, at: Timestamp) -> Vec<String> {
             && (is_newest_outdated || unattended.any(|one| one.issued_at_ms < at.as_millis()))
     });
     outdated.map(|(identity, _)| identity.to_string()).collect()
+}
+
+/// Identities that several hosts use, of which one has not reported since this time. They may have copies of one
+/// certificate, which counts as renewed when the first of them has followed.
+fn with_silent_copy(state: &State, at: Timestamp) -> Vec<String> {
+    let mut hosts: BTreeMap<&str, BTreeMap<&str, bool>> = BTreeMap::new();
+    for (key, stored) in state.fleet().reports(b"") {
+        let of_identity = hosts.entry(&key.identity).or_default();
+        let host = key.instance.split('/').next().unwrap_or_default();
+        *of_identity.entry(host).or_default() |= stored.received_at >= at;
+    }
+    hosts.retain(|identity, hosts| {
+        let known = state.access().identity(identity);
+        hosts.len() > 1
+            && hosts.values().any(|has_reported| !has_reported)
+            && known.is_some_and(|known| known.has_valid_certificate(state.clock()))
+    });
+    hosts.into_keys().map(str::to_owned).collect()
 }
 
 /// The error of a node that lags.

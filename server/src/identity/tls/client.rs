@@ -9,7 +9,10 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use std::time::Duration;
 
 use super::{Peer, validity};
-use crate::identity::{Identity, authority::CLOCK_TOLERANCE};
+use crate::identity::{
+    Identity,
+    authority::{CLOCK_TOLERANCE, TEMPORARY},
+};
 
 /// A client's certificate that a known CA has signed.
 #[derive(Clone)]
@@ -20,6 +23,7 @@ pub(crate) struct ClientCertificate {
     pub(crate) identity: String,
     pub(crate) shown: ShownCertificate,
     pub(crate) expires: Timestamp,
+    pub(crate) is_temporary: bool,
     /// When the connection was opened.
     pub(crate) had_expired: bool,
 }
@@ -32,7 +36,10 @@ impl ClientCertificate {
         };
         let (start, end) = validity(der)?;
         let (start, end) = (u64::try_from(start).ok()?, u64::try_from(end).ok()?);
+        let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
+        let mut units = parsed.subject().iter_organizational_unit();
         Some(Self {
+            is_temporary: units.any(|unit| unit.as_slice() == TEMPORARY.as_bytes()),
             holder: holder.clone(),
             identity: identity.to_string(),
             shown: ShownCertificate {

@@ -135,7 +135,11 @@ impl Access {
         self.revoke_matching(now, |token| token.created_at_ms < before.as_millis());
     }
 
-    fn revoke_matching(&mut self, now: Timestamp, is_meant: impl Fn(&v1::EnrolmentToken) -> bool) {
+    pub(super) fn revoke_matching(
+        &mut self,
+        now: Timestamp,
+        is_meant: impl Fn(&v1::EnrolmentToken) -> bool,
+    ) {
         for (digest, mut token) in self.tokens.clone() {
             if is_meant(&token) && token.revoked_at_ms == 0 {
                 token.revoked_at_ms = now.as_millis();

@@ -135,15 +135,23 @@ impl IdentityInfo {
         if self.certificates.len() < limits::IDENTITY_CERTIFICATES {
             return Ok(());
         }
-        // Unlisted, a revoked certificate would be valid, and a temporary one might be renewed.
-        let is_dispensable = |one: &v1::IdentityCertificate| {
-            one.revoked_at_ms == 0
-                && (one.renewal() != v1::Renewal::Temporary || one.validity_ms < DAY_MS)
+        // Unlisted, a revoked certificate would be valid, and a short one would no longer be renewed.
+        let all_revoked = self.unlisted_revoked.map_or(0, Timestamp::as_millis);
+        let listed = self.certificates.iter().enumerate();
+        let dispensable = listed.filter(|(_, one)| one.revoked_at_ms <= all_revoked);
+        let least = dispensable.min_by_key(|(_, one)| {
+            let is_renewed = one.renewal() == v1::Renewal::Allowed;
+            (one.revoked_at_ms == 0, is_renewed, one.expires_at_ms)
+        });
+        let Some((least, _)) = least else {
+            let message = format!(
+                "this identity has {} revoked certificates, which is the most; make room with `kvctl identity revoke \
+                 NAME --certificate all`",
+                limits::IDENTITY_CERTIFICATES
+            );
+            return Err(Refusal::new(Reason::TooMany, message));
         };
-        let oldest = self.certificates.iter().position(is_dispensable);
-        let what = "revoked or temporary certificates of this identity";
-        let oldest = oldest.ok_or_else(|| too_many(what, limits::IDENTITY_CERTIFICATES))?;
-        self.certificates.remove(oldest);
+        self.certificates.remove(least);
         Ok(())
     }
 }
@@ -237,7 +245,7 @@ impl Access {
         Ok(())
     }
 
-    /// Revokes an identity and withdraws its roles.
+    /// Revokes an identity and the tokens that it has created, and withdraws its roles.
     pub(crate) fn revoke(
         &mut self,
         identity: &str,
@@ -247,6 +255,7 @@ impl Access {
         let mut known = self.known_or_new(identity, limits)?;
         known.revoked.get_or_insert(now);
         self.change(now, |access| {
+            access.revoke_matching(now, |token| token.author == identity);
             access.store_default_grants();
             access.insert_grant(identity.into(), Arc::default());
             access.insert_identity(identity.into(), known);
@@ -278,7 +287,11 @@ impl Access {
         if id.is_none() {
             known.unlisted_revoked = Some(now);
         }
-        self.change(now, |access| access.insert_identity(identity, known))
+        self.change(now, |access| {
+            // A thief may have created them.
+            access.revoke_matching(now, |token| token.author == *identity);
+            access.insert_identity(identity, known);
+        })
     }
 
     /// Whether the identity can hold a valid certificate. The first administrator's certificate is issued when the cluster
@@ -314,5 +327,3 @@ impl Access {
         }
     }
 }
-
-const DAY_MS: u64 = 24 * 60 * 60 * 1_000;

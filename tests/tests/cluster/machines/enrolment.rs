@@ -7,7 +7,7 @@ use holdfast_client::{
     ClientKey,
     identity::{Enrolment, EnrolmentError},
 };
-use holdfast_tests::harness::wait;
+use holdfast_tests::harness::{program::kvctl, wait};
 
 use super::{TIMEOUT, start};
 
@@ -154,4 +154,39 @@ async fn a_reinstalled_machine_keeps_its_name_and_the_old_one_is_reported() {
         .run("identity revoke admin --certificate all --yes")
         .await
         .fails(1, &["no identity with a certificate"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revocation_ends_the_tokens_of_that_administrator() {
+    let (cluster, admin) = start(1).await;
+    let own = admin.token("--role machine").await;
+    for (name, revocation) in [("a", ""), ("b", " --certificate all")] {
+        let other = admin
+            .create(&format!("identity issue {name} --role admin"))
+            .await;
+        let token = other.token("--role admin").await;
+        admin
+            .ok(&format!("identity revoke {name} --yes{revocation}"))
+            .await;
+        let out = cluster.folder().join("thief");
+        let line = format!(
+            "enroll --token {token} --name thief --out {}",
+            out.display()
+        );
+        admin.run(&line).await.fails(1, &["token was revoked"]);
+    }
+    admin
+        .create(&format!("enroll --token {own} --name pc"))
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn simultaneous_enrolments_into_one_folder_leave_a_context_that_works() {
+    let (cluster, admin) = start(1).await;
+    let enrolment =
+        Enrolment::new(&admin.token("--role machine --name pc --uses 9").await).unwrap();
+    let path = cluster.folder().join("pc/context.toml");
+    let results = join_all((0..4).map(|_| enrolment.write_context(&path))).await;
+    assert_eq!(results.iter().flatten().count(), 1, "{results:?}");
+    kvctl(&path, &["put", "escrow/pc/a", "x"]).await.success();
 }

@@ -6,7 +6,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_client::{Client, ClientOptions, Context, MemberFile, WatchOptions};
+use holdfast_client::{
+    Client, ClientKey, ClientOptions, Context, MemberFile, Report, Subject, WatchOptions,
+    identity::Renewal,
+};
 use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
 use holdfast_tests::{
     harness::{Cluster, wait},
@@ -140,10 +143,7 @@ async fn clients_follow_a_planned_ca_replacement_which_waits_for_those_that_are_
         .await
         .unwrap();
     let reporter = leaving.reporter("gone");
-    reporter.tell(holdfast_client::Report::applied(
-        holdfast_client::Subject::config("a/"),
-        0,
-    ));
+    reporter.tell(Report::applied(Subject::config("a/"), 0));
     wait::until_true("a report", TIMEOUT, || reporter.status().taken.is_some())
         .await
         .unwrap();
@@ -188,4 +188,95 @@ async fn clients_follow_a_planned_ca_replacement_which_waits_for_those_that_are_
         fleet.contains("client/gone") && fleet.contains("old CA"),
         "{fleet}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_of_an_earlier_release_stays_permanent_when_it_follows_the_ca() {
+    let (cluster, admin) = start(1).await;
+    let old = issued_ago(&cluster, "old", 100, 365).await;
+    admin
+        .run("ca replace --yes")
+        .await
+        .fails(1, &["still trusted"]);
+    old.ok("list").await;
+    admin.ok("ca replace").await;
+    old.ok("list").await;
+    let listed = cluster
+        .client()
+        .await
+        .unwrap()
+        .access()
+        .certificates("client/old")
+        .await
+        .unwrap();
+    assert_eq!(
+        (days_left(&old.context), listed[1].validity),
+        (264, 365 * DAY)
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_ca_replacement_waits_for_every_host_with_a_copy_of_a_context() {
+    let (_cluster, admin) = start(1).await;
+    let shared = admin.create("identity issue shared --role reader").await;
+    let client = Client::connect(&Context::load(&shared.context).unwrap())
+        .await
+        .unwrap();
+    for host in ["a/shop", "b/shop"] {
+        let reporter = client.reporter(host);
+        reporter.tell(Report::applied(Subject::config("a/"), 0));
+        wait::until_true("a report", TIMEOUT, || reporter.status().taken.is_some())
+            .await
+            .unwrap();
+    }
+    drop(client);
+    admin
+        .run("ca replace --yes")
+        .await
+        .fails(1, &["still trusted"]);
+    shared.ok("list").await;
+    admin.run("ca replace").await.fails(1, &["still trusted"]);
+    admin.ok("fleet forget a/ --instance b/shop").await;
+    admin.ok("ca replace").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_short_certificates_displace_no_permanent_one_and_stay_temporary() {
+    let (cluster, admin) = start(1).await;
+    let access = cluster.client().await.unwrap().access();
+    let permanent = admin.create("identity issue ci --role reader").await;
+    let temporary = admin.create("identity issue ci --temporary --ttl 2d").await;
+    let ids = async || {
+        Vec::from_iter(
+            access
+                .certificates("client/ci")
+                .await
+                .unwrap()
+                .iter()
+                .map(|one| one.id),
+        )
+    };
+    let first = ids().await;
+    for _ in 0..64 {
+        let request = ClientKey::generate().request();
+        access
+            .issue_with("ci", request, Some(3 * DAY), Renewal::Temporary)
+            .await
+            .unwrap();
+    }
+    assert!(ids().await.contains(&first[0]) && !ids().await.contains(&first[1]));
+    // As after a restore, only the certificate knows what it is. Following a CA lists it again.
+    admin
+        .run("ca replace --yes")
+        .await
+        .fails(1, &["still trusted"]);
+    temporary.ok("list").await;
+    let listed = access
+        .certificates("client/ci")
+        .await
+        .unwrap()
+        .pop()
+        .unwrap();
+    assert_eq!((listed.id, listed.renewal), (first[1], Renewal::Temporary));
+    permanent.ok("list").await;
 }

@@ -102,8 +102,9 @@ impl Completion {
             Some(_) => Ok(()),
             None => Err(CommandError::failed(format!(
                 "the old CA is still trusted, because {} would lose access. In a planned replacement, \
-                 kvagent, kvctl and the SDK follow when they next connect. Issue a new certificate to each other \
-                 client (`kvctl identity issue`) and replace the old one, then repeat this command. \
+                 kvagent, kvctl and the SDK follow when they next connect; an identity that several hosts use is \
+                 listed until each has reported again, or is forgotten (`kvctl fleet`). Issue a new certificate to each \
+                 other client (`kvctl identity issue`) and replace the old one, then repeat this command. \
                  --cut-off-clients does not wait for them",
                 count(self.outdated.len() as u64, "client")
             ))),
@@ -182,7 +183,7 @@ fn rotation_lines(
     }
     lines.push(match rotation.retired_at {
         Some(at) => format!(
-            "The old CA was retired at {} UTC: all other certificates of it and all join tokens are \
+            "The old CA was retired at {} UTC: all other certificates of it and all earlier tokens are \
              rejected. Issue new certificates to services and operators that have none with `kvctl identity issue`.",
             time::short(at)
         ),
