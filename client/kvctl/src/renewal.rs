@@ -6,11 +6,13 @@ use holdfast_client::{Client, Context};
 
 use crate::{
     convert::{duration, time},
+    error::CommandError,
     output::Output,
 };
 
 /// Says if the certificate was renewed, or expires soon. A command never fails because of this.
 pub(crate) async fn renew_if_due(output: &Output, context: &Context, client: &Client) {
+    let in_use = client.certificate_expiry();
     let renewed = client.renew_certificate().await;
     let (Some((start, before)), Some(end)) = (context.validity(), client.certificate_expiry())
     else {
@@ -30,6 +32,15 @@ pub(crate) async fn renew_if_due(output: &Output, context: &Context, client: &Cl
             "this context's certificate was renewed; it is valid until {} UTC",
             time::short(time::from_system_time(end))
         )),
+        // Other programs that use these files do not know the state folder of kvctl.
+        Ok(()) if Some(end) > in_use => {
+            if let Some(Err(why)) = context.file.as_deref().map(Context::check_renewable) {
+                let why = CommandError::from(why);
+                output.warn(format_args!(
+                    "this context's files could not be renewed, so only kvctl has the new certificate: {why}"
+                ));
+            }
+        }
         Err(why) if end > before || (left < NOTICE && !is_short) => output.warn(format_args!(
             "this context's certificate expires in {} and could not be renewed: {why}",
             duration::show(left)

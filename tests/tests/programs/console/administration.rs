@@ -176,7 +176,7 @@ async fn forbidden_actions_are_neither_offered_nor_possible() {
     browser.click("Sign in");
     browser.expect("header", "client/clerk");
     for (page, shown) in [
-        ("parameters", "Enter a prefix"),
+        ("parameters", "shop/"),
         ("parameters?prefix=shop/", "open"),
         ("parameters?prefix=bank/", "limit"),
         ("parameters-key?key=shop/mode", "closed"),
