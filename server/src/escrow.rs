@@ -1,6 +1,6 @@
 //! The server's part of [escrow](holdfast_model::escrow): it marks revealed secrets, and knows who should deposit one.
 //!
-//! Markers are written from this node's audit log, not by the reveal itself. So a reveal needs no quorum, and a marker is
+//! Markers are written from the audit logs, not by the reveal itself. So a reveal needs no quorum, and a marker is
 //! not lost when the node restarts before there is one.
 
 use std::{

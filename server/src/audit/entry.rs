@@ -99,6 +99,10 @@ impl Entry {
         )
     }
 
+    pub(super) fn has_rule(&self) -> bool {
+        !self.record.rule.is_empty()
+    }
+
     pub(super) fn is_act(&self, act: &str) -> bool {
         self.record.act == act
     }

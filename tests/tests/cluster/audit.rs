@@ -333,6 +333,15 @@ async fn records_say_what_was_asked_and_what_happened() {
         rows("--action kv/delete").await,
         ["Kv/Delete app/limit false "]
     );
+    for _ in 0..5 {
+        admin.run("role remove none").await.fails(1, &["no role"]);
+    }
+    wait::until("a correction of each", TIMEOUT, || async {
+        let rows = rows("--action roleremove").await;
+        (rows.iter().filter(|row| row.contains("false")).count() == 5).then_some(())
+    })
+    .await
+    .unwrap();
     assert!(rows("--action alerts").await[0].starts_with("Alerts/Put holdfast/alerts/"));
     assert!(rows("--until 2020-01-01").await.is_empty());
     let csv = admin.ok("audit report --format csv").await;
