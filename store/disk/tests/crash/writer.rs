@@ -90,6 +90,11 @@ pub(crate) fn run(dir: &Path, entries: u64) {
             told += 1;
         }
     }
+    // The failed flush may have contained only a vote. The next append must report it.
+    if log.failed().is_some() {
+        ask(&log, vec![row(next)], &sender);
+        asked += 1;
+    }
     drop(log);
     drop(sender);
     if told + receiver.iter().count() == asked {
