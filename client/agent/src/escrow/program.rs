@@ -75,7 +75,11 @@ pub(super) async fn run(
 
 /// A program may repeat its input in an error, in whole or in part.
 fn without(secret: &Secret, text: &[u8]) -> String {
-    let mut text = String::from_utf8_lossy(text).trim().to_owned();
+    let is_cut = text.len() as u64 >= MAX_ERROR_BYTES;
+    let text = String::from_utf8_lossy(text);
+    // The last word of a cut text may be the beginning of the secret, which would not be recognised.
+    let text = text.trim_end_matches(|character: char| is_cut && !character.is_whitespace());
+    let mut text = text.trim().to_owned();
     for group in secret.text().unwrap_or_default().split('-') {
         text = text.replace(group, "*");
     }
@@ -104,3 +108,15 @@ pub(crate) fn check(settings: &EscrowSettings) -> Option<String> {
 }
 
 const MAX_ERROR_BYTES: u64 = 2_048;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_part_of_the_secret_stays_in_a_cut_error() {
+        let secret = Secret::from(b"123456-789012".to_vec());
+        let text = format!("{:>2048}", "wrong key 123456-789012, again 123456-789");
+        assert_eq!(without(&secret, text.as_bytes()), "wrong key *-*, again");
+    }
+}
