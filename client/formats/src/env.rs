@@ -4,12 +4,12 @@
 //! An unquoted value gets a type if writing this type yields the same text: `30`, `0.75`, `true`,
 //! and with a prefix `bytes:BASE64`, `list:'["a"]'`, `json:'[1]'`, `json64:BASE64` (for documents that
 //! do not fit on one line), `float:inf`. Other unquoted values and all quoted ones are text.
-//! Variables are not expanded; [`Findings::variables`] names their keys.
+//! Variables are not expanded; [`crate::FileContent::variables`] names their keys.
 
 mod dialect;
 mod value;
 
-use std::{collections::BTreeSet, str::Chars};
+use std::str::Chars;
 
 use holdfast_proto::Value;
 
@@ -17,19 +17,15 @@ pub use dialect::{EnvDialect, UnknownDialect};
 use dialect::{is_plain, quote};
 pub(super) use value::{parse_unquoted, unquoted_form};
 
-use super::{
-    Document, Format, FormatError, Parameter, Problem, RenderError, findings::Findings, name, tree,
-};
+use super::{Format, FormatError, RenderError, findings::Findings, name};
 
-pub(super) fn read(text: &str, found: &mut Findings) -> Document {
-    let mut document = Document::default();
-    let mut seen = BTreeSet::new();
+pub(super) fn read(text: &str, found: &mut Findings) {
     let mut lines = Lines {
         rest: text,
         line: 0,
         has_variable: false,
     };
-    while let Some(line) = lines.next_line() {
+    while let Some(line) = lines.next_line().filter(|_| !found.is_full()) {
         let statement = line.trim();
         if statement.is_empty() || statement.starts_with('#') {
             continue;
@@ -40,19 +36,10 @@ pub(super) fn read(text: &str, found: &mut Findings) -> Document {
             continue;
         };
         if std::mem::take(&mut lines.has_variable) {
-            found.variables.push(key.clone());
+            found.content.variables.push(key.clone());
         }
-        if !seen.insert(key.clone()) {
-            found.add(FormatError::at(position, Problem::Duplicate { name: key }));
-            continue;
-        }
-        document.entries.push(Parameter {
-            key,
-            value,
-            line: Some(position),
-        });
+        found.parameter(key, value, Some(position));
     }
-    document
 }
 
 fn statement_of<'a>(line: &'a str, lines: &mut Lines<'a>) -> Result<(String, Value), FormatError> {
@@ -192,16 +179,20 @@ fn key(name: &str) -> Option<String> {
         (_, "") => above.to_owned(),
         (_, part) => format!("{above}{}", name::unescape(part)?),
     };
-    let below = parts.map(|part| name::unescape(part).as_deref().map(name::encode));
-    let below: Option<Vec<_>> = below.collect();
-    let parts = std::iter::once(name::encode(&first)).chain(below?);
-    Some(parts.collect::<Vec<_>>().join("/"))
+    let mut is_valid = true;
+    let below = parts.map(|part| {
+        let name = name::unescape(part);
+        is_valid &= name.is_some();
+        name.unwrap_or_default()
+    });
+    let key = name::join(std::iter::once(first).chain(below));
+    is_valid.then_some(key)
 }
 
 pub(super) fn write(entries: &[(String, Value)]) -> Result<String, RenderError> {
     let mut out = String::new();
     for (key, value) in entries {
-        out.push_str(&variable(&tree::names(key)?));
+        out.push_str(&variable(&name::split(key)?));
         out.push('=');
         out.push_str(&match value {
             Value::Text(text) => write_text(text),

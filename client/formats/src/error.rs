@@ -67,7 +67,7 @@ pub enum Problem {
     },
     /// A value exceeds the size limit.
     #[error(
-        "{name} has {bytes} bytes; at most {} are allowed: split it",
+        "{name} has {bytes} bytes or more; at most {} are allowed: split it",
         limits::VALUE_BYTES
     )]
     TooLarge {
@@ -75,6 +75,14 @@ pub enum Problem {
         name: String,
         /// Its size.
         bytes: usize,
+    },
+    /// The file exceeds one of its [limits](crate::limits).
+    #[error("the file has more than {limit} {what}; split it")]
+    Limit {
+        /// The limit.
+        limit: usize,
+        /// What was counted.
+        what: &'static str,
     },
 }
 
@@ -90,6 +98,11 @@ impl FormatError {
     pub(super) fn syntax(line: Option<usize>, format: Format, detail: impl Into<String>) -> Self {
         let detail = detail.into();
         Self::maybe_at(line, Problem::Syntax { format, detail })
+    }
+
+    pub(super) fn line(line: Option<usize>, format: FileFormat, detail: impl Into<String>) -> Self {
+        let detail = detail.into();
+        Self::maybe_at(line, Problem::Line { format, detail })
     }
 }
 
@@ -117,9 +130,24 @@ impl InvalidFile {
         Self { problems }
     }
 
-    /// The problems, ordered by line.
+    /// The problems, ordered by line. Reading stops after [`crate::limits::PROBLEMS`].
     pub fn problems(&self) -> &[FormatError] {
         &self.problems
+    }
+
+    /// Adds the cause of common mistakes, which parsers do not know: what looks like a blank or a quote is none, and
+    /// other languages write values differently.
+    pub(super) fn explain(mut self, text: &str) -> Self {
+        let mut lines = text.lines().zip(1..).peekable();
+        for FormatError { line, problem } in &mut self.problems {
+            while lines.next_if(|(_, number)| Some(*number) < *line).is_some() {}
+            if let (Problem::Syntax { detail, .. }, Some(_), Some((text, _))) =
+                (problem, line, lines.peek())
+            {
+                detail.push_str(super::hint::of(text));
+            }
+        }
+        self
     }
 }
 
@@ -130,8 +158,11 @@ impl fmt::Display for InvalidFile {
             return problem.fmt(f);
         }
         write!(f, "{} problems", self.problems.len())?;
+        if self.problems.len() >= super::limits::PROBLEMS {
+            f.write_str(", and the rest was not read")?;
+        }
         let mut given = BTreeSet::new();
-        for problem in self.problems.iter().take(MAX_SHOWN) {
+        for problem in &self.problems {
             let text = problem.to_string();
             match text.rsplit_once("; ") {
                 Some((what, advice)) if !given.insert(advice.to_owned()) => {
@@ -140,17 +171,11 @@ impl fmt::Display for InvalidFile {
                 _ => write!(f, "\n  {text}")?,
             }
         }
-        match self.problems.len().saturating_sub(MAX_SHOWN) {
-            0 => Ok(()),
-            more => write!(f, "\n  and {more} more"),
-        }
+        Ok(())
     }
 }
 
 impl std::error::Error for InvalidFile {}
-
-/// Enough to correct a file in a few rounds.
-const MAX_SHOWN: usize = 50;
 
 /// Why a file was not written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -174,8 +199,16 @@ pub enum RenderError {
         /// The format.
         format: FileFormat,
     },
-    /// Files of this format are only read.
-    #[error("{0} files are only read; choose json, yaml, toml, env, properties, ini or reg")]
+    /// The program for which the file is written could not read this key.
+    #[error("{key}: {why}")]
+    Unreadable {
+        /// The key.
+        key: String,
+        /// The reason, and what to do.
+        why: String,
+    },
+    /// Not returned: every format is written.
+    #[error("{0} files are only read; choose another format")]
     ReadOnly(FileFormat),
     /// Secrets are never written to files.
     #[error("{key} is a secret, which cannot be written to a file; leave it out")]
@@ -212,6 +245,13 @@ impl RenderError {
             key: key.to_owned(),
             format,
             what: what.into(),
+        }
+    }
+
+    pub(super) fn unreadable(key: &str, why: impl Into<String>) -> Self {
+        Self::Unreadable {
+            key: key.to_owned(),
+            why: why.into(),
         }
     }
 }

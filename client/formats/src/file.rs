@@ -1,29 +1,51 @@
 //! Files of every kind that can be imported, with everything worth telling about them.
 
-use std::{borrow::Cow, fmt, path::Path, str::FromStr};
+mod write;
+
+use std::{borrow::Cow, path::PathBuf};
 
 use holdfast_proto::Value;
 
+pub use self::write::WrittenFile;
 use super::{
-    Document, Format, FormatError, InvalidFile, Problem, RenderError, TextEncoding, UnknownFormat,
-    encoding, env, findings::Findings, ini, json, pairs, properties, reg, toml, within_limits,
-    yaml,
+    Dialect, Document, FileFormat, FileWarning, Format, FormatError, InvalidFile, Problem,
+    RenderError, TextEncoding, dotnet, encoding, env, findings::Findings, ini, json, limits, pairs,
+    properties, reg, toml, yaml,
 };
 
-/// A file format: one that keeps the types of all parameters, or one of another program.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A file of another program: its format, and what else decides how it is read and written.
+///
+/// ```
+/// use holdfast_formats::{Dialect, FileFormat, SettingsFile};
+///
+/// let mut file = SettingsFile::new(FileFormat::Ini);
+/// file.dialect = Some(Dialect::Php);
+/// let content = file.read(b"[PHP]\nexpose_php = off ; hide the version\n")?;
+/// let entries = content.document.entries.into_iter();
+/// let entries: Vec<_> = entries.map(|entry| (entry.key, entry.value)).collect();
+/// assert_eq!(file.write(&entries)?.bytes, b"[PHP]\nexpose_php = Off\n");
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
+#[derive(Clone, Debug)]
 #[non_exhaustive]
-pub enum FileFormat {
-    /// A format of [`super::read`] and [`super::write()`].
-    Typed(Format),
-    /// Java properties; `.` separates the parts of a key.
-    Properties,
-    /// `NAME=value` lines in `[sections]`.
-    Ini,
-    /// The output of `consul kv export`.
-    Consul,
-    /// The output of `etcdctl get --prefix -w json`.
-    Etcd,
+pub struct SettingsFile {
+    /// The format.
+    pub format: FileFormat,
+    /// The program that reads it. `None`: recognised by [`Self::path`] and the content, with warnings if that fails.
+    pub dialect: Option<Dialect>,
+    /// For writing INI of an unknown dialect: those that need no consideration, from [`FileContent::ruled_out`].
+    pub ruled_out: Vec<Dialect>,
+    /// Its name, which may tell the dialect. It is not opened.
+    pub path: PathBuf,
+    /// The prefix of its keys. For .NET, one that ends with `appSettings/` or `connectionStrings/` stands for that
+    /// section alone, as in a file for `configSource`.
+    pub prefix: String,
+    /// For reading: see [`ReadOptions::encoding`].
+    pub encoding: Option<TextEncoding>,
+    /// See [`ReadOptions::registry_root`]. The default for writing is `HKEY_LOCAL_MACHINE\SOFTWARE\Holdfast`.
+    pub registry_root: Option<String>,
+    /// For writing: use no markers, although an import then gives some values another type.
+    pub plain: bool,
 }
 
 /// How to read a file.
@@ -50,204 +72,106 @@ pub struct FileContent {
     pub comments: Vec<String>,
     /// For `.reg`: the key to which the others are relative.
     pub registry_root: Option<String>,
+    /// For INI: the dialect that was named or recognised.
+    pub dialect: Option<Dialect>,
+    /// For INI of an unknown dialect: those that cannot read the file.
+    pub ruled_out: Vec<Dialect>,
+    /// What was left out, or may be read differently after an export.
+    pub warnings: Vec<FileWarning>,
 }
 
-/// Reads a file. If it is invalid, the error lists all problems.
+/// Reads a file. If it is invalid, the error lists the problems.
 pub fn read_file(
     bytes: &[u8],
     format: FileFormat,
     options: &ReadOptions,
 ) -> Result<FileContent, InvalidFile> {
-    let text = encoding::decode(bytes, options.encoding);
-    let text = text.map_err(|problem| InvalidFile::new(vec![problem]))?;
-    let text = with_line_feeds(text);
-    let mut found = Findings::default();
-    let (document, registry_root) = parse(&text, format, options, &mut found);
-    if !found.problems.is_empty() {
-        let problems = found.problems.into_iter();
-        let problems = problems.map(|problem| explain(problem, &text));
-        return Err(InvalidFile::new(problems.collect()));
-    }
-    Ok(FileContent {
-        document,
-        nulls: found.nulls,
-        variables: found.variables,
-        comments: found.comments,
-        registry_root,
-    })
+    let mut file = SettingsFile::new(format);
+    file.encoding = options.encoding;
+    file.registry_root.clone_from(&options.registry_root);
+    file.read(bytes)
 }
 
-/// Parses the text of a file. The document is incomplete if `found` has problems.
-pub(super) fn parse(
-    text: &str,
-    format: FileFormat,
-    options: &ReadOptions,
-    found: &mut Findings,
-) -> (Document, Option<String>) {
-    let mut registry_root = None;
-    let document = match format {
-        FileFormat::Typed(Format::Reg) => {
-            let root = options.registry_root.as_deref();
-            let (document, root) = reg::read(text, root, options.encoding, found);
-            registry_root = Some(root);
-            document
-        }
-        FileFormat::Typed(Format::Json) => json::read(text, found),
-        FileFormat::Typed(Format::Yaml) => yaml::read(text, found),
-        FileFormat::Typed(Format::Toml) => toml::read(text, found),
-        FileFormat::Typed(Format::Env) => env::read(text, found),
-        FileFormat::Properties => properties::read(text, found),
-        FileFormat::Ini => ini::read(text, found),
-        FileFormat::Consul => pairs::read_consul(text, found),
-        FileFormat::Etcd => pairs::read_etcd(text, found),
-    };
-    for parameter in &document.entries {
-        found.check(within_limits(parameter));
-    }
-    (document, registry_root)
-}
-
-/// Writes parameters to a file, like [`super::write()`].
+/// Writes parameters to a file, like [`SettingsFile::write`] without the warnings.
 pub fn write_file(entries: &[(String, Value)], format: FileFormat) -> Result<Vec<u8>, RenderError> {
-    if let FileFormat::Typed(format) = format {
-        return super::write(entries, format);
-    }
-    super::refuse_secrets(entries)?;
-    let write = |entries: &[(String, Value)]| {
-        let text = match format {
-            FileFormat::Typed(_) | FileFormat::Consul | FileFormat::Etcd => {
-                return Err(RenderError::ReadOnly(format));
-            }
-            FileFormat::Properties => properties::write(entries)?,
-            FileFormat::Ini => ini::write(entries)?,
-        };
-        Ok(text.into_bytes())
-    };
-    let written = write(entries)?;
-    match super::first_difference(entries, &written, format, write)? {
-        Some(key) => Err(RenderError::Inexpressible {
-            key: key.to_owned(),
-            format,
-        }),
-        None => Ok(written),
-    }
+    Ok(SettingsFile::new(format).write(entries)?.bytes)
 }
 
-impl FileFormat {
-    /// All formats.
-    pub const ALL: [Self; 9] = [
-        Self::Typed(Format::Json),
-        Self::Typed(Format::Yaml),
-        Self::Typed(Format::Toml),
-        Self::Typed(Format::Env),
-        Self::Properties,
-        Self::Ini,
-        Self::Typed(Format::Reg),
-        Self::Consul,
-        Self::Etcd,
-    ];
-
-    /// The name on the command line.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Typed(format) => format.as_str(),
-            Self::Properties => "properties",
-            Self::Ini => "ini",
-            Self::Consul => "consul",
-            Self::Etcd => "etcd",
+impl SettingsFile {
+    /// A file of which only the format is known.
+    pub fn new(format: FileFormat) -> Self {
+        Self {
+            format,
+            dialect: None,
+            ruled_out: Vec::new(),
+            path: PathBuf::new(),
+            prefix: String::new(),
+            encoding: None,
+            registry_root: None,
+            plain: false,
         }
     }
 
-    /// Determines the format from a file's name and, for the exports of consul and etcd, from how it begins.
-    pub fn detect(path: &Path, bytes: &[u8]) -> Option<Self> {
-        let format = Format::of_path(path).map(Self::Typed).or_else(|| {
-            let extension = path.extension()?.to_str()?.to_ascii_lowercase();
-            match extension.as_str() {
-                "properties" => Some(Self::Properties),
-                "ini" => Some(Self::Ini),
-                _ => None,
+    /// Reads the file. If it is invalid, the error lists the problems.
+    pub fn read(&self, bytes: &[u8]) -> Result<FileContent, InvalidFile> {
+        self.read_with(bytes, Findings::default())
+    }
+
+    pub(super) fn read_with(
+        &self,
+        bytes: &[u8],
+        mut found: Findings,
+    ) -> Result<FileContent, InvalidFile> {
+        let text = self.decode(bytes);
+        let text = text.map_err(|problem| InvalidFile::new(vec![problem]))?;
+        self.parse(&text, &mut found);
+        found.finish().map_err(|invalid| invalid.explain(&text))
+    }
+
+    fn decode<'a>(&self, bytes: &'a [u8]) -> Result<Cow<'a, str>, FormatError> {
+        let exceeded = |limit, what| FormatError::maybe_at(None, Problem::Limit { limit, what });
+        if bytes.len() > limits::FILE_BYTES {
+            return Err(exceeded(limits::FILE_BYTES >> 20, "MiB"));
+        }
+        let declared = match self.format {
+            FileFormat::Dotnet => dotnet::declared_encoding(bytes),
+            _ => None,
+        };
+        let text = encoding::decode(bytes, self.encoding.or(declared))?;
+        let count = |end| text.bytes().filter(|byte| *byte == end).count();
+        match (count(b'\n'), count(b'\r')) {
+            (feeds, returns) if feeds.max(returns) > limits::LINES => {
+                Err(exceeded(limits::LINES, "lines"))
             }
-        })?;
-        let begin: Vec<u8> = bytes
-            .iter()
-            .filter(|byte| !byte.is_ascii_whitespace())
-            .take(ETCD_BEGIN.len())
-            .copied()
-            .collect();
-        Some(match format {
-            Self::Typed(Format::Json) if begin == ETCD_BEGIN => Self::Etcd,
-            Self::Typed(Format::Json) if begin.starts_with(b"[{\"key\":") => Self::Consul,
-            format => format,
-        })
+            // Old Macs, and some programs that convert files, end lines with a carriage return alone.
+            (0, 1..) => Ok(Cow::Owned(text.replace('\r', "\n"))),
+            _ => Ok(text),
+        }
+    }
+
+    fn parse(&self, text: &str, found: &mut Findings) {
+        if text.trim_ascii().is_empty() {
+            return;
+        }
+        match self.format {
+            FileFormat::Typed(Format::Reg) => {
+                reg::read(text, self.registry_root.as_deref(), self.encoding, found);
+            }
+            FileFormat::Typed(Format::Json) => json::read(text, found),
+            FileFormat::Typed(Format::Yaml) => yaml::read(text, self.own_dialect(), found),
+            FileFormat::Typed(Format::Toml) => toml::read(text, found),
+            FileFormat::Typed(Format::Env) => env::read(text, found),
+            FileFormat::Properties => properties::read(text, found),
+            FileFormat::Ini => ini::read(text, self.own_dialect(), &self.path, found),
+            FileFormat::Dotnet => dotnet::read(text, &self.prefix, found),
+            FileFormat::Consul => pairs::read_consul(text, found),
+            FileFormat::Etcd => pairs::read_etcd(text, found),
+        }
+    }
+
+    /// Dialects of other formats have no effect.
+    fn own_dialect(&self) -> Option<Dialect> {
+        self.dialect
+            .filter(|dialect| dialect.format() == self.format)
     }
 }
-
-impl From<Format> for FileFormat {
-    fn from(format: Format) -> Self {
-        Self::Typed(format)
-    }
-}
-
-impl fmt::Display for FileFormat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
-}
-
-impl FromStr for FileFormat {
-    type Err = UnknownFormat;
-
-    fn from_str(name: &str) -> Result<Self, UnknownFormat> {
-        Self::ALL
-            .into_iter()
-            .find(|format| format.as_str() == name)
-            .ok_or_else(|| UnknownFormat {
-                name: name.to_owned(),
-                known: "json, yaml, toml, env, properties, ini, reg, consul or etcd",
-            })
-    }
-}
-
-/// Old Macs, and some programs that convert files, end lines with a carriage return alone.
-fn with_line_feeds(text: Cow<'_, str>) -> Cow<'_, str> {
-    match text.contains('\r') && !text.contains('\n') {
-        true => Cow::Owned(text.replace('\r', "\n")),
-        false => text,
-    }
-}
-
-/// Adds the cause of common mistakes, which parsers do not know: what looks like a blank or a quote is none, and other
-/// languages write values differently.
-fn explain(mut problem: FormatError, text: &str) -> FormatError {
-    let line = problem.line.and_then(|line| text.lines().nth(line - 1));
-    let (Problem::Syntax { detail, .. } | Problem::Line { detail, .. }) = &mut problem.problem
-    else {
-        return problem;
-    };
-    let line = line.unwrap_or_default();
-    if line.contains(['\u{a0}', '\u{2007}', '\u{202f}', '\u{feff}']) {
-        detail.push_str("; this line contains a no-break space, replace it by an ordinary one");
-    } else if line.contains(['“', '”', '„', '‘', '’']) {
-        detail.push_str("; this line contains typographic quotes, replace them by \" or '");
-    } else if line.starts_with("```") {
-        detail.push_str("; remove the lines with ```");
-    } else if let Some((_, instead)) = FOREIGN_WORDS.iter().find(|(word, _)| {
-        let mut words = line.split(|character: char| !character.is_alphanumeric());
-        words.any(|other| other == *word)
-    }) {
-        detail.push_str(instead);
-    }
-    problem
-}
-
-/// Words of other languages that are no values here.
-const FOREIGN_WORDS: [(&str, &str); 6] = [
-    ("True", "; write true in lower case"),
-    ("False", "; write false in lower case"),
-    ("None", "; write null instead of None"),
-    ("undefined", "; write null instead of undefined"),
-    ("NaN", "; NaN is no value, use a number or null"),
-    ("Infinity", "; Infinity is no value, use a number or null"),
-];
-/// How `etcdctl -w json` begins.
-const ETCD_BEGIN: &[u8] = b"{\"header\":{\"cluster_id\"";

@@ -1,28 +1,72 @@
-//! What a parser finds besides parameters, so that one reading names everything.
+//! What a parser finds, so that one reading names everything, and how much more it may read.
 
-use std::{cell::Cell, fmt};
+use std::collections::HashSet;
 
-use serde::de::Error;
+use holdfast_proto::{Key, Value};
 
-use super::FormatError;
+use super::{
+    FileContent, FileWarning, FormatError, InvalidFile, Parameter, Problem, WarningReason, limits,
+};
 
-/// Collected while a file is read. With problems, its parameters are not used.
+/// Collected while a file is read. With problems, its content is not used.
 #[derive(Default)]
 pub(super) struct Findings {
-    pub(super) problems: Vec<FormatError>,
+    pub(super) content: FileContent,
     /// Whether null is a problem.
     pub(super) refuses_nulls: bool,
-    /// Keys whose value is null, which no parameter can be.
-    pub(super) nulls: Vec<String>,
-    /// Keys whose text contains `$NAME`, which some readers replace.
-    pub(super) variables: Vec<String>,
-    /// Keys whose text contains what some readers take for a comment.
-    pub(super) comments: Vec<String>,
+    problems: Vec<FormatError>,
+    keys: HashSet<String>,
+    pub(super) budget: Budget,
+}
+
+/// What is left of the limits.
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    values: usize,
+    bytes: usize,
+    is_exceeded: bool,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self {
+            values: limits::VALUES,
+            bytes: limits::FILE_BYTES,
+            is_exceeded: false,
+        }
+    }
 }
 
 impl Findings {
+    /// For text that was just written.
+    pub(super) fn unlimited() -> Self {
+        let mut found = Self::default();
+        (found.budget.values, found.budget.bytes) = (usize::MAX, usize::MAX);
+        found
+    }
+
+    /// For a first pass over a file, whose results are counted again as parameters.
+    pub(super) fn first_pass(&self) -> Self {
+        Self {
+            budget: self.budget,
+            ..Self::default()
+        }
+    }
+
+    /// Takes over what a first pass has found. Returns whether reading can continue.
+    pub(super) fn extend(&mut self, first: Self) -> bool {
+        self.budget.is_exceeded |= first.budget.is_exceeded;
+        self.problems.extend(first.problems);
+        self.content.warnings.extend(first.content.warnings);
+        self.content.variables.extend(first.content.variables);
+        self.content.comments.extend(first.content.comments);
+        !self.is_full()
+    }
+
     pub(super) fn add(&mut self, problem: FormatError) {
-        self.problems.push(problem);
+        if !self.is_full() {
+            self.problems.push(problem);
+        }
     }
 
     /// Returns the result, or notes why there is none.
@@ -30,47 +74,80 @@ impl Findings {
         result.map_err(|problem| self.add(problem)).ok()
     }
 
-    /// Repeats a parser that ends at its first problem, each time with one more problem ignored: only errors tell their
-    /// lines. `None` if there were problems.
-    pub(super) fn repeat<T>(
-        &mut self,
-        parse: impl Fn(&Tolerance) -> Result<T, FormatError>,
-    ) -> Option<T> {
-        for ignored in 0..MAX_REPETITIONS {
-            let tolerance = Tolerance {
-                refuses_nulls: self.refuses_nulls,
-                left: Cell::new(ignored),
-            };
-            match parse(&tolerance) {
-                Ok(parsed) if ignored == 0 => return Some(parsed),
-                Ok(_) => break,
-                // This one cannot be ignored.
-                Err(problem) if self.problems.last() == Some(&problem) => break,
-                Err(problem) => self.add(problem),
-            }
+    pub(super) fn warn(&mut self, key: &str, line: Option<usize>, reason: WarningReason) {
+        let key = key.to_owned();
+        let warnings = &mut self.content.warnings;
+        warnings.push(FileWarning { key, line, reason });
+    }
+
+    pub(super) fn has_problems(&self) -> bool {
+        !self.problems.is_empty()
+    }
+
+    /// Whether reading must stop.
+    pub(super) fn is_full(&self) -> bool {
+        self.budget.is_exceeded || self.problems.len() >= limits::PROBLEMS
+    }
+
+    /// Counts values and bytes against the limits. Returns whether reading can continue.
+    pub(super) fn spend(&mut self, values: usize, bytes: usize, line: Option<usize>) -> bool {
+        let left = &mut self.budget;
+        let (limit, what) = if values > left.values {
+            (limits::VALUES, "values")
+        } else if bytes > left.bytes {
+            (limits::FILE_BYTES >> 20, "MiB of keys and values")
+        } else {
+            left.values -= values;
+            left.bytes -= bytes;
+            return !self.is_full();
+        };
+        self.add(FormatError::maybe_at(line, Problem::Limit { limit, what }));
+        self.budget.is_exceeded = true;
+        false
+    }
+
+    /// Whether a key is valid.
+    pub(super) fn check_key(&mut self, key: &str, line: Option<usize>) -> bool {
+        let checked = Key::try_from(key).map_err(|source| {
+            let name = key.to_owned();
+            FormatError::maybe_at(line, Problem::Key { name, source })
+        });
+        self.check(checked).is_some()
+    }
+
+    /// Adds a parameter, or notes why it is invalid.
+    pub(super) fn parameter(&mut self, key: String, value: Value, line: Option<usize>) {
+        if !self.check_key(&key, line) {
+            return;
         }
-        None
+        let bytes = value.size();
+        if bytes > holdfast_proto::limits::VALUE_BYTES {
+            let problem = Problem::TooLarge { name: key, bytes };
+            return self.add(FormatError::maybe_at(line, problem));
+        }
+        if !self.keys.insert(key.clone()) {
+            let problem = Problem::Duplicate { name: key };
+            return self.add(FormatError::maybe_at(line, problem));
+        }
+        if self.spend(values_in(&value), key.len() + bytes, line) {
+            let entries = &mut self.content.document.entries;
+            entries.push(Parameter { key, value, line });
+        }
+    }
+
+    pub(super) fn finish(self) -> Result<FileContent, InvalidFile> {
+        match self.problems.is_empty() {
+            true => Ok(self.content),
+            false => Err(InvalidFile::new(self.problems)),
+        }
     }
 }
 
-/// How many problems a parser ignores before it ends.
-pub(super) struct Tolerance {
-    pub(super) refuses_nulls: bool,
-    left: Cell<usize>,
-}
-
-impl Tolerance {
-    /// Ignores a problem, or returns it as an error.
-    pub(super) fn ignore<E: Error>(&self, problem: impl fmt::Display) -> Result<(), E> {
-        match self.left.get().checked_sub(1) {
-            Some(left) => {
-                self.left.set(left);
-                Ok(())
-            }
-            None => Err(E::custom(problem)),
-        }
+/// The number of values that a parameter counts as. For a JSON document, it is an estimate.
+pub(super) fn values_in(value: &Value) -> usize {
+    1 + match value {
+        Value::List(items) => items.len(),
+        Value::Json(text) => text.bytes().filter(|byte| b",[".contains(byte)).count(),
+        _ => 0,
     }
 }
-
-/// Limits the time that a large file with many problems takes.
-const MAX_REPETITIONS: usize = 10;

@@ -3,181 +3,143 @@
 
 mod comments;
 
-use std::{collections::BTreeMap, collections::BTreeSet, fmt};
-
 use holdfast_proto::Value;
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
-use serde_json::value::RawValue;
+use serde::Deserialize;
+use serde_json::{Value as Json, value::RawValue};
 
 use super::{
-    Document, Format, FormatError, Problem, RenderError,
-    findings::Findings,
-    tree::{self, Content, Node, Tree, Written},
+    Format, FormatError, Problem, document,
+    findings::{Findings, values_in},
+    limits,
+    lines::Lines,
+    marker,
+    node::{self, Content, Node},
+    plain_text,
+    tree::{Form, Table, Tree},
 };
 
-/// More levels than any key can have. Limits the recursion.
-const MAX_DEPTH: usize = 256;
-
-pub(super) fn read(text: &str, found: &mut Findings) -> Document {
+pub(super) fn read(text: &str, found: &mut Findings) {
     let text = &*comments::blank(text);
-    let line_ends = text.match_indices('\n').map(|(at, _)| at).collect();
-    let reader = Reader { text, line_ends };
-    let Some(top) = found.check(reader.parse::<&RawValue>(text)) else {
-        return Document::default();
+    let mut reader = Reader {
+        text,
+        position: 0,
+        lines: Lines::of(text),
+        found: found.first_pass(),
     };
-    let top = reader.node(top, "the file", MAX_DEPTH, found);
-    tree::flatten(top, Format::Json, found)
+    if reader.peek().is_none() {
+        return;
+    }
+    let checked = serde_json::from_str::<&RawValue>(text).map_err(|error| refused(1, &error));
+    let top = checked.and_then(|_| reader.node(limits::JSON_DEPTH));
+    let top = reader.found.check(top);
+    if let (true, Some(top)) = (found.extend(reader.found), top) {
+        node::flatten(&top, Format::Json, found);
+    }
 }
 
+/// Walks through the tables of valid JSON in one pass. The parser reads everything else.
 struct Reader<'a> {
     text: &'a str,
-    /// Positions of the line breaks. Counting them for each value would take quadratic time.
-    line_ends: Vec<usize>,
+    position: usize,
+    lines: Lines,
+    found: Findings,
 }
 
 impl<'a> Reader<'a> {
-    fn node(&self, raw: &'a RawValue, name: &str, depth: usize, found: &mut Findings) -> Node {
-        let content = self.content(raw.get(), name, depth, found);
-        Node {
-            line: Some(self.line(raw.get(), 1)),
-            content: found.check(content).unwrap_or(Content::Refused),
-        }
-    }
-
-    fn content(
-        &self,
-        text: &'a str,
-        name: &str,
-        depth: usize,
-        found: &mut Findings,
-    ) -> Result<Content, FormatError> {
-        Ok(match text.as_bytes().first() {
-            Some(b'{') => Content::Table(self.table(text, depth, found)?),
-            Some(b'[') => self.array(text)?,
-            Some(b'"') => Content::Scalar(Value::Text(self.parse(text)?)),
-            Some(b't') => Content::Scalar(Value::Boolean(true)),
-            Some(b'f') => Content::Scalar(Value::Boolean(false)),
-            Some(b'n') => Content::Null,
-            _ => Content::Scalar(number(text).ok_or_else(|| {
-                let problem = Problem::NoType {
-                    name: name.to_owned(),
-                    found: "a number beyond 64 bits".to_owned(),
-                    advice: "put it in quotes to keep it as text",
-                };
-                FormatError::at(self.line(text, 1), problem)
-            })?),
-        })
-    }
-
-    fn table(
-        &self,
-        text: &'a str,
-        depth: usize,
-        found: &mut Findings,
-    ) -> Result<Vec<(String, Node)>, FormatError> {
-        let Some(depth) = depth.checked_sub(1) else {
-            let line = self.line(text, 1);
-            let detail = format!("more than {MAX_DEPTH} nested tables");
-            return Err(FormatError::syntax(Some(line), Format::Json, detail));
+    fn node(&mut self, depth: usize) -> Result<Node, FormatError> {
+        let first = self.peek();
+        let line = self.lines.at(self.position);
+        let content = match first {
+            Some(b'{') => self.table(depth, line)?,
+            Some(b'[') => list(self.next::<&RawValue>()?.get(), line)?,
+            Some(b'"') => Content::Scalar(Value::Text(self.next()?)),
+            Some(b't' | b'f') => Content::Scalar(Value::Boolean(self.next()?)),
+            Some(b'n') => self.next().map(|()| Content::Null)?,
+            _ => number(self.next::<&RawValue>()?.get()),
         };
-        let names: Names<'a> = self.parse(text)?;
-        let duplicates = names.duplicates();
-        let mut table = Vec::with_capacity(names.0.len());
-        for (index, (name, raw)) in names.0.into_iter().enumerate() {
-            if duplicates.contains(&index) {
-                let line = self.line(raw.get(), 1);
-                found.add(FormatError::at(line, Problem::Duplicate { name }));
-                continue;
-            }
-            let node = self.node(raw, &name, depth, found);
-            table.push((name, node));
+        let values = match &content {
+            Content::Scalar(value) => values_in(value),
+            _ => 1,
+        };
+        self.found.spend(values, 0, Some(line));
+        Ok(Node::new(line, content))
+    }
+
+    fn table(&mut self, depth: usize, line: usize) -> Result<Content, FormatError> {
+        let depth = depth.checked_sub(1).ok_or_else(|| {
+            let (limit, what) = (limits::JSON_DEPTH, "nested tables");
+            FormatError::at(line, Problem::Limit { limit, what })
+        })?;
+        let mut names = Vec::new();
+        self.position += 1;
+        while !self.found.is_full() && self.peek() != Some(b'}') {
+            names.push((self.next()?, self.node(depth)?));
         }
-        Ok(table)
+        self.position += 1;
+        Ok(Content::Table(names.into()))
     }
 
-    fn array(&self, text: &'a str) -> Result<Content, FormatError> {
-        let items: Vec<serde_json::Value> = self.parse(text)?;
-        let texts = items.iter().map(|item| item.as_str().map(str::to_owned));
-        Ok(match texts.collect::<Option<Vec<_>>>() {
-            Some(texts) => Content::Texts(texts),
-            None => Content::Json(text.to_owned()),
-        })
+    /// Skips blanks and separators.
+    fn peek(&mut self) -> Option<u8> {
+        let rest = &self.text.as_bytes()[self.position..];
+        let is_start = self.position == 0;
+        let is_skipped =
+            |byte: &&u8| byte.is_ascii_whitespace() || (!is_start && b",:".contains(byte));
+        self.position += rest.iter().take_while(is_skipped).count();
+        self.text.as_bytes().get(self.position).copied()
     }
 
-    /// Parses a part of the file. Errors have the line number in the whole file.
-    fn parse<T: Deserialize<'a>>(&self, piece: &'a str) -> Result<T, FormatError> {
-        serde_json::from_str(piece).map_err(|error| {
-            let line = self.line(piece, error.line().max(1));
-            let detail = error.to_string();
-            let detail = detail.split(" at line ").next().unwrap_or_default();
-            FormatError::syntax(Some(line), Format::Json, detail)
-        })
-    }
-
-    /// Converts a line number within a part of the file.
-    fn line(&self, piece: &str, line: usize) -> usize {
-        let before = piece.as_ptr() as usize - self.text.as_ptr() as usize;
-        line + self.line_ends.partition_point(|end| *end < before)
+    fn next<T: Deserialize<'a>>(&mut self) -> Result<T, FormatError> {
+        let line = self.lines.at(self.position);
+        let mut values =
+            serde_json::Deserializer::from_str(&self.text[self.position..]).into_iter();
+        let value = values.next().expect("valid JSON has a value here");
+        self.position += values.byte_offset();
+        value.map_err(|error| refused(line, &error))
     }
 }
 
-/// Parses a number; `None`: it is out of range.
-fn number(text: &str) -> Option<Value> {
-    if text.contains(['.', 'e', 'E']) {
-        let number: f64 = text.parse().ok()?;
-        number.is_finite().then_some(Value::Float(number))
-    } else {
-        text.parse().ok().map(Value::Integer)
+fn list(text: &str, line: usize) -> Result<Content, FormatError> {
+    if text.len() > MAX_LIST_TEXT_BYTES {
+        return Ok(Content::Unsupported(node::LONG_LIST));
     }
+    if let Ok(texts) = serde_json::from_str(text) {
+        return Ok(Content::Scalar(Value::List(texts)));
+    }
+    // A longer one is refused later, with its key.
+    if text.len() <= holdfast_proto::limits::VALUE_BYTES {
+        serde_json::from_str::<Json>(text).map_err(|error| refused(line, &error))?;
+    }
+    Ok(Content::Scalar(Value::Json(text.to_owned())))
 }
 
-/// The members of an object in their original order, including duplicates.
-struct Names<'a>(Vec<(String, &'a RawValue)>);
-
-impl Names<'_> {
-    /// The positions of names that occur earlier, too.
-    fn duplicates(&self) -> BTreeSet<usize> {
-        let mut seen = BTreeSet::new();
-        let names = self.0.iter().enumerate();
-        names
-            .filter(|(_, (name, _))| !seen.insert(name.as_str()))
-            .map(|(index, _)| index)
-            .collect()
-    }
+fn number(text: &str) -> Content {
+    let number = match text.contains(['.', 'e', 'E']) {
+        true => text
+            .parse()
+            .ok()
+            .filter(|number: &f64| number.is_finite())
+            .map(Value::Float),
+        false => text.parse().ok().map(Value::Integer),
+    };
+    number.map_or(Content::LARGE_NUMBER, Content::Scalar)
 }
 
-impl<'de: 'a, 'a> Deserialize<'de> for Names<'a> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct NamesVisitor;
-
-        impl<'de> Visitor<'de> for NamesVisitor {
-            type Value = Names<'de>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an object")
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Names<'de>, A::Error> {
-                let mut names = Vec::new();
-                while let Some(entry) = map.next_entry()? {
-                    names.push(entry);
-                }
-                Ok(Names(names))
-            }
-        }
-
-        deserializer.deserialize_map(NamesVisitor)
-    }
+/// `line` is where the parser began.
+fn refused(line: usize, error: &serde_json::Error) -> FormatError {
+    let detail = error.to_string();
+    let detail = detail.split(" at line ").next().unwrap_or_default();
+    FormatError::syntax(Some(line + error.line().max(1) - 1), Format::Json, detail)
 }
 
-pub(super) fn write(entries: &[(String, Value)]) -> Result<String, RenderError> {
+pub(super) fn write(top: &Table<'_>) -> String {
     let mut out = String::new();
-    write_table(&tree::nest(entries, Format::Json)?, 1, &mut out);
+    write_table(top, 1, &mut out);
     out.push('\n');
-    Ok(out)
+    out
 }
 
-fn write_table(table: &BTreeMap<String, Tree<'_>>, depth: usize, out: &mut String) {
+fn write_table(table: &Table<'_>, depth: usize, out: &mut String) {
     out.push('{');
     for (index, (name, tree)) in table.iter().enumerate() {
         out.push_str(if index == 0 { "\n" } else { ",\n" });
@@ -185,7 +147,7 @@ fn write_table(table: &BTreeMap<String, Tree<'_>>, depth: usize, out: &mut Strin
         out.push_str(&quoted(name));
         out.push_str(": ");
         match tree {
-            Tree::Leaf(_, value) => out.push_str(&written(value)),
+            Tree::Leaf { form, .. } => out.push_str(&written(form)),
             Tree::Table(below) => write_table(below, depth + 1, out),
         }
     }
@@ -196,24 +158,31 @@ fn write_table(table: &BTreeMap<String, Tree<'_>>, depth: usize, out: &mut Strin
     out.push('}');
 }
 
-fn written(value: &Value) -> String {
-    match tree::written(value, |_, text| text.trim() == text) {
-        Written::Text(text) => quoted(text),
-        Written::Integer(number) => number.to_string(),
-        Written::Float(number) if number.is_infinite() => {
-            format!("{{\"$float\": \"{number}\"}}")
-        }
-        Written::Float(number) => serde_json::Value::from(number).to_string(),
-        Written::Boolean(flag) => flag.to_string(),
-        Written::Texts(items) => {
+fn written(form: &Form<'_>) -> String {
+    match form {
+        Form::Simple(Value::Text(text)) | Form::Text(text) => quoted(text),
+        Form::Simple(Value::Float(number)) => Json::from(*number).to_string(),
+        Form::Simple(Value::List(items)) => {
             let items: Vec<_> = items.iter().map(|item| quoted(item)).collect();
             format!("[{}]", items.join(", "))
         }
-        Written::Native(_, text) => text.to_owned(),
-        Written::Tagged(tag, text) => format!("{{\"{tag}\": {}}}", quoted(&text)),
+        Form::Simple(value) => plain_text(value),
+        Form::Document(json, _) if document::has_nested_date(json) => {
+            let mut json = json.clone();
+            document::dates_to_text(&mut json);
+            json.to_string()
+        }
+        Form::Document(_, text) => text.trim().to_owned(),
+        Form::Marker(value) => {
+            let (name, text) = marker::write(value);
+            format!("{{\"{name}\": {}}}", quoted(&text))
+        }
     }
 }
 
 fn quoted(text: &str) -> String {
-    serde_json::Value::from(text).to_string()
+    Json::from(text).to_string()
 }
+
+/// Blanks and escapes make the text of a list longer than its value.
+const MAX_LIST_TEXT_BYTES: usize = 8 * holdfast_proto::limits::VALUE_BYTES;

@@ -1,43 +1,61 @@
-//! Settings files as typed parameters, and back: `.reg`, `.json`, `.yaml`, `.toml`, `.env`, `.properties`, `.ini`, and
-//! the exports of Consul and etcd.
+//! Settings files as typed parameters, and back: `.reg`, `.json`, `.yaml`, `.toml`, `.env`, `.properties`, INI in four
+//! dialects, the `.config` of .NET, and the exports of Consul and etcd.
 //!
 //! Programs use this crate as `holdfast_client::formats`, whose documentation describes the names and types of each
-//! format. Each format has a module with its parser and its writer.
+//! format. Each format has a module with its parser and its writer; [`SettingsFile`] selects them.
 //!
 //! Invariants:
 //!
-//! * What [`write()`] returns reads back as exactly the same parameters. Otherwise it fails and names the key.
-//! * An error names its line and never contains a value, which may be a secret.
+//! * The program that owns a file reads the same values after an import and an export, or a [`FileWarning`] names the key.
+//! * What [`write()`] returns reads back as the same parameters. Otherwise it fails and names the key.
+//! * An error or a warning names its line and never contains a value, which may be a secret.
+//! * Time and memory are bounded by the [`limits`], whatever a file contains.
 //!
 //! Not here: the file system, a client, and the plan of an import.
 
+pub mod limits;
+
+mod dialect;
+mod document;
+mod dotnet;
 mod encoding;
 mod env;
 mod error;
 mod file;
+mod file_format;
 mod findings;
+mod hint;
 mod ini;
 mod json;
+mod lines;
+mod marker;
 mod name;
 mod node;
 mod pairs;
+mod plain;
 mod properties;
 mod reg;
 mod toml;
 mod tree;
+mod warning;
 mod yaml;
 
-use std::{collections::BTreeMap, fmt, path::Path, str::FromStr};
+use std::{fmt, path::Path, str::FromStr};
 
-use holdfast_proto::{Key, Value, limits};
+use holdfast_proto::Value;
 
 use findings::Findings;
 
+pub use dialect::{Dialect, InvalidDialect};
+pub use document::{is_empty_table, is_same_value};
 pub use encoding::{TextEncoding, UnknownEncoding};
 pub use env::{EnvDialect, UnknownDialect};
 pub use error::{FormatError, InvalidFile, PlanError, Problem, RenderError};
-pub use file::{FileContent, FileFormat, ReadOptions, read_file, write_file};
+pub use file::{FileContent, ReadOptions, SettingsFile, WrittenFile, read_file, write_file};
+pub use file_format::FileFormat;
 pub use pairs::from_files;
+pub use plain::plain_text;
+pub use warning::{FileWarning, WarningReason};
 
 /// A file format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -85,17 +103,12 @@ pub enum Deletion {
 
 /// Parses a file. The error names the first problem; [`read_file`] returns all of them.
 pub fn read(bytes: &[u8], format: Format) -> Result<Document, FormatError> {
-    let text = encoding::decode(bytes, None)?;
-    let mut found = Findings {
-        refuses_nulls: true,
-        ..Findings::default()
-    };
-    let (document, _) = file::parse(&text, format.into(), &ReadOptions::default(), &mut found);
-    let first = found
-        .problems
-        .into_iter()
-        .min_by_key(|problem| problem.line);
-    first.map_or(Ok(document), Err)
+    let mut found = Findings::default();
+    found.refuses_nulls = true;
+    let content = SettingsFile::new(format.into()).read_with(bytes, found);
+    content
+        .map(|content| content.document)
+        .map_err(|invalid| invalid.problems()[0].clone())
 }
 
 /// Converts a value to YAML that readers of version 1.1 and 1.2 understand in the same way. `None`: YAML cannot represent
@@ -104,30 +117,16 @@ pub fn to_yaml(value: &(impl serde::Serialize + ?Sized)) -> Option<String> {
     yaml::to_text(value)
 }
 
-/// Writes parameters to a file. Keys are relative to its top. The output reads back as exactly the
-/// same parameters; if the format cannot represent one, nothing is written and the error names the
+/// Writes parameters to a file. Keys are relative to its top. The output reads back as the
+/// same parameters, in which only the blanks of JSON documents may differ; if the format cannot represent one, nothing is written and the error names the
 /// key. Secrets are never written.
 pub fn write(entries: &[(String, Value)], format: Format) -> Result<Vec<u8>, RenderError> {
-    refuse_secrets(entries)?;
-    let write = |entries: &[(String, Value)]| {
-        Ok(match format {
-            Format::Reg => reg::write(entries)?,
-            Format::Json => json::write(entries)?.into_bytes(),
-            Format::Yaml => yaml::write(entries)?.into_bytes(),
-            Format::Toml => toml::write(entries)?.into_bytes(),
-            Format::Env => env::write(entries)?.into_bytes(),
-        })
-    };
-    let written = write(entries)?;
-    match first_difference(entries, &written, format.into(), write)? {
-        Some(key) => Err(RenderError::unsayable(key, format, "this value")),
-        None => Ok(written),
-    }
+    write_file(entries, format.into())
 }
 
 /// Splits a key, relative to the top of a file, into the names that [`read`] would create it from.
 pub fn names(key: &str) -> Result<Vec<String>, RenderError> {
-    tree::names(key)
+    name::split(key)
 }
 
 impl Format {
@@ -184,69 +183,6 @@ impl FromStr for Format {
             })
     }
 }
-
-fn within_limits(parameter: &Parameter) -> Result<(), FormatError> {
-    let refused = |problem| Err(FormatError::maybe_at(parameter.line, problem));
-    if let Err(source) = Key::try_from(parameter.key.as_str()) {
-        let name = parameter.key.clone();
-        return refused(Problem::Key { name, source });
-    }
-    match parameter.value.size() {
-        bytes if bytes > limits::VALUE_BYTES => refused(Problem::TooLarge {
-            name: parameter.key.clone(),
-            bytes,
-        }),
-        _ => Ok(()),
-    }
-}
-
-fn refuse_secrets(entries: &[(String, Value)]) -> Result<(), RenderError> {
-    let is_secret = |(_, value): &&(String, Value)| matches!(value, Value::Sealed(_));
-    match entries.iter().find(is_secret) {
-        Some((key, _)) => Err(RenderError::Secret { key: key.clone() }),
-        None => Ok(()),
-    }
-}
-
-/// The first key that does not read back unchanged from a written file. Large files are verified in parts, which need less
-/// memory.
-fn first_difference<'a>(
-    entries: &'a [(String, Value)],
-    written: &[u8],
-    format: FileFormat,
-    write: impl Fn(&[(String, Value)]) -> Result<Vec<u8>, RenderError>,
-) -> Result<Option<&'a str>, RenderError> {
-    if entries.len() <= VERIFIED_TOGETHER {
-        return Ok(first_difference_in(entries, written, format));
-    }
-    for part in entries.chunks(VERIFIED_TOGETHER) {
-        let differs = first_difference_in(part, &write(part)?, format);
-        if differs.is_some() {
-            return Ok(differs);
-        }
-    }
-    Ok(None)
-}
-
-fn first_difference_in<'a>(
-    entries: &'a [(String, Value)],
-    written: &[u8],
-    format: FileFormat,
-) -> Option<&'a str> {
-    let text = encoding::decode(written, None).unwrap_or_default();
-    let mut found = Findings::default();
-    let (document, _) = file::parse(&text, format, &ReadOptions::default(), &mut found);
-    let mut read: BTreeMap<_, _> = document
-        .entries
-        .into_iter()
-        .map(|parameter| (parameter.key, parameter.value))
-        .collect();
-    let mut keys = entries.iter();
-    let differs = keys.find(|(key, value)| read.remove(key).as_ref() != Some(value));
-    differs.map(|(key, _)| key.as_str())
-}
-
-const VERIFIED_TOGETHER: usize = 10_000;
 
 #[cfg(test)]
 mod tests;

@@ -1,13 +1,15 @@
 //! Conversion between names in a file and parts of a key.
 
+use super::RenderError;
+
 /// Encodes the characters with a special meaning in keys: `/`, `@`, `%` and control characters. An
 /// empty name is a single `%`.
 pub(super) fn encode(name: &str) -> String {
     if name.is_empty() {
         return "%".to_owned();
     }
-    let mut part = String::with_capacity(name.len());
-    for character in name.chars() {
+    let mut part = String::with_capacity(name.len().min(MAX_LENGTH));
+    for character in name.chars().take(MAX_LENGTH) {
         if matches!(character, '/' | '@' | '%') || character.is_control() {
             escape(character, &mut part);
         } else {
@@ -15,6 +17,20 @@ pub(super) fn encode(name: &str) -> String {
         }
     }
     part
+}
+
+/// The key that consists of these names.
+pub(super) fn join(names: impl Iterator<Item = impl AsRef<str>>) -> String {
+    let parts = names.take(MAX_LENGTH).map(|name| encode(name.as_ref()));
+    parts.collect::<Vec<_>>().join("/")
+}
+
+/// Reverses [`join`].
+pub(super) fn split(key: &str) -> Result<Vec<String>, RenderError> {
+    let names: Option<_> = key.split('/').map(decode).collect();
+    names.ok_or_else(|| RenderError::ForeignKey {
+        key: key.to_owned(),
+    })
 }
 
 /// Reverses [`encode`]; `None`: `part` is not its output.
@@ -56,6 +72,9 @@ fn hex_byte(digits: &[u8]) -> Option<u8> {
     let plain = digits.bytes().all(|digit| digit.is_ascii_hexdigit());
     u8::from_str_radix(digits, 16).ok().filter(|_| plain)
 }
+
+/// Names and their number are cut here, where the key is invalid anyway.
+const MAX_LENGTH: usize = 2 * holdfast_proto::limits::KEY_BYTES;
 
 #[cfg(test)]
 mod tests {

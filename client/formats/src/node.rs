@@ -1,240 +1,233 @@
-//! Reading YAML and TOML with serde. Unsupported values are rejected during parsing, while the line
-//! number is known.
+//! The nested values of JSON, YAML and TOML, and their conversion to parameters.
 
-use std::{collections::BTreeSet, fmt};
+use std::{collections::HashSet, rc::Rc};
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
-use holdfast_proto::Value;
-use serde::de::{
-    DeserializeSeed, Deserializer, EnumAccess, Error, IgnoredAny, MapAccess, SeqAccess,
-    VariantAccess as _, Visitor,
-};
+use holdfast_proto::{Value, limits};
+use serde_json::Value as Json;
 
 use super::{
-    findings::Tolerance,
-    tree::{Content, Node},
+    Format, FormatError, Problem, WarningReason, document, findings::Findings, marker, name,
 };
 
+/// A value in a file. Aliases share its parts.
+#[derive(Clone)]
+pub(super) struct Node {
+    /// The line number, starting with 1.
+    pub(super) line: usize,
+    pub(super) content: Content,
+    pub(super) warning: Option<WarningReason>,
+}
+
+#[derive(Clone)]
+pub(super) enum Content {
+    Null,
+    Scalar(Value),
+    Date(String),
+    List(Rc<[Node]>),
+    Table(Rc<[(String, Node)]>),
+    Unsupported(Unsupported),
+}
+
+/// What no parameter can be.
 #[derive(Clone, Copy)]
-pub(super) struct NodeSeed<'a> {
-    /// In an array, which becomes a JSON document, every JSON type is allowed.
-    in_list: bool,
-    tolerance: &'a Tolerance,
+pub(super) struct Unsupported {
+    pub(super) found: &'static str,
+    pub(super) advice: &'static str,
 }
 
-impl<'a> NodeSeed<'a> {
-    /// Parses the top of a file.
-    pub(super) fn parse<'de, D: Deserializer<'de>>(
-        tolerance: &'a Tolerance,
-        file: D,
-    ) -> Result<Node, D::Error> {
-        let seed = Self {
-            in_list: false,
-            tolerance,
-        };
-        Ok(seed.deserialize(file)?.into())
-    }
-
-    fn refuse<E: Error>(self, problem: impl fmt::Display) -> Result<Content, E> {
-        self.tolerance.ignore(problem)?;
-        Ok(Content::Refused)
+impl Node {
+    pub(super) fn new(line: usize, content: Content) -> Self {
+        Self {
+            line,
+            content,
+            warning: None,
+        }
     }
 }
 
-impl<'de> DeserializeSeed<'de> for NodeSeed<'_> {
-    type Value = Content;
+impl Content {
+    pub(super) const LARGE_NUMBER: Self = Self::Unsupported(Unsupported {
+        found: "a number beyond 64 bits",
+        advice: "put it in quotes to keep it as text",
+    });
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Content, D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for NodeSeed<'_> {
-    type Value = Content;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a value")
+    pub(super) fn text(text: impl Into<String>) -> Self {
+        Self::Scalar(Value::Text(text.into()))
     }
 
-    fn visit_bool<E: Error>(self, flag: bool) -> Result<Content, E> {
-        Ok(Content::Scalar(Value::Boolean(flag)))
-    }
-
-    fn visit_i64<E: Error>(self, number: i64) -> Result<Content, E> {
-        Ok(Content::Scalar(Value::Integer(number)))
-    }
-
-    fn visit_u64<E: Error>(self, number: u64) -> Result<Content, E> {
-        match i64::try_from(number) {
-            Ok(number) => self.visit_i64(number),
-            Err(_) => self.refuse(too_large(number)),
+    pub(super) fn float(number: f64) -> Self {
+        match number.is_nan() {
+            true => Self::Unsupported(Unsupported {
+                found: "NaN",
+                advice: "use a number or remove it",
+            }),
+            false => Self::Scalar(Value::Float(number)),
         }
     }
 
-    fn visit_i128<E: Error>(self, number: i128) -> Result<Content, E> {
-        self.refuse(too_large(number))
-    }
-
-    fn visit_u128<E: Error>(self, number: u128) -> Result<Content, E> {
-        self.refuse(too_large(number))
-    }
-
-    fn visit_f64<E: Error>(self, number: f64) -> Result<Content, E> {
-        if number.is_nan() {
-            return self.refuse("NaN is not supported; use a number or remove it");
-        }
-        if self.in_list && number.is_infinite() {
-            return self.refuse("an infinite number is not supported in a list; remove it");
-        }
-        Ok(Content::Scalar(Value::Float(number)))
-    }
-
-    fn visit_str<E: Error>(self, text: &str) -> Result<Content, E> {
-        Ok(Content::Scalar(Value::Text(text.to_owned())))
-    }
-
-    fn visit_string<E: Error>(self, text: String) -> Result<Content, E> {
-        Ok(Content::Scalar(Value::Text(text)))
-    }
-
-    /// An empty YAML file.
-    fn visit_none<E: Error>(self) -> Result<Content, E> {
-        Ok(Content::Null)
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<Content, E> {
-        if self.in_list || !self.tolerance.refuses_nulls {
-            return Ok(Content::Null);
-        }
-        self.refuse("null is not supported; give it a value or remove it")
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Content, A::Error> {
-        let mut nodes = Vec::new();
-        let seed = NodeSeed {
-            in_list: true,
-            ..self
-        };
-        while let Some(content) = seq.next_element_seed(seed)? {
-            nodes.push(content);
-        }
-        let texts = nodes.iter().map(|node| match node {
-            Content::Scalar(Value::Text(text)) => Some(text.clone()),
+    fn as_text(&self) -> Option<&str> {
+        match self {
+            Self::Scalar(Value::Text(text)) => Some(text),
             _ => None,
-        });
-        if let Some(texts) = texts.collect() {
-            return Ok(Content::Texts(texts));
-        }
-        let items = nodes.into_iter().map(to_json).collect();
-        Ok(Content::Json(serde_json::Value::Array(items).to_string()))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Content, A::Error> {
-        let mut seen = BTreeSet::new();
-        let mut table = Vec::new();
-        let tolerance = self.tolerance;
-        while let Some(name) = map.next_key_seed(NameSeed {
-            seen: &mut seen,
-            tolerance,
-        })? {
-            table.push((name, map.next_value_seed(self)?.into()));
-        }
-        Ok(Content::Table(table))
-    }
-
-    fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<Content, A::Error> {
-        let (tag, value): (String, _) = tagged.variant()?;
-        if tag != BINARY {
-            value.newtype_variant::<IgnoredAny>()?;
-            return self.refuse("a tag (!name) is not supported; remove it");
-        }
-        let mut base64: String = value.newtype_variant()?;
-        base64.retain(|character| !character.is_whitespace());
-        match BASE64_STANDARD.decode(base64) {
-            _ if self.in_list => self.refuse("!!binary is not supported in a list; use text"),
-            Ok(bytes) => Ok(Content::Scalar(Value::Bytes(bytes.into()))),
-            Err(_) => self.refuse("the text after !!binary must be base64; correct it"),
         }
     }
 }
 
-fn too_large(number: impl fmt::Display) -> String {
-    format!("{number} does not fit into 64 bits; put it in quotes to keep it as text")
-}
-
-fn to_json(content: Content) -> serde_json::Value {
-    match content {
-        Content::Null => serde_json::Value::Null,
-        Content::Scalar(Value::Boolean(flag)) => flag.into(),
-        Content::Scalar(Value::Integer(number)) => number.into(),
-        Content::Scalar(Value::Float(number)) => number.into(),
-        Content::Scalar(Value::Text(text)) => text.into(),
-        Content::Texts(items) => items.into(),
-        Content::Table(names) => names
-            .into_iter()
-            .map(|(name, node)| (name, to_json(node.content)))
-            .collect::<serde_json::Map<_, _>>()
-            .into(),
-        // The text was serialized above, so it is valid. Other scalars do not occur.
-        Content::Json(text) => serde_json::from_str(&text).unwrap_or_default(),
-        Content::Scalar(_) | Content::Refused => serde_json::Value::Null,
+impl Unsupported {
+    fn at(self, key: &str, line: usize) -> FormatError {
+        let problem = Problem::NoType {
+            name: key.to_owned(),
+            found: self.found.to_owned(),
+            advice: self.advice,
+        };
+        FormatError::at(line, problem)
     }
 }
 
-/// A name: text, or a scalar that YAML parses as another type.
-struct NameSeed<'a> {
-    seen: &'a mut BTreeSet<String>,
-    tolerance: &'a Tolerance,
-}
-
-impl<'de> DeserializeSeed<'de> for NameSeed<'_> {
-    type Value = String;
-
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<String, D::Error> {
-        deserializer.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for NameSeed<'_> {
-    type Value = String;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a name")
-    }
-
-    fn visit_str<E: Error>(self, name: &str) -> Result<String, E> {
-        if name == TOML_DATE {
-            let why = "a date is not supported; put it in quotes to keep it as text";
-            self.tolerance.ignore(why)?;
-        } else if !self.seen.insert(name.to_owned()) {
-            let why = format_args!("{name:?} is given twice; remove one of them");
-            self.tolerance.ignore(why)?;
+/// Converts the top table of a file into parameters.
+pub(super) fn flatten(top: &Node, format: Format, found: &mut Findings) {
+    match &top.content {
+        Content::Table(names) => flatten_table(names, "", format, found),
+        // The content of an empty YAML file.
+        Content::Null => {}
+        _ => {
+            let detail = "the top level must be a table of names and values";
+            found.add(FormatError::syntax(Some(top.line), format, detail));
         }
-        Ok(name.to_owned())
-    }
-
-    fn visit_bool<E: Error>(self, name: bool) -> Result<String, E> {
-        self.visit_str(&name.to_string())
-    }
-
-    fn visit_i64<E: Error>(self, name: i64) -> Result<String, E> {
-        self.visit_str(&name.to_string())
-    }
-
-    fn visit_u64<E: Error>(self, name: u64) -> Result<String, E> {
-        self.visit_str(&name.to_string())
-    }
-
-    fn visit_f64<E: Error>(self, _: f64) -> Result<String, E> {
-        Err(E::custom("a name cannot be a float; put it in quotes"))
-    }
-
-    fn visit_unit<E: Error>(self) -> Result<String, E> {
-        Err(E::custom("a name cannot be null; put it in quotes"))
     }
 }
 
-/// The tag `!!binary`, as `yaml.rs` writes it for the parser, which ignores the standard one.
-pub(super) const BINARY: &str = "binary";
-/// The name under which the toml crate passes dates to serde.
-const TOML_DATE: &str = "$__toml_private_datetime";
+fn flatten_table(names: &[(String, Node)], above: &str, format: Format, found: &mut Findings) {
+    let mut seen = HashSet::new();
+    for (name, node) in names {
+        if found.is_full() {
+            return;
+        }
+        let key = format!("{above}{}", name::encode(marker::unescape(name)));
+        let line = Some(node.line);
+        if !found.check_key(&key, line) {
+            continue;
+        }
+        if !seen.insert(name) {
+            found.add(FormatError::at(node.line, Problem::Duplicate { name: key }));
+            continue;
+        }
+        if let Some(reason) = node.warning {
+            found.warn(&key, line, reason);
+        }
+        let value = match &node.content {
+            Content::Scalar(value) => Ok(value.clone()),
+            Content::Date(text) => Ok(document::date(text)),
+            Content::List(_) => list(&key, node, found),
+            Content::Table(names) => match &names[..] {
+                [] => Ok(document::empty_table()),
+                [(name, text)] if marker::is_name(name) => {
+                    let text = text.content.as_text();
+                    text.and_then(|text| marker::read(name, text))
+                        .ok_or_else(|| {
+                            let detail = format!(
+                                "{key}: the value of {name} is not valid; correct or remove it"
+                            );
+                            FormatError::syntax(line, format, detail)
+                        })
+                }
+                names => {
+                    found.spend(1, key.len(), line);
+                    flatten_table(names, &format!("{key}/"), format, found);
+                    continue;
+                }
+            },
+            Content::Null if found.refuses_nulls => Err(NULL.at(&key, node.line)),
+            Content::Null => {
+                found.spend(1, key.len(), line);
+                found.content.nulls.push(key);
+                continue;
+            }
+            Content::Unsupported(unsupported) => Err(unsupported.at(&key, node.line)),
+        };
+        if let Some(value) = found.check(value) {
+            found.parameter(key, value, line);
+        }
+    }
+}
+
+/// A list of texts, or else a JSON document.
+fn list(key: &str, node: &Node, found: &mut Findings) -> Result<Value, FormatError> {
+    let mut list = List {
+        key,
+        bytes: 0,
+        warnings: Vec::new(),
+    };
+    let json = list.convert(node)?;
+    for (reason, line) in list.warnings {
+        found.warn(key, Some(line), reason);
+    }
+    let items = json.as_array().into_iter().flatten();
+    let texts: Option<_> = items.map(|item| item.as_str().map(str::to_owned)).collect();
+    Ok(texts.map_or_else(|| Value::Json(json.to_string()), Value::List))
+}
+
+struct List<'a> {
+    key: &'a str,
+    /// At most the size of what was converted. Aliases can make a short file expand without end.
+    bytes: usize,
+    /// The first line for each reason.
+    warnings: Vec<(WarningReason, usize)>,
+}
+
+impl List<'_> {
+    fn convert(&mut self, node: &Node) -> Result<Json, FormatError> {
+        self.bytes += 1 + node.content.as_text().map_or(0, str::len);
+        if self.bytes > limits::VALUE_BYTES {
+            return Err(LONG_LIST.at(self.key, node.line));
+        }
+        Ok(match &node.content {
+            Content::Null => Json::Null,
+            Content::Scalar(Value::Boolean(flag)) => (*flag).into(),
+            Content::Scalar(Value::Integer(number)) => (*number).into(),
+            Content::Scalar(Value::Float(number)) if number.is_finite() => (*number).into(),
+            Content::Scalar(Value::Text(text)) => text.as_str().into(),
+            Content::Scalar(_) => return Err(NO_JSON.at(self.key, node.line)),
+            Content::Date(text) => document::nested_date(text),
+            Content::List(items) => {
+                let items = items.iter().map(|item| self.convert_part(item));
+                Json::Array(items.collect::<Result<_, _>>()?)
+            }
+            Content::Table(names) => {
+                let mut table = serde_json::Map::new();
+                for (name, item) in names.iter() {
+                    self.bytes += name.len();
+                    let value = self.convert_part(item)?;
+                    if table.insert(name.clone(), value).is_some() {
+                        let name = format!("{} in {}", name::encode(name), self.key);
+                        return Err(FormatError::at(item.line, Problem::Duplicate { name }));
+                    }
+                }
+                Json::Object(table)
+            }
+            Content::Unsupported(unsupported) => return Err(unsupported.at(self.key, node.line)),
+        })
+    }
+
+    fn convert_part(&mut self, node: &Node) -> Result<Json, FormatError> {
+        let is_new = |reason: &_| self.warnings.iter().all(|(other, _)| other != reason);
+        let warning = node.warning.filter(is_new);
+        self.warnings
+            .extend(warning.map(|reason| (reason, node.line)));
+        self.convert(node)
+    }
+}
+
+/// A list is one parameter.
+pub(super) const LONG_LIST: Unsupported = Unsupported {
+    found: "a list of more than 1 MiB",
+    advice: "split it, or make it a table, whose entries are separate keys",
+};
+const NULL: Unsupported = Unsupported {
+    found: "null",
+    advice: "give it a value or remove it",
+};
+const NO_JSON: Unsupported = Unsupported {
+    found: "a list with an infinite number or !!binary",
+    advice: "use text instead",
+};

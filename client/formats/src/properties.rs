@@ -4,55 +4,44 @@
 //! without a special meaning has none for Java; here it marks what is only text: a dot inside a part, and a value that
 //! looks like another type.
 
-use std::collections::BTreeSet;
+use holdfast_proto::{Value, limits};
 
-use holdfast_proto::Value;
+use super::{FileFormat, FormatError, RenderError, env, findings::Findings, name};
 
-use super::{
-    Document, FileFormat, FormatError, Parameter, Problem, RenderError, env, findings::Findings,
-    name, tree,
-};
-
-pub(super) fn read(text: &str, found: &mut Findings) -> Document {
-    let mut document = Document::default();
-    let mut seen = BTreeSet::new();
-    let mut lines = text.lines().zip(1..);
-    while let Some((line, number)) = lines.next() {
-        let mut statement = line.trim_start().to_owned();
-        if statement.is_empty() || statement.starts_with(['#', '!']) {
+pub(super) fn read(text: &str, found: &mut Findings) {
+    // A carriage return alone ends a line, too.
+    let lines = text.lines().zip(1..);
+    let mut lines = lines.flat_map(|(line, number)| {
+        line.split('\r')
+            .map(move |line| (line.trim_start_matches(BLANKS), number))
+    });
+    while let Some((mut line, number)) = lines.next().filter(|_| !found.is_full()) {
+        // A backslash alone continues nothing, so the next line may be a comment.
+        if matches!(line, "" | "\\") || line.starts_with(['#', '!']) {
             continue;
         }
-        while continues(&statement) {
-            statement.pop();
-            match lines.next() {
-                Some((line, _)) => statement.push_str(line.trim_start()),
-                None => break,
-            }
+        let mut statement = String::new();
+        while continues(line) {
+            statement.push_str(&line[..line.len() - 1]);
+            line = lines.next().unwrap_or_default().0;
         }
+        statement.push_str(line);
         let Some(characters) = found.check(unescape(&statement, number)) else {
             continue;
         };
         let (key, value) = split(&characters);
         let key = key_of(key);
-        if !seen.insert(key.clone()) {
-            found.add(FormatError::at(number, Problem::Duplicate { name: key }));
-            continue;
-        }
         let is_text = value.first().is_some_and(|first| first.is_escaped);
         let value: String = value.iter().map(|character| character.value).collect();
         if value.contains("${") {
-            found.variables.push(key.clone());
+            found.content.variables.push(key.clone());
         }
-        document.entries.push(Parameter {
-            key,
-            value: match is_text {
-                true => Value::Text(value),
-                false => env::parse_unquoted(&value),
-            },
-            line: Some(number),
-        });
+        let value = match is_text {
+            true => Value::Text(value),
+            false => env::parse_unquoted(&value),
+        };
+        found.parameter(key, value, Some(number));
     }
-    document
 }
 
 #[derive(Clone, Copy)]
@@ -64,7 +53,7 @@ struct Character {
 
 impl Character {
     fn is_blank(self) -> bool {
-        !self.is_escaped && matches!(self.value, ' ' | '\t' | '\u{c}')
+        !self.is_escaped && BLANKS.contains(&self.value)
     }
 
     fn is_separator(self) -> bool {
@@ -79,6 +68,9 @@ fn continues(line: &str) -> bool {
 }
 
 fn unescape(line: &str, number: usize) -> Result<Vec<Character>, FormatError> {
+    if line.len() > MAX_STATEMENT_BYTES {
+        return Err(refused(number, "a value has at most 1 MiB; split it"));
+    }
     let mut unescaped = Vec::with_capacity(line.len());
     let mut characters = line.chars();
     // The first half of a character that Java writes as two.
@@ -142,17 +134,17 @@ fn without_blanks(text: &[Character]) -> &[Character] {
 
 fn key_of(name: &[Character]) -> String {
     let parts = name.split(|character| character.value == '.' && !character.is_escaped);
-    let parts = parts.map(|part| {
-        let part: String = part.iter().map(|character| character.value).collect();
-        name::encode(&part)
-    });
-    parts.collect::<Vec<_>>().join("/")
+    name::join(parts.map(|part| {
+        part.iter()
+            .map(|character| character.value)
+            .collect::<String>()
+    }))
 }
 
 pub(super) fn write(entries: &[(String, Value)]) -> Result<String, RenderError> {
     let mut out = String::new();
     for (key, value) in entries {
-        for (index, part) in tree::names(key)?.iter().enumerate() {
+        for (index, part) in name::split(key)?.iter().enumerate() {
             out.push_str(if index == 0 { "" } else { "." });
             part.chars().for_each(|character| match character {
                 '.' | ' ' | '=' | ':' | '#' | '!' => out.extend(['\\', character]),
@@ -206,6 +198,10 @@ fn write_unit(unit: u16, out: &mut String) {
 }
 
 fn refused(line: usize, detail: &str) -> FormatError {
-    let (format, detail) = (FileFormat::Properties, detail.to_owned());
-    FormatError::at(line, Problem::Line { format, detail })
+    FormatError::line(Some(line), FileFormat::Properties, detail)
 }
+
+/// Java knows no other blanks.
+const BLANKS: [char; 3] = [' ', '\t', '\u{c}'];
+/// With an escape of six characters for each byte of the name and the value.
+const MAX_STATEMENT_BYTES: usize = 6 * (limits::KEY_BYTES + limits::VALUE_BYTES) + 3;

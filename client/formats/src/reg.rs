@@ -7,36 +7,41 @@
 //! without values are ignored.
 //!
 //! `REG_QWORD` is signed, as in .NET. Parameters have no types for what follows, so they are written by their content:
-//! text with `%NAME%` as `REG_EXPAND_SZ`, other text as `REG_SZ`, a small `REG_QWORD` as `REG_DWORD`.
+//! text with `%NAME%` as `REG_EXPAND_SZ`, other text as `REG_SZ`, a small `REG_QWORD` as `REG_DWORD`. Warnings name them.
 
 mod collect;
 mod data;
 mod scan;
 mod write;
 
-use super::{Document, encoding::TextEncoding, findings::Findings};
+use super::{encoding::TextEncoding, findings::Findings};
 
-pub(super) use write::write;
+pub(super) use write::{has_own_form, write};
 
+/// The top key of exports without a root.
+pub(super) const DEFAULT_ROOT: &str = "HKEY_LOCAL_MACHINE\\SOFTWARE\\Holdfast";
 /// The name of a key's default value.
 const DEFAULT: &str = "(default)";
 /// The name of a value that is actually called [`DEFAULT`].
 const NAMED_DEFAULT: &str = "%28default)";
 
-/// Reads keys relative to `root`, and also returns the key to which they are relative. `code_page` is the encoding of
-/// binary text in REGEDIT4 files.
+/// Reads keys relative to `root`. `code_page` is the encoding of binary text in REGEDIT4 files.
 pub(super) fn read(
     text: &str,
     root: Option<&str>,
     code_page: Option<TextEncoding>,
     found: &mut Findings,
-) -> (Document, String) {
-    let root: Option<Vec<String>> = root.map(|root| {
-        let parts = root.trim_matches('\\').split('\\');
-        parts.map(str::to_owned).collect()
-    });
-    let items = scan::scan(text, code_page, found);
-    let collected = collect::collect(items, root.as_deref());
-    let (document, top) = found.check(collected).unwrap_or_default();
-    (document, top.join("\\"))
+) {
+    let mut scanned = found.first_pass();
+    let items = scan::scan(text, code_page, &mut scanned);
+    if found.extend(scanned) {
+        collect::collect(items, root.map(parts).as_deref(), found);
+    }
+}
+
+/// The parts of a root key. regedit shows `Computer` above the hives.
+fn parts(root: &str) -> Vec<String> {
+    let parts = root.split('\\').filter(|part| !part.is_empty());
+    let parts = parts.skip_while(|part| part.eq_ignore_ascii_case("Computer"));
+    parts.map(str::to_owned).collect()
 }

@@ -1,92 +1,147 @@
-//! The TOML 1.0 format.
+//! The TOML format.
 
-use std::collections::BTreeMap;
-
-use ::toml::{Table, Value as Toml};
+use ::toml::{
+    Spanned, Value as Toml,
+    de::{DeTable, DeValue},
+};
 use holdfast_proto::Value;
+use serde_json::Value as Json;
+use toml_parser::lexer::TokenKind;
 
 use super::{
-    Document, Format, FormatError, RenderError,
+    Format, FormatError, RenderError, document,
     findings::Findings,
-    node::NodeSeed,
-    tree::{self, Tree, Written},
+    lines::Lines,
+    marker,
+    node::{self, Content, Node},
+    plain_text,
+    tree::{Form, Table, Tree},
 };
 
-pub(super) fn read(text: &str, found: &mut Findings) -> Document {
-    let failed = |error: ::toml::de::Error| {
-        let line = error.span().map(|span| {
-            let above = text.as_bytes().get(..span.start).unwrap_or_default();
-            1 + above.iter().filter(|&&byte| byte == b'\n').count()
-        });
+pub(super) fn read(text: &str, found: &mut Findings) {
+    if !fits(text, found) {
+        return;
+    }
+    let lines = Lines::of(text);
+    let top = DeTable::parse(text).map_err(|error| {
+        let line = error.span().map(|span| lines.at(span.start));
         FormatError::syntax(line, Format::Toml, error.message())
-    };
-    let parsed = found.repeat(|tolerance| {
-        let file = ::toml::Deserializer::parse(text).map_err(failed)?;
-        NodeSeed::parse(tolerance, file).map_err(failed)
     });
-    parsed.map_or_else(Document::default, |node| {
-        tree::flatten(node, Format::Toml, found)
-    })
+    if let Some(top) = found.check(top) {
+        let top = Node::new(1, table(top.into_inner(), &lines));
+        node::flatten(&top, Format::Toml, found);
+    }
 }
 
-pub(super) fn write(entries: &[(String, Value)]) -> Result<String, RenderError> {
-    let top = table(&tree::nest(entries, Format::Toml)?);
-    ::toml::to_string(&top).map_err(|error| {
-        let key = entries.first().map_or("", |(key, _)| key);
-        RenderError::unsayable(key, Format::Toml, error.to_string())
-    })
+/// The parser keeps all tokens and tables in memory, so they are counted before.
+fn fits(text: &str, found: &mut Findings) -> bool {
+    let mut counted = found.first_pass();
+    let mut weight = 0;
+    for token in toml_parser::Source::new(text).lex() {
+        weight += match token.kind() {
+            // Each may begin a table, which takes the most memory.
+            TokenKind::Dot | TokenKind::LeftCurlyBracket | TokenKind::LeftSquareBracket => {
+                TOKENS_PER_VALUE
+            }
+            _ => 1,
+        };
+        if !counted.spend(weight / TOKENS_PER_VALUE, 0, None) {
+            break;
+        }
+        weight %= TOKENS_PER_VALUE;
+    }
+    found.extend(counted)
 }
 
-fn table(names: &BTreeMap<String, Tree<'_>>) -> Table {
+fn table(names: DeTable<'_>, lines: &Lines) -> Content {
+    let names = names.into_iter();
+    let names = names.map(|(name, value)| (name.into_inner().into_owned(), node(value, lines)));
+    Content::Table(names.collect())
+}
+
+fn node(value: Spanned<DeValue<'_>>, lines: &Lines) -> Node {
+    let line = lines.at(value.span().start);
+    let content = match value.into_inner() {
+        DeValue::String(text) => Content::text(text),
+        DeValue::Integer(number) => i64::from_str_radix(number.as_str(), number.radix())
+            .map_or(Content::LARGE_NUMBER, |number| {
+                Content::Scalar(Value::Integer(number))
+            }),
+        DeValue::Float(number) => match number.as_str().parse::<f64>() {
+            Ok(float) if !float.is_infinite() || number.as_str().ends_with("inf") => {
+                Content::float(float)
+            }
+            _ => Content::LARGE_NUMBER,
+        },
+        DeValue::Boolean(flag) => Content::Scalar(Value::Boolean(flag)),
+        DeValue::Datetime(date) => Content::Date(date.to_string()),
+        DeValue::Array(items) => {
+            Content::List(items.into_iter().map(|item| node(item, lines)).collect())
+        }
+        DeValue::Table(names) => table(names, lines),
+    };
+    Node::new(line, content)
+}
+
+pub(super) fn write(top: &Table<'_>) -> Result<String, RenderError> {
+    ::toml::to_string(&written_table(top))
+        .map_err(|error| RenderError::unsayable("the file", Format::Toml, error.to_string()))
+}
+
+fn written_table(names: &Table<'_>) -> Toml {
     let named = names.iter().map(|(name, tree)| {
         let value = match tree {
-            Tree::Leaf(_, value) => written(value),
-            Tree::Table(below) => Toml::Table(table(below)),
+            Tree::Leaf { form, .. } => written(form),
+            Tree::Table(below) => written_table(below),
         };
         (name.clone(), value)
     });
-    named.collect()
+    Toml::Table(named.collect())
 }
 
-fn written(value: &Value) -> Toml {
-    match tree::written(value, |json, text| {
-        tree::is_compact(json, text) && has_no_null(json)
-    }) {
-        Written::Text(text) => text.into(),
-        Written::Integer(number) => number.into(),
-        Written::Float(number) => number.into(),
-        Written::Boolean(flag) => flag.into(),
-        Written::Texts(items) => items.to_vec().into(),
-        Written::Native(json, _) => from_json(json),
-        Written::Tagged(tag, text) => {
-            Toml::Table(Table::from_iter([(tag.to_owned(), Toml::String(text))]))
+fn written(form: &Form<'_>) -> Toml {
+    match form {
+        Form::Simple(Value::Integer(number)) => (*number).into(),
+        Form::Simple(Value::Float(number)) => (*number).into(),
+        Form::Simple(Value::Boolean(flag)) => (*flag).into(),
+        Form::Simple(Value::List(items)) => items.clone().into(),
+        Form::Simple(value) => plain_text(value).into(),
+        Form::Text(text) => text.as_str().into(),
+        Form::Document(json, _) => document::as_date(json).map_or_else(|| from_json(json), date),
+        Form::Marker(value) => {
+            let (name, text) = marker::write(value);
+            Toml::Table([(name.to_owned(), text.into())].into_iter().collect())
         }
     }
 }
 
-fn has_no_null(json: &serde_json::Value) -> bool {
-    match json {
-        serde_json::Value::Null => false,
-        serde_json::Value::Array(items) => items.iter().all(has_no_null),
-        serde_json::Value::Object(names) => names.values().all(has_no_null),
-        _ => true,
-    }
+fn date(text: &str) -> Toml {
+    text.parse().map_or_else(|_| text.into(), Toml::Datetime)
 }
 
-/// Null does not occur, see `has_no_null`.
-fn from_json(json: serde_json::Value) -> Toml {
+fn from_json(json: &Json) -> Toml {
+    if let Some(text) = document::as_nested_date(json) {
+        return date(text);
+    }
     match json {
-        serde_json::Value::Null => Toml::Boolean(false),
-        serde_json::Value::Bool(flag) => flag.into(),
-        serde_json::Value::Number(number) => match number.as_i64() {
+        Json::Null => unreachable!("documents with null have no form in TOML"),
+        Json::Bool(flag) => (*flag).into(),
+        Json::Number(number) => match number.as_i64() {
             Some(number) => number.into(),
             None => number.as_f64().unwrap_or_default().into(),
         },
-        serde_json::Value::String(text) => text.into(),
-        serde_json::Value::Array(items) => Toml::Array(items.into_iter().map(from_json).collect()),
-        serde_json::Value::Object(names) => {
-            let named = names.into_iter();
-            Toml::Table(named.map(|(name, item)| (name, from_json(item))).collect())
+        Json::String(text) => text.as_str().into(),
+        Json::Array(items) => Toml::Array(items.iter().map(from_json).collect()),
+        Json::Object(names) => {
+            let named = names.iter();
+            Toml::Table(
+                named
+                    .map(|(name, item)| (name.clone(), from_json(item)))
+                    .collect(),
+            )
         }
     }
 }
+
+/// As in `a = 1` with its line break.
+const TOKENS_PER_VALUE: usize = 6;

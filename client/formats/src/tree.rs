@@ -1,213 +1,109 @@
-//! The common part of JSON, YAML and TOML: nested names, and values without a native type.
+//! The common part of writing JSON, YAML and TOML: nested names.
 
 use std::collections::BTreeMap;
 
-use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_proto::Value;
+use serde_json::Value as Json;
 
-use super::{
-    Document, Format, FormatError, Parameter, Problem, RenderError, findings::Findings, name,
-};
+use super::{Format, RenderError, document, marker, name, plain_text};
 
-/// A value in a file.
-pub(super) struct Node {
-    /// The line number, starting with 1, if known.
-    pub(super) line: Option<usize>,
-    pub(super) content: Content,
-}
+/// The names to write.
+pub(super) type Table<'a> = BTreeMap<String, Tree<'a>>;
 
-pub(super) enum Content {
-    Null,
-    Scalar(Value),
-    /// An array that contains only strings.
-    Texts(Vec<String>),
-    /// Any other array, as a JSON document.
-    Json(String),
-    Table(Vec<(String, Node)>),
-    /// A value with a problem that has been noted.
-    Refused,
-}
-
-impl From<Content> for Node {
-    fn from(content: Content) -> Self {
-        Self {
-            line: None,
-            content,
-        }
-    }
-}
-
-/// The tree of names to write.
 pub(super) enum Tree<'a> {
-    Leaf(&'a str, &'a Value),
-    Table(BTreeMap<String, Tree<'a>>),
+    Leaf { key: &'a str, form: Form<'a> },
+    Table(Table<'a>),
 }
 
-/// The representation of a value in these formats.
-pub(super) enum Written<'a> {
-    Text(&'a str),
-    Integer(i64),
-    Float(f64),
-    Boolean(bool),
-    Texts(&'a [String]),
-    /// A JSON document that can be written natively.
-    Native(serde_json::Value, &'a str),
-    /// A table with a single tag.
-    Tagged(&'static str, String),
+/// How a value is written.
+pub(super) enum Form<'a> {
+    /// Text, a number, a boolean or a list of texts.
+    Simple(&'a Value),
+    /// A JSON document, and its text.
+    Document(Json, &'a str),
+    /// Binary data as text.
+    Text(String),
+    /// In a form that only an import understands.
+    Marker(&'a Value),
 }
 
-/// Tables with one of these names represent values without a native type.
-const TAGS: [&str; 3] = ["$bytes", "$json", "$float"];
-
-/// Converts the top table of a file into parameters.
-pub(super) fn flatten(top: Node, format: Format, found: &mut Findings) -> Document {
-    let mut entries = Vec::new();
-    match top.content {
-        Content::Table(names) => flatten_table(names, "", format, &mut entries, found),
-        // Null is the content of an empty YAML file.
-        Content::Refused | Content::Null => {}
-        _ => {
-            let detail = "the top level must be a table of names and values";
-            found.add(FormatError::syntax(top.line, format, detail));
-        }
-    }
-    Document {
-        entries,
-        deletions: Vec::new(),
-    }
-}
-
-fn flatten_table(
-    names: Vec<(String, Node)>,
-    above: &str,
-    format: Format,
-    entries: &mut Vec<Parameter>,
-    found: &mut Findings,
-) {
-    for (name, node) in names {
-        let key = format!("{above}{}", name::encode(unescape_tag(&name)));
-        let line = node.line;
-        let value = match node.content {
-            Content::Table(names) if names.is_empty() => Value::Json("{}".to_owned()),
-            Content::Table(names) => match tagged(&names) {
-                Some((tag, text)) => match untag(tag, text) {
-                    Some(value) => value,
-                    None => {
-                        let detail =
-                            format!("{key}: the value of {tag} is not valid; correct or remove it");
-                        found.add(FormatError::syntax(line, format, detail));
-                        continue;
-                    }
-                },
-                None => {
-                    flatten_table(names, &format!("{key}/"), format, entries, found);
-                    continue;
-                }
-            },
-            Content::Scalar(value) => value,
-            Content::Texts(items) => Value::List(items),
-            Content::Json(text) => Value::Json(text),
-            Content::Null if found.refuses_nulls => {
-                let problem = Problem::NoType {
-                    name: key,
-                    found: "null".to_owned(),
-                    advice: "give it a value or remove it",
-                };
-                found.add(FormatError::maybe_at(line, problem));
-                continue;
-            }
-            Content::Null => {
-                found.nulls.push(key);
-                continue;
-            }
-            Content::Refused => continue,
-        };
-        entries.push(Parameter { key, value, line });
-    }
-}
-
-/// The tag and text of a table that represents a value.
-fn tagged(names: &[(String, Node)]) -> Option<(&str, Option<&str>)> {
-    let [(name, node)] = names else { return None };
-    let text = match &node.content {
-        Content::Scalar(Value::Text(text)) => Some(text.as_str()),
-        _ => None,
+/// Whether an import reads the value back from a form that all readers of the format understand.
+pub(super) fn has_own_form(value: &Value, format: Format) -> bool {
+    let text = match value {
+        Value::Json(text) => text,
+        Value::Bytes(_) => return false,
+        Value::Float(number) => return number.is_finite() || format != Format::Json,
+        _ => return true,
     };
-    TAGS.contains(&name.as_str()).then_some((name, text))
-}
-
-fn untag(tag: &str, text: Option<&str>) -> Option<Value> {
-    let text = text?;
-    match (tag, text) {
-        ("$bytes", _) => Some(Value::Bytes(BASE64_STANDARD.decode(text).ok()?.into())),
-        ("$json", _) => serde_json::from_str::<serde_json::Value>(text)
-            .ok()
-            .map(|_| Value::Json(text.to_owned())),
-        ("$float", "inf") => Some(Value::Float(f64::INFINITY)),
-        ("$float", "-inf") => Some(Value::Float(f64::NEG_INFINITY)),
-        _ => None,
-    }
-}
-
-/// Names that are themselves tags are written with an additional `$`.
-fn escape_tag(name: String) -> String {
-    if is_tag_like(&name) {
-        format!("${name}")
-    } else {
-        name
-    }
-}
-
-fn unescape_tag(name: &str) -> &str {
-    match name.strip_prefix('$') {
-        Some(rest) if is_tag_like(rest) => rest,
-        _ => name,
-    }
-}
-
-fn is_tag_like(name: &str) -> bool {
-    let bare = name.trim_start_matches('$');
-    name.starts_with('$') && TAGS.iter().any(|tag| &tag[1..] == bare)
+    // JSON files contain the text itself, with all its digits.
+    let json = match format {
+        Format::Json => serde_json::from_str(text).ok(),
+        _ => document::parse(text),
+    };
+    let is_own_date = |text: &str| match format {
+        Format::Toml => text.parse::<toml::value::Datetime>().is_ok(),
+        Format::Yaml => super::yaml::is_timestamp(text),
+        _ => false,
+    };
+    let is_own = |part: &Json| match document::as_nested_date(part) {
+        Some(date) => is_own_date(date),
+        None => !part.is_null() || format != Format::Toml,
+    };
+    json.is_some_and(|json| match &json {
+        Json::Object(names) => names.is_empty(),
+        Json::Array(items) => !items.iter().all(Json::is_string) && document::all(&json, &is_own),
+        json => document::as_date(json).is_some_and(is_own_date),
+    })
 }
 
 /// Arranges parameters in a tree, by the parts of their keys.
 pub(super) fn nest(
     entries: &[(String, Value)],
     format: Format,
-) -> Result<BTreeMap<String, Tree<'_>>, RenderError> {
-    let mut top = BTreeMap::new();
+    is_plain: bool,
+) -> Result<Table<'_>, RenderError> {
+    let escape = |name: String| match !is_plain && marker::needs_escape(&name) {
+        true => format!("${name}"),
+        false => name,
+    };
+    let mut top = Table::new();
     for (key, value) in entries {
-        let mut names = names(key)?;
-        let last = names.pop().map(escape_tag).unwrap_or_default();
+        let mut names = name::split(key)?;
+        let last = names.pop().map(escape).unwrap_or_default();
         let mut table = &mut top;
         for name in names {
-            let below = table
-                .entry(escape_tag(name))
-                .or_insert_with(|| Tree::Table(BTreeMap::new()));
-            table = match below {
+            let below = table.entry(escape(name));
+            table = match below.or_insert_with(|| Tree::Table(Table::new())) {
                 Tree::Table(table) => table,
-                Tree::Leaf(above, _) => return Err(value_and_table(above, key, format)),
+                Tree::Leaf { key: above, .. } => return Err(value_and_table(above, key, format)),
             };
         }
-        if let Some(Tree::Table(below)) = table.insert(last, Tree::Leaf(key, value)) {
-            return Err(value_and_table(
-                key,
-                first_leaf(&below).unwrap_or(key),
-                format,
-            ));
+        let form = form(value, format, is_plain);
+        let form = form.map_err(|what| RenderError::unsayable(key, format, what))?;
+        if let Some(Tree::Table(below)) = table.insert(last, Tree::Leaf { key, form }) {
+            let below = first_leaf(&below).unwrap_or(key);
+            return Err(value_and_table(key, below, format));
         }
     }
     Ok(top)
 }
 
-/// Splits a key into names.
-pub(super) fn names(key: &str) -> Result<Vec<String>, RenderError> {
-    key.split('/')
-        .map(name::decode)
-        .collect::<Option<Vec<_>>>()
-        .ok_or_else(|| RenderError::ForeignKey {
-            key: key.to_owned(),
-        })
+/// The error names what the format cannot represent.
+fn form(value: &Value, format: Format, is_plain: bool) -> Result<Form<'_>, &'static str> {
+    let has_own_form = has_own_form(value, format);
+    Ok(match value {
+        _ if !has_own_form && !is_plain => Form::Marker(value),
+        Value::Json(text) => {
+            let json = serde_json::from_str(text).map_err(|_| "invalid JSON")?;
+            if format == Format::Toml && !document::all(&json, &|part| !part.is_null()) {
+                return Err("null");
+            }
+            Form::Document(json, text)
+        }
+        Value::Bytes(_) => Form::Text(plain_text(value)),
+        _ if !has_own_form => return Err("an infinite number"),
+        _ => Form::Simple(value),
+    })
 }
 
 fn value_and_table(key: &str, below: &str, format: Format) -> RenderError {
@@ -218,52 +114,9 @@ fn value_and_table(key: &str, below: &str, format: Format) -> RenderError {
     }
 }
 
-fn first_leaf<'a>(table: &BTreeMap<String, Tree<'a>>) -> Option<&'a str> {
+fn first_leaf<'a>(table: &Table<'a>) -> Option<&'a str> {
     table.values().find_map(|tree| match tree {
-        Tree::Leaf(key, _) => Some(*key),
+        Tree::Leaf { key, .. } => Some(*key),
         Tree::Table(below) => first_leaf(below),
     })
-}
-
-/// Chooses the representation of a value. `native` tells whether a JSON document can be written
-/// natively.
-pub(super) fn written(value: &Value, native: fn(&serde_json::Value, &str) -> bool) -> Written<'_> {
-    match value {
-        Value::Text(text) => Written::Text(text),
-        Value::Integer(number) => Written::Integer(*number),
-        Value::Float(number) => Written::Float(*number),
-        Value::Boolean(flag) => Written::Boolean(*flag),
-        Value::List(items) => Written::Texts(items),
-        Value::Sealed(_) => Written::Tagged("$secret", String::new()),
-        Value::Bytes(bytes) => Written::Tagged("$bytes", BASE64_STANDARD.encode(bytes)),
-        Value::Json(text) => match serde_json::from_str(text) {
-            Ok(json) if reads_as_json(&json) && native(&json, text) => Written::Native(json, text),
-            _ => Written::Tagged("$json", text.clone()),
-        },
-    }
-}
-
-/// Whether a document is read back as JSON: `{}`, or an array that is not a list of strings.
-fn reads_as_json(json: &serde_json::Value) -> bool {
-    match json {
-        serde_json::Value::Object(names) => names.is_empty(),
-        serde_json::Value::Array(items) => !items.iter().all(serde_json::Value::is_string),
-        _ => false,
-    }
-}
-
-/// Whether a format that does not keep the formatting preserves the document: its text must be
-/// compact, and the format must support its numbers.
-pub(super) fn is_compact(json: &serde_json::Value, text: &str) -> bool {
-    let compact = json.to_string();
-    compact == text && has_plain_numbers(json)
-}
-
-fn has_plain_numbers(json: &serde_json::Value) -> bool {
-    match json {
-        serde_json::Value::Number(number) => number.is_i64() || number.is_f64(),
-        serde_json::Value::Array(items) => items.iter().all(has_plain_numbers),
-        serde_json::Value::Object(names) => names.values().all(has_plain_numbers),
-        _ => true,
-    }
 }

@@ -4,9 +4,13 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_proto::Value;
 
 use super::{dialect::is_plain, strip_comment};
+use crate::document;
 
 /// Parses an unquoted value. It has a type only if writing this type yields the same text.
 pub(crate) fn parse_unquoted(text: &str) -> Value {
+    if text.len() > MAX_TYPED_BYTES {
+        return Value::Text(text.to_owned());
+    }
     if let "true" | "false" = text {
         return Value::Boolean(text == "true");
     }
@@ -36,18 +40,16 @@ fn parse_prefixed(word: &str, rest: &str) -> Option<Value> {
     let rest = quoted
         .and_then(|rest| rest.strip_suffix('\''))
         .unwrap_or(rest);
-    let document = |text: String| {
-        let valid = serde_json::from_str::<serde_json::Value>(&text).is_ok();
-        valid.then_some(Value::Json(text))
-    };
     match word {
         "bytes" => BASE64_STANDARD
             .decode(rest)
             .ok()
             .map(|bytes| Value::Bytes(bytes.into())),
         "list" => serde_json::from_str(rest).ok().map(Value::List),
-        "json" => document(rest.to_owned()),
-        "json64" => document(String::from_utf8(BASE64_STANDARD.decode(rest).ok()?).ok()?),
+        "json" => document::validated(rest),
+        "json64" => {
+            document::validated(&String::from_utf8(BASE64_STANDARD.decode(rest).ok()?).ok()?)
+        }
         "float" => rest
             .parse()
             .ok()
@@ -92,3 +94,6 @@ fn bare_form(value: &Value) -> Option<String> {
         Value::Json(text) => format!("json64:{}", BASE64_STANDARD.encode(text)),
     })
 }
+
+/// Longer text is too large whatever its type, and not worth parsing.
+const MAX_TYPED_BYTES: usize = 8 * holdfast_proto::limits::VALUE_BYTES;

@@ -6,7 +6,12 @@ use std::borrow::Cow;
 /// Replaces comments, trailing commas and no-break spaces by blanks, so that positions and line numbers stay.
 pub(super) fn blank(text: &str) -> Cow<'_, str> {
     let bytes = text.as_bytes();
-    let mut blanks = Vec::new();
+    let mut blanked: Option<Vec<u8>> = None;
+    let mut blank = |range: std::ops::Range<usize>| {
+        let copy = &mut blanked.get_or_insert_with(|| bytes.to_vec())[range];
+        let bytes = copy.iter_mut().filter(|byte| **byte != b'\n');
+        bytes.for_each(|byte| *byte = b' ');
+    };
     // The last comma, if only blanks and comments have followed it.
     let mut comma = None;
     let mut at = 0;
@@ -20,24 +25,21 @@ pub(super) fn blank(text: &str) -> Cow<'_, str> {
             _ => at + 1,
         };
         match byte {
-            b'/' | 0xc2 if end > at + 1 => blanks.push(at..end),
+            b'/' | 0xc2 if end > at + 1 => blank(at..end),
             b',' => comma = Some(at),
-            b'}' | b']' => blanks.extend(comma.take().map(|comma| comma..comma + 1)),
+            b'}' | b']' => {
+                if let Some(comma) = comma.take() {
+                    blank(comma..comma + 1);
+                }
+            }
             b' ' | b'\t' | b'\r' | b'\n' => {}
             _ => comma = None,
         }
         at = end;
     }
-    if blanks.is_empty() {
-        return Cow::Borrowed(text);
-    }
-    let mut bytes = bytes.to_vec();
-    for range in blanks {
-        let blanked = bytes[range].iter_mut().filter(|byte| **byte != b'\n');
-        blanked.for_each(|byte| *byte = b' ');
-    }
     // Whole characters were replaced, so this is still UTF-8.
-    String::from_utf8(bytes).map_or(Cow::Borrowed(text), Cow::Owned)
+    let blanked = blanked.and_then(|bytes| String::from_utf8(bytes).ok());
+    blanked.map_or(Cow::Borrowed(text), Cow::Owned)
 }
 
 fn end_of_string(bytes: &[u8], start: usize) -> usize {

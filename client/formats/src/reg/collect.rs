@@ -4,16 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    super::{Deletion, Document, Format, FormatError, Parameter, name},
+    super::{Deletion, Format, FormatError, Parameter, WarningReason, findings::Findings, name},
     DEFAULT, NAMED_DEFAULT,
     scan::{Item, Statement},
 };
 
-/// `root` is the key to which the names are relative, instead of the top key. Also returns that key.
-pub(super) fn collect(
-    items: Vec<Item>,
-    root: Option<&[String]>,
-) -> Result<(Document, Vec<String>), FormatError> {
+/// `root` is the key to which the names are relative, instead of the top key.
+pub(super) fn collect(items: Vec<Item>, root: Option<&[String]>, found: &mut Findings) {
     let top = match root {
         Some(root) => lower(root),
         None => top(&items),
@@ -25,7 +22,7 @@ pub(super) fn collect(
         };
         if !lower(path).starts_with(&top) {
             let why = "this key is not below the one that was named as the root";
-            return Err(FormatError::syntax(Some(*line), Format::Reg, why));
+            return found.add(FormatError::syntax(Some(*line), Format::Reg, why));
         }
         spelled = path[..top.len()].to_vec();
     }
@@ -41,8 +38,15 @@ pub(super) fn collect(
                 let tree = collector.relative(&path);
                 collector.delete_tree(tree);
             }
-            Statement::Value(name, value) => {
+            Statement::Value {
+                name,
+                value,
+                loses_type,
+            } => {
                 let key = collector.value_key(&key, name.as_deref());
+                if loses_type {
+                    found.warn(&key, Some(line), WarningReason::RegistryType);
+                }
                 let id = key.to_lowercase();
                 collector.deleted_keys.remove(&id);
                 let order = collector.entries.len();
@@ -59,7 +63,8 @@ pub(super) fn collect(
             }
         }
     }
-    Ok((collector.finish(), spelled))
+    collector.finish(found);
+    found.content.registry_root = Some(spelled.join("\\"));
 }
 
 fn lower(path: &[String]) -> Vec<String> {
@@ -109,23 +114,32 @@ impl Collector {
 
     fn delete_tree(&mut self, tree: String) {
         let id = tree.to_lowercase();
-        self.entries.retain(|key, _| !key.starts_with(&id));
-        self.deleted_keys.retain(|key, _| !key.starts_with(&id));
+        remove_below(&mut self.entries, &id);
+        remove_below(&mut self.deleted_keys, &id);
         self.deleted_trees.insert(tree);
     }
 
-    fn finish(self) -> Document {
+    fn finish(self, found: &mut Findings) {
+        drop(self.spellings);
         let mut entries: Vec<_> = self.entries.into_values().collect();
         entries.sort_by_key(|(order, parameter)| (parameter.line, *order));
+        for (_, Parameter { key, value, line }) in entries {
+            found.parameter(key, value, line);
+        }
         let trees = self.deleted_trees.into_iter().map(Deletion::Tree);
         let keys = self.deleted_keys.into_values().map(Deletion::Key);
-        Document {
-            entries: entries
-                .into_iter()
-                .map(|(_, parameter)| parameter)
-                .collect(),
-            deletions: trees.chain(keys).collect(),
-        }
+        found.content.document.deletions = trees.chain(keys).collect();
+    }
+}
+
+fn remove_below<T>(map: &mut BTreeMap<String, T>, prefix: &str) {
+    let from = map.range(prefix.to_owned()..).map(|(key, _)| key);
+    let below: Vec<_> = from
+        .take_while(|key| key.starts_with(prefix))
+        .cloned()
+        .collect();
+    for key in below {
+        map.remove(&key);
     }
 }
 

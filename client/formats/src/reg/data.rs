@@ -36,9 +36,8 @@ pub(super) fn kind(name: &str) -> Result<Kind, String> {
             return Err("hardware resource lists are not supported; remove the line".into());
         }
         _ => {
-            return Err(format!(
-                "{name:?} is not a valid type; use dword, hex or hex(0) to hex(b)"
-            ));
+            // The text may be a value that lacks its quotes.
+            return Err("this is not a valid type; use dword, hex or hex(0) to hex(b)".into());
         }
     })
 }

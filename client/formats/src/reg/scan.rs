@@ -3,7 +3,11 @@
 use holdfast_proto::Value;
 
 use super::{
-    super::{Format, FormatError, encoding::TextEncoding, findings::Findings},
+    super::{
+        Format, FormatError,
+        encoding::TextEncoding,
+        findings::{Findings, values_in},
+    },
     data,
 };
 
@@ -18,8 +22,13 @@ pub(super) enum Statement {
     Key(Vec<String>),
     /// `[-key]`
     DeleteKey(Vec<String>),
-    /// `"name"=data`; `None` for `@`.
-    Value(Option<String>, Value),
+    /// `"name"=data`; no name for `@`.
+    Value {
+        name: Option<String>,
+        value: Value,
+        /// Whether an export writes it with another type.
+        loses_type: bool,
+    },
     /// `"name"=-`
     DeleteValue(Option<String>),
 }
@@ -35,7 +44,8 @@ pub(super) fn scan(text: &str, code_page: Option<TextEncoding>, found: &mut Find
         return items;
     }
     let mut in_key = false;
-    loop {
+    let mut key_bytes = 0;
+    while !found.is_full() {
         scanner.skip_blank();
         let line = scanner.line;
         let statement = match scanner.rest.chars().next() {
@@ -56,8 +66,22 @@ pub(super) fn scan(text: &str, code_page: Option<TextEncoding>, found: &mut Find
         };
         in_key = !matches!(statement, Statement::DeleteKey(_))
             && (in_key || matches!(statement, Statement::Key(_)));
+        let (values, bytes) = match &statement {
+            Statement::Key(path) | Statement::DeleteKey(path) => {
+                key_bytes = path.iter().map(|part| part.len() + 1).sum();
+                // The spelling of each key above it is kept, too.
+                (1 + path.len() / PARTS_PER_VALUE, key_bytes * path.len() / 2)
+            }
+            Statement::Value { name, value, .. } => {
+                let name = name.as_ref().map_or(0, String::len);
+                (values_in(value), key_bytes + name + value.size())
+            }
+            Statement::DeleteValue(name) => (1, key_bytes + name.as_ref().map_or(0, String::len)),
+        };
+        found.spend(values, bytes, Some(line));
         items.push(Item { line, statement });
     }
+    items
 }
 
 struct Scanner<'a> {
@@ -147,6 +171,9 @@ impl<'a> Scanner<'a> {
             Some(path) => (path, true),
             None => (path, false),
         };
+        if path.len() > MAX_PATH_BYTES {
+            return Err(syntax(line_number, "this key is too long; shorten it"));
+        }
         let parts: Vec<String> = path.split('\\').map(str::to_owned).collect();
         if parts.iter().any(String::is_empty) || !path.to_ascii_uppercase().starts_with("HKEY_") {
             return Err(syntax(
@@ -179,7 +206,11 @@ impl<'a> Scanner<'a> {
         if self.rest.starts_with('"') {
             let text = self.quoted()?;
             self.end_of_line()?;
-            return Ok(Statement::Value(name, Value::Text(text)));
+            return Ok(Statement::Value {
+                name,
+                value: Value::Text(text),
+                loses_type: false,
+            });
         }
         if let Some(rest) = self.rest.strip_prefix('-') {
             self.rest = rest;
@@ -194,7 +225,8 @@ impl<'a> Scanner<'a> {
             )
         })?;
         self.rest = &self.rest[self.peek_line().len() - behind.len()..];
-        let value = match kind.trim().to_ascii_lowercase().as_str() {
+        let kind = kind.trim().to_ascii_lowercase();
+        let value = match kind.as_str() {
             "dword" => data::dword(without_comment(self.take_line()))
                 .map_err(|detail| syntax(line_number, detail))?,
             kind => {
@@ -204,7 +236,16 @@ impl<'a> Scanner<'a> {
                     .map_err(|detail| syntax(line_number, detail))?
             }
         };
-        Ok(Statement::Value(name, value))
+        let is_small = value
+            .as_i64()
+            .is_some_and(|number| u32::try_from(number).is_ok());
+        let loses_type =
+            matches!(kind.as_str(), "hex(0)" | "hex(5)") || (kind == "hex(b)" && is_small);
+        Ok(Statement::Value {
+            name,
+            value,
+            loses_type,
+        })
     }
 
     /// Reads quoted text. It may contain line breaks and the escapes `\\` and `\"`.
@@ -255,6 +296,9 @@ impl<'a> Scanner<'a> {
                 .map(str::trim)
                 .filter(|pair| !pair.is_empty())
             {
+                if bytes.len() > MAX_DATA_BYTES {
+                    return Err(syntax(line_number, "a value has at most 1 MiB; split it"));
+                }
                 let fits = pair.len() <= 2 && pair.bytes().all(|digit| digit.is_ascii_hexdigit());
                 let byte = u8::from_str_radix(pair, 16).ok().filter(|_| fits);
                 bytes.push(byte.ok_or_else(|| {
@@ -293,3 +337,10 @@ fn without_comment(line: &str) -> &str {
 fn syntax(line: usize, detail: impl Into<String>) -> FormatError {
     FormatError::syntax(Some(line), Format::Reg, detail)
 }
+
+/// Longer paths make no valid key, whatever their root.
+const MAX_PATH_BYTES: usize = 4 * holdfast_proto::limits::KEY_BYTES;
+/// Text in UTF-16 has twice the size of its value.
+const MAX_DATA_BYTES: usize = 2 * holdfast_proto::limits::VALUE_BYTES + 4;
+/// So many parts of a path take the memory of a value.
+const PARTS_PER_VALUE: usize = 4;

@@ -5,16 +5,30 @@ use std::collections::BTreeMap;
 use holdfast_proto::Value;
 
 use super::{
-    super::{Format, RenderError, name},
+    super::{FileWarning, Format, RenderError, WarningReason, name},
     DEFAULT, NAMED_DEFAULT,
 };
 
-/// The top key of exports. Any key works, since keys are read relative to it.
-const TOP: &str = "HKEY_LOCAL_MACHINE\\SOFTWARE\\Holdfast";
 /// The number of bytes per line of hexadecimal data.
 const BYTES_PER_LINE: usize = 25;
 
-pub(crate) fn write(entries: &[(String, Value)]) -> Result<Vec<u8>, RenderError> {
+pub(crate) fn has_own_form(value: &Value) -> bool {
+    !matches!(value, Value::Float(_) | Value::Boolean(_) | Value::Json(_))
+}
+
+/// An empty root is the one above the hives.
+pub(crate) fn write(
+    entries: &[(String, Value)],
+    root: &str,
+    warnings: &mut Vec<FileWarning>,
+) -> Result<Vec<u8>, RenderError> {
+    let root = super::parts(root);
+    let has_hive = |hive: &String| hive.to_ascii_uppercase().starts_with("HKEY_");
+    if !root.first().is_none_or(has_hive) || root.iter().any(|part| part.contains(char::is_control))
+    {
+        let why = "a root starts with its hive, as in HKEY_LOCAL_MACHINE\\SOFTWARE\\Name";
+        return Err(RenderError::unreadable(&root.join("\\"), why));
+    }
     let mut keys: BTreeMap<Vec<String>, Vec<String>> = BTreeMap::from([(Vec::new(), Vec::new())]);
     let mut spellings = BTreeMap::new();
     for (key, data_of) in entries {
@@ -30,13 +44,18 @@ pub(crate) fn write(entries: &[(String, Value)]) -> Result<Vec<u8>, RenderError>
                 return Err(RenderError::unsayable(key, Format::Reg, what));
             }
         }
+        if matches!(data_of, Value::Text(text) if has_variable(text)) {
+            warnings.push(FileWarning::new(key, WarningReason::Expanded));
+        }
         let line = format!("{name}={}", data(key, data_of)?);
         keys.entry(path).or_default().push(line);
     }
     let mut text = String::from("Windows Registry Editor Version 5.00\r\n");
     for (path, lines) in keys {
-        let path: String = path.iter().flat_map(|part| ["\\", part]).collect();
-        text.push_str(&format!("\r\n[{TOP}{path}]\r\n"));
+        let path = [&root[..], &path].concat().join("\\");
+        if !path.is_empty() {
+            text.push_str(&format!("\r\n[{path}]\r\n"));
+        }
         for line in lines {
             text.push_str(&line);
             text.push_str("\r\n");

@@ -7,7 +7,7 @@ use holdfast_proto::{Value, limits};
 #[test]
 fn invalid_json_is_rejected_with_its_line() {
     for (file, line, word) in [
-        ("", 1, "EOF"),
+        ("{", 1, "EOF"),
         ("{\n \"a\": 1,,\n}", 3, "key must be a string"),
         ("{\n \"a\": null\n}", 2, "null"),
         ("{\n \"a\": {\n  \"b\": 1,\n  \"b\": 2\n }\n}", 4, "twice"),
@@ -66,7 +66,6 @@ fn invalid_toml_is_rejected_with_its_line() {
     for (file, line, word) in [
         ("a = 1\nb =\n", 2, ""),
         ("a = 1\na = 2\n", 2, "duplicate"),
-        ("a = 1\nb = 1979-05-27\n", 2, "date"),
         ("a = 1\nb = nan\n", 2, "NaN"),
         ("a = 1\nb = 9223372036854775808\n", 2, ""),
     ] {

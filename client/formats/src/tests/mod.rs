@@ -1,7 +1,12 @@
 //! Tests of all formats with real files, invalid files and generated parameters.
 
+mod dialects;
+mod dotnet;
 mod errors;
+mod export;
+mod limits;
 mod other_programs;
+mod owners;
 mod people;
 mod registry;
 mod round_trip;
@@ -13,7 +18,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use holdfast_proto::Value;
 
-use super::{Document, Format, read};
+use super::{Document, FileWarning, Format, WarningReason, read};
 
 const ACCESS_MANAGER: &[u8] = include_bytes!("../../tests/data/AccessManager.reg");
 const EXPECTED: &str = include_str!("../../tests/data/AccessManager.parameters.json");
@@ -25,6 +30,12 @@ fn parameters(document: Document) -> BTreeMap<String, Value> {
     entries
         .map(|parameter| (parameter.key, parameter.value))
         .collect()
+}
+
+/// The keys with a warning for this reason.
+fn warned(warnings: &[FileWarning], reason: WarningReason) -> Vec<&str> {
+    let warnings = warnings.iter().filter(|warning| warning.reason == reason);
+    warnings.map(|warning| warning.key.as_str()).collect()
 }
 
 /// Parses valid text.

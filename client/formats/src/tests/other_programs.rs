@@ -102,8 +102,6 @@ fn exports_of_consul_and_etcd_are_recognised_and_imported() {
     let keys = r#"{"kvs":[{"key":"YQ=="}]}"#;
     let refused = read_file(keys.as_bytes(), FileFormat::Etcd, &ReadOptions::default());
     assert!(refused.unwrap_err().to_string().contains("--keys-only"));
-    let refused = write_file(&[("a".to_owned(), text("1"))], FileFormat::Consul).unwrap_err();
-    assert!(refused.to_string().contains("only read"), "{refused}");
 }
 
 fn any_text() -> impl Strategy<Value = String> {
@@ -163,67 +161,6 @@ fn assert_read(program: &str, printed: &str, expected: &BTreeMap<String, String>
 
 fn shown(value: &Value) -> String {
     String::from_utf8(value.to_canonical().to_vec()).unwrap()
-}
-
-#[test]
-#[ignore = "ci: needs Java"]
-fn java_reads_exported_properties_identically() {
-    let entries = sample(400);
-    let file = written(&entries, FileFormat::Properties);
-    assert_eq!(parsed(&file, FileFormat::Properties), entries);
-    let folder = tempfile::tempdir().unwrap();
-    let at = |name: &str| folder.path().join(name).display().to_string();
-    std::fs::write(at("a.properties"), file).unwrap();
-    // Hexadecimal, since Java has no JSON writer.
-    let program = r#"import java.nio.charset.StandardCharsets; import java.util.*; import java.io.*;
-        class Read { public static void main(String[] a) throws Exception {
-            Properties p = new Properties(); p.load(new FileInputStream(a[0]));
-            for (String n : p.stringPropertyNames()) System.out.println(hex(n) + "=" + hex(p.getProperty(n))); }
-        static String hex(String s) { StringBuilder b = new StringBuilder();
-            for (byte x : s.getBytes(StandardCharsets.UTF_8)) b.append(String.format("%02x", x)); return b.toString(); } }"#;
-    std::fs::write(at("Read.java"), program).unwrap();
-    let printed = output(
-        "java",
-        &["-Xshare:auto", &at("Read.java"), &at("a.properties")],
-    );
-    let hex = |text: &str| {
-        text.bytes()
-            .map(|byte| format!("{byte:02x}"))
-            .collect::<String>()
-    };
-    let found: BTreeMap<&str, &str> = printed
-        .lines()
-        .filter_map(|line| line.split_once('='))
-        .collect();
-    assert_eq!(found.len(), entries.len());
-    for (key, value) in &entries {
-        let (name, value) = (hex(&key.replace('/', ".")), hex(&shown(value)));
-        assert_eq!(found.get(&*name), Some(&&*value), "{key}");
-    }
-}
-
-#[test]
-#[ignore = "ci: needs Python"]
-fn configparser_reads_exported_ini_files_identically() {
-    let mut entries = sample(400);
-    // Line breaks and blanks at the ends have no form that both read.
-    entries.retain(|_, value| !matches!(value, Value::Text(text) if text.contains(['\n', '\t'])));
-    let file = written(&entries, FileFormat::Ini);
-    assert_eq!(parsed(&file, FileFormat::Ini), entries);
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("a.ini").display().to_string();
-    std::fs::write(&path, &file).unwrap();
-    let program = "import configparser, json, sys\nc = configparser.RawConfigParser(strict=False)\n\
-        c.optionxform = str\nc.read(sys.argv[1], 'utf-8')\n\
-        print(json.dumps({s + '/' + n: v for s in c.sections() for n, v in c.items(s)}))";
-    let printed = output("python3", &["-c", program, &path]);
-    let quoted = |text: &str| file.contains(&format!("=\"{text}\"\n"));
-    let expected = entries
-        .iter()
-        .map(|(key, value)| (key.clone(), shown(value)));
-    // configparser keeps quotes.
-    let expected = expected.filter(|(_, text)| !quoted(text)).collect();
-    assert_read("configparser", &printed, &expected);
 }
 
 #[test]

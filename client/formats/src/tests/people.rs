@@ -107,21 +107,20 @@ fn all_problems_of_a_file_are_listed_at_once() {
             "{\n\"a\": 1e999,\n\"b\": {\n\"c\": 9223372036854775808,\n\"c\": 1}}",
             Format::Json.into(),
             "3 problems\n  line 2: a is a number beyond 64 bits, which is not supported; put it in quotes to keep it \
-             as text\n  line 4: c is a number beyond 64 bits, which is not supported\n  line 5: c is given twice; \
+             as text\n  line 4: b/c is a number beyond 64 bits, which is not supported\n  line 5: b/c is given twice; \
              remove one of them",
         ),
         (
             "a: .nan\nb: !x 1\nc:\n  d: 1\n  d: 2\n",
             Format::Yaml.into(),
-            "3 problems\n  line 1: cannot be read as yaml: a: NaN is not supported; use a number or remove it\n  \
-             line 2: cannot be read as yaml: b: a tag (!name) is not supported; remove it\n  line 5: cannot be read \
-             as yaml: c: \"d\" is given twice; remove one of them",
+            "3 problems\n  line 1: a is NaN, which is not supported; use a number or remove it\n  line 2: b is a value \
+             with a tag (!name), which is not supported; remove the tag\n  line 5: c/d is given twice; remove one of them",
         ),
         (
-            "a = nan\nb = 1979-05-27\n",
+            "a = nan\nb = [-inf]\n",
             Format::Toml.into(),
-            "2 problems\n  line 1: cannot be read as toml: NaN is not supported; use a number or remove it\n  line 2: \
-             cannot be read as toml: a date is not supported; put it in quotes to keep it as text",
+            "2 problems\n  line 1: a is NaN, which is not supported; use a number or remove it\n  line 2: b is a list \
+             with an infinite number or !!binary, which is not supported; use text instead",
         ),
         (
             "A B=1\nC=1\nC=2\nnonsense\nD",
@@ -137,10 +136,10 @@ fn all_problems_of_a_file_are_listed_at_once() {
              between\n  line 5: cannot be read as reg: dword: takes one to eight hexadecimal digits",
         ),
         (
-            "[a\nb\n[c]\nd=1\nd=2\n",
+            "[a\nb c\n",
             FileFormat::Ini,
-            "3 problems\n  line 1: cannot be read as ini: a [section] line ends with ']'\n  line 2: cannot be read as \
-             ini: a line needs NAME=value\n  line 5: c/d is given twice; remove one of them",
+            "2 problems\n  line 1: cannot be read as ini: a [section] line ends with ']'\n  line 2: cannot be read as \
+             ini: a line needs NAME=value; name its dialect, or another format",
         ),
         (
             "a=\\u12\na=1\na:2\n",

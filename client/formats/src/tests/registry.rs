@@ -236,7 +236,7 @@ fn invalid_exports_are_rejected_with_their_line() {
         assert!(error.contains(word), "{error}\n{body}");
     }
     assert!(error_of("hello", Format::Reg).starts_with("line 1: "));
-    assert!(error_of("", Format::Reg).contains("first line"));
+    assert!(error_of("x", Format::Reg).contains("first line"));
 }
 
 #[test]

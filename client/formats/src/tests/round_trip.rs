@@ -122,7 +122,20 @@ fn nested() -> impl Strategy<Value = Entries> {
 fn round_trip(entries: &Entries, format: Format) -> Result<Entries, RenderError> {
     let pairs: Vec<_> = entries.clone().into_iter().collect();
     let written = write(&pairs, format)?;
-    Ok(parameters(read(&written, format).unwrap()))
+    let mut found = parameters(read(&written, format).unwrap());
+    // Only JSON and env files keep the blanks of a document, and TOML writes its tables last.
+    let parsed = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
+    for (key, value) in entries
+        .iter()
+        .filter(|_| matches!(format, Format::Yaml | Format::Toml))
+    {
+        if let (Value::Json(text), Some(Value::Json(read))) = (value, found.get(key))
+            && parsed(text) == parsed(read)
+        {
+            found.insert(key.clone(), value.clone());
+        }
+    }
+    Ok(found)
 }
 
 proptest! {
@@ -133,10 +146,7 @@ proptest! {
 
     #[test]
     fn yaml_round_trips_every_parameter(entries in nested()) {
-        match round_trip(&entries, Format::Yaml) {
-            Ok(read) => prop_assert_eq!(read, entries),
-            Err(error) => prop_assert!(error.to_string().contains("the name <<"), "{}", error),
-        }
+        prop_assert_eq!(round_trip(&entries, Format::Yaml).unwrap(), entries);
     }
 
     #[test]

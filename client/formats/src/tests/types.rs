@@ -184,7 +184,7 @@ fn files_have_a_readable_layout() {
     );
     assert_eq!(
         written(Format::Yaml),
-        "billing:\n  features:\n  - a\n  - b\n  rate: 1.0\nkey:\n  $bytes: AP8=\n\
+        "billing:\n  features:\n  - a\n  - b\n  rate: 1.0\nkey: !!binary \"AP8=\"\n\
          note: \"it's \\\"so\\\"\"\nport: \"8080\"\n"
     );
     assert_eq!(

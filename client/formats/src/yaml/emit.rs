@@ -3,7 +3,7 @@
 //! PyYAML, js-yaml 3 and Go's yaml.v2 read `NO`, `12:30:45` or `0777` as other types than text, and `1e-7` as text. So
 //! only text that begins like a word is written without quotes, and floats have a point and a signed exponent.
 
-use serde_yaml_ng::Value as Yaml;
+use serde_yaml_ng::value::{Tag, TaggedValue, Value as Yaml};
 use zeroize::Zeroizing;
 
 /// The document, with a line break at its end.
@@ -17,6 +17,12 @@ pub(super) fn emit(top: &Yaml) -> String {
         }
     }
     out
+}
+
+/// A scalar that is written as it is.
+pub(super) fn verbatim(text: String) -> Yaml {
+    let (tag, value) = (Tag::new(VERBATIM), text.into());
+    Yaml::Tagged(Box::new(TaggedValue { tag, value }))
 }
 
 /// A mapping or sequence with one entry per line.
@@ -65,8 +71,10 @@ fn inline(yaml: &Yaml) -> String {
         Yaml::String(text) => string(text),
         Yaml::Mapping(_) => "{}".to_owned(),
         Yaml::Sequence(_) => "[]".to_owned(),
-        // Neither parameters nor templates have tags.
-        Yaml::Tagged(tagged) => inline(&tagged.value),
+        Yaml::Tagged(tagged) => match &tagged.value {
+            Yaml::String(text) if tagged.tag == VERBATIM => text.clone(),
+            value => inline(value),
+        },
     }
 }
 
@@ -122,3 +130,5 @@ fn is_plain(text: &str) -> bool {
 
 /// Booleans and null in YAML 1.1.
 const WORDS: [&str; 9] = ["y", "n", "yes", "no", "true", "false", "on", "off", "null"];
+/// A tag that is not the name of an enum's variant.
+const VERBATIM: &str = "verbatim text";

@@ -1,0 +1,14 @@
+//! The limits of a file that is read. They bound the time and the memory that a refusal takes.
+
+/// The size of a file. Also the size of all its keys and values, in which sections and aliases are repeated.
+pub const FILE_BYTES: usize = 64 << 20;
+/// The number of lines.
+pub const LINES: usize = 2_000_000;
+/// The number of values. Tables, sections and the items of lists count, too.
+pub const VALUES: usize = 500_000;
+/// The levels of tables, lists or elements in YAML and XML. The parser of TOML allows 80.
+pub const DEPTH: usize = 128;
+/// The levels of tables in JSON.
+pub const JSON_DEPTH: usize = 256;
+/// The number of problems after which reading stops.
+pub const PROBLEMS: usize = 50;
