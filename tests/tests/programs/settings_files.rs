@@ -1,5 +1,7 @@
 //! Settings as people have them: imported, read by programs, and warned about where something is in the way.
 
+mod exports;
+
 use std::{fs, path::Path};
 
 use holdfast_tests::harness::{

@@ -63,8 +63,8 @@ pub async fn plan(
 }
 
 /// Like [`plan`], without a copy of the document. With `deletes_rest`, the keys under `prefix` that the document does not
-/// contain are deleted, except secrets, which no file contains, and the records of Holdfast, unless `prefix` is
-/// within their folder.
+/// contain are deleted, except what no file contains: secrets, the overrides of keys that stay, and the records of
+/// Holdfast, unless `prefix` is within their folder.
 pub async fn compare(
     client: &Client,
     prefix: &str,

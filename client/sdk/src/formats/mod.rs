@@ -1,10 +1,11 @@
-//! Files as typed parameters: `.reg`, `.json`, `.yaml`, `.toml` and `.env`; with [`read_file`] also `.properties`, `.ini`,
-//! and the exports of Consul and etcd.
+//! Files as typed parameters: `.reg`, `.json`, `.yaml`, `.toml` and `.env`; with [`SettingsFile`] also
+//! `.properties`, INI in four dialects, the `.config` of .NET, and the exports of Consul and etcd.
 //!
 //! [`read`] converts a file into a [`Document`]: parameters with keys relative to the top of the
-//! file and, for `.reg`, deletions. [`write()`] is its inverse: its output reads back as exactly
-//! the same parameters, otherwise it fails and names the key. [`plan`] compares a document with a
-//! cluster, and [`ImportPlan::apply`] writes the differences.
+//! file and, for `.reg`, deletions. [`write()`] is its inverse: its output reads back as
+//! the same parameters, otherwise it fails and names the key. [`SettingsFile`] also returns a
+//! [`FileWarning`] for each key that the program that owns the file may read differently. [`plan`]
+//! compares a document with a cluster, and [`ImportPlan::apply`] writes the differences.
 //!
 //! **Names.** Each name in the file becomes one part of the key; parts are joined by `/`. Special
 //! characters are percent-encoded: `/`, `@`, `%` and control characters as `%2F`, `%40`, `%25`,
@@ -13,21 +14,22 @@
 //!
 //! **Types** by format:
 //!
-//! | value | json, yaml, toml | env, ini, properties | reg |
+//! | value | json, yaml, toml | env, ini, properties, dotnet | reg |
 //! |---|---|---|---|
 //! | text | string | quoted if it looks like another type | `REG_SZ`, with `%NAME%` in it `REG_EXPAND_SZ` |
 //! | integer | integer | `30` | `REG_DWORD`, otherwise `REG_QWORD`, signed |
 //! | float | float, always with `.` or `e` | `0.75` | not supported |
 //! | boolean | boolean | `true`, `false` | not supported |
-//! | list | array of strings, including the empty array | `list:["a","b"]` | `REG_MULTI_SZ` |
-//! | bytes | `{"$bytes": BASE64}` | `bytes:BASE64` | `REG_BINARY` (also reads `REG_NONE`) |
+//! | list | array of strings, including the empty array | `list:["a","b"]`; in INI a repeated name | `REG_MULTI_SZ` |
+//! | bytes | `{"$bytes": BASE64}`, in YAML `!!binary` | `bytes:BASE64` | `REG_BINARY` (also reads `REG_NONE`) |
 //! | json | any other array, `{}`, or `{"$json": TEXT}` | `json:TEXT` | not supported |
 //!
 //! Consul and etcd have no types: values are text, or bytes if they are not.
 //!
-//! An infinite float is `{"$float": "inf"}` in json and `float:inf` in env. `null`, dates and NaN
-//! are not supported and rejected with their line number. Names that are themselves `$bytes`,
-//! `$json` or `$float` are written with an additional `$`.
+//! An infinite float is `{"$float": "inf"}` in json and `float:inf` in env. A date of TOML or
+//! YAML 1.1 is a JSON string, inside a list `{"$datetime": TEXT}`. [`read`] rejects `null` and NaN with
+//! their line number. Names that are themselves `$bytes`, `$json` or `$float` are written with an
+//! additional `$`. [`SettingsFile::plain`] writes none of these markers.
 //!
 //! ```no_run
 //! use holdfast_client::{Client, formats};
@@ -47,9 +49,11 @@ mod plan;
 mod tests;
 
 pub use holdfast_formats::{
-    Deletion, Document, EnvDialect, FileContent, FileFormat, Format, FormatError, InvalidFile,
-    Parameter, PlanError, Problem, ReadOptions, RenderError, TextEncoding, UnknownDialect,
-    UnknownEncoding, UnknownFormat, from_files, names, read, read_file, to_yaml, write, write_file,
+    Deletion, Dialect, Document, EnvDialect, FileContent, FileFormat, FileWarning, Format,
+    FormatError, InvalidDialect, InvalidFile, Parameter, PlanError, Problem, ReadOptions,
+    RenderError, SettingsFile, TextEncoding, UnknownDialect, UnknownEncoding, UnknownFormat,
+    WarningReason, WrittenFile, from_files, limits, names, plain_text, read, read_file, to_yaml,
+    write, write_file,
 };
 pub use import::{ImportError, Imported, compare, plan};
 pub use plan::{Change, Current, ImportPlan, Overlap, import_prefix};

@@ -2,6 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_formats::{is_empty_table, is_same_value};
+use holdfast_model::layer::{Layer, split_name};
+
 use crate::{Condition, Key, KeyRange, Operation, Relation, Target, Transaction, Value, limits};
 
 use super::{Deletion, Document, PlanError};
@@ -165,12 +168,15 @@ pub(super) struct Comparison {
     deletes_rest: bool,
     /// All keys after the import, and whether the document has them.
     keys: BTreeMap<Key, bool>,
+    /// Keys below these fill them, and are not in their way.
+    empty_tables: BTreeSet<Key>,
     changes: Vec<Change>,
     unchanged: usize,
 }
 
 impl Comparison {
-    /// With `deletes_rest`, keys that the document does not contain are deleted, except secrets: no file contains them.
+    /// With `deletes_rest`, keys that the document does not contain are deleted, except secrets and the overrides of keys
+    /// that stay: no file contains them. Keys must be added in their order.
     pub(super) fn new(
         document: Document,
         prefix: &str,
@@ -191,6 +197,11 @@ impl Comparison {
         let wanted = wanted.collect::<Result<BTreeMap<_, _>, _>>()?;
         Ok(Self {
             keys: wanted.keys().map(|key| (key.clone(), true)).collect(),
+            empty_tables: wanted
+                .iter()
+                .filter(|(_, value)| is_empty_table(value))
+                .map(|(key, _)| key.clone())
+                .collect(),
             wanted,
             deleted_keys,
             deleted_trees,
@@ -204,7 +215,10 @@ impl Comparison {
     pub(super) fn add(&mut self, current: Current) -> Result<(), PlanError> {
         let key = current.key.clone();
         let after = self.wanted.remove(&key);
-        if after.as_ref() == Some(&current.value) {
+        if after
+            .as_ref()
+            .is_some_and(|after| is_same_value(after, &current.value))
+        {
             self.unchanged += 1;
             return Ok(());
         }
@@ -212,6 +226,9 @@ impl Comparison {
             return Err(PlanError::Secret { key });
         }
         if after.is_none() && !self.deletes(&current) {
+            if is_empty_table(&current.value) {
+                self.empty_tables.insert(key.clone());
+            }
             self.keys.insert(key, false);
             return Ok(());
         }
@@ -226,12 +243,25 @@ impl Comparison {
     fn deletes(&self, current: &Current) -> bool {
         let key = current.key.as_bytes();
         let mut trees = self.deleted_trees.iter();
-        (self.deletes_rest && !current.is_secret())
+        (self.deletes_rest && !current.is_secret() && !self.is_lasting_override(&current.key))
             || self.deleted_keys.contains(&current.key)
             || trees.any(|tree| key.starts_with(tree.as_bytes()))
     }
 
+    fn is_lasting_override(&self, key: &Key) -> bool {
+        let Some(Ok((field, Layer::Role(_) | Layer::Node(_)))) = key.as_str().map(split_name)
+        else {
+            return false;
+        };
+        let change = self
+            .changes
+            .binary_search_by(|change| change.key.as_bytes().cmp(field.as_bytes()));
+        !change.is_ok_and(|index| self.changes[index].after.is_none())
+    }
+
     pub(super) fn finish(mut self) -> ImportPlan {
+        let mut overlaps = overlaps(&self.keys);
+        overlaps.retain(|overlap| !self.empty_tables.contains(&overlap.key));
         let added = self.wanted.into_iter().map(|(key, value)| Change {
             key,
             before: None,
@@ -242,7 +272,7 @@ impl Comparison {
         ImportPlan {
             changes: self.changes,
             unchanged: self.unchanged,
-            overlaps: overlaps(&self.keys),
+            overlaps,
             kept: self
                 .keys
                 .values()

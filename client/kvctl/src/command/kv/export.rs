@@ -1,13 +1,18 @@
 //! `export`: the keys with a prefix as a file.
 
-use std::path::PathBuf;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use holdfast_client::{
-    Entry, KeyRange, RangeOptions, Revision, Value,
-    formats::{self, FileFormat, import_prefix},
+    Client, Entry, KeyRange, RangeOptions, Revision, Value,
+    formats::{Dialect, FileFormat, Format, SettingsFile, import_prefix},
     guarded_fs,
 };
+use holdfast_model::layer::{Layer, Selector, split_name};
 
+use super::import::{
+    origin::Origins,
+    source::{self, FileArguments},
+};
 use crate::{
     convert::{
         arguments::{file_to_write, parse_revision},
@@ -15,13 +20,14 @@ use crate::{
         text::count,
     },
     error::CommandError,
+    output::Output,
     selection::Selection,
     session::Session,
 };
 
 /// Export the keys with a prefix as a file that `import` reads
 ///
-/// Keys in the file are relative to the prefix. Secrets are left out, with a warning. The export fails if
+/// Keys in the file are relative to the prefix. Secrets and overrides are left out, with a warning. The export fails if
 /// the format cannot represent a key or value.
 #[derive(Debug, clap::Args)]
 #[command(mut_arg(
@@ -32,9 +38,29 @@ pub(crate) struct Export {
     #[command(flatten)]
     prefix: PrefixArgument,
 
-    /// File format: json, yaml, toml, env, properties, ini or reg
+    /// File format: json, yaml, toml, env, properties, ini, reg, dotnet, consul or etcd [default: by the name of --out]
+    #[arg(long, required_unless_present_any = ["file", "dialect"])]
+    format: Option<FileFormat>,
+
+    /// Program that reads an INI file: php, mysql, samba or python [default: that of the import, or by the names]
     #[arg(long)]
-    format: FileFormat,
+    dialect: Option<Dialect>,
+
+    /// Registry key that the prefix stands for, in a .reg file [default: that of the import]
+    #[arg(long, value_name = "KEY")]
+    root: Option<String>,
+
+    /// Write for other programs, without markers of types. An import then gives some values another type
+    #[arg(long)]
+    plain: bool,
+
+    /// Export what a service on this node sees: KEY@node:NAME replaces KEY
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+
+    /// Export what a service with this role sees; repeat the option for several, in order of increasing precedence
+    #[arg(long, value_name = "NAME")]
+    role: Vec<String>,
 
     /// File to write [default: standard output]
     #[arg(long = "out", visible_alias = "file", value_name = "FILE")]
@@ -45,79 +71,165 @@ pub(crate) struct Export {
     revision: Option<Revision>,
 }
 
+/// The values that apply, by their names in the file.
+#[derive(Default)]
+struct Fields {
+    /// With the rank of their layer.
+    values: BTreeMap<String, (usize, Value)>,
+    /// The keys of other nodes and roles.
+    other_overrides: Vec<String>,
+    origins: Origins,
+}
+
 impl Export {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        let prefix = import_prefix(self.prefix.as_str());
+        let (output, prefix) = (&session.output, import_prefix(self.prefix.as_str()));
+        let mut file = self.describe(&prefix)?;
         let client = session.connect().await?.without_records();
-        Selection::new(&client, &session.output, &self.prefix.keys())
+        Selection::new(&client, output, &self.prefix.keys())
             .warn_if_left_out("use `kvctl get`")
             .await;
+        let (fields, revision) = self.read(&client, &prefix).await?;
+        let all = fields.values.len();
+        let entries = fields
+            .values
+            .into_iter()
+            .map(|(name, (_, value))| (name, value));
+        let entries: Vec<_> = entries
+            .filter(|(_, value)| !matches!(value, Value::Sealed(_)))
+            .collect();
+        if entries.is_empty() {
+            return Err(CommandError::failed(
+                match (all, &fields.other_overrides[..]) {
+                    (0, []) => format!(
+                        "no keys have the prefix {prefix}; nothing was exported, `kvctl list` shows all keys"
+                    ),
+                    (0, [first, ..]) => format!(
+                        "{prefix} has only overrides, such as {first}; nothing was exported, select them with --node or --role"
+                    ),
+                    _ => format!(
+                        "all keys with the prefix {prefix} are secrets, which are never exported; \
+                     `kvctl secret get` opens one"
+                    ),
+                },
+            ));
+        }
+        fields.origins.apply_to(&mut file);
+        let written = file.write(&entries).map_err(|error| {
+            let mut plain = file.clone();
+            plain.plain = true;
+            CommandError::from(error).context(match !self.plain && plain.write(&entries).is_ok() {
+                true => "nothing was exported, but --plain would convert the values",
+                false => "nothing was exported",
+            })
+        })?;
+        match file_to_write(&self.file) {
+            None => output.bytes(&written.bytes)?,
+            Some(path) => guarded_fs::write(path, &written.bytes).map_err(|error| {
+                CommandError::failed(format!("could not write {}: {error}", path.display()))
+            })?,
+        }
+        source::warn_about(output, &written.warnings);
+        self.warn_about_left_out(output, all - entries.len(), &fields.other_overrides);
+        let mut origin = file.dialect.map(|dialect| format!(" for {dialect}"));
+        match (file.format == Format::Reg.into(), &file.registry_root) {
+            (true, Some(root)) => origin = Some(format!(" below {root}")),
+            (true, None) => output.warn(format_args!(
+                "the notes of the keys do not tell for which registry key {prefix} stands, so the file has a default; \
+                 name it with --root"
+            )),
+            (false, _) => {}
+        }
+        let keys = count(entries.len() as u64, "key");
+        output.info(format_args!(
+            "{keys} exported{} at revision {revision}",
+            origin.unwrap_or_default()
+        ));
+        Ok(())
+    }
+
+    fn describe(&self, prefix: &str) -> Result<SettingsFile, CommandError> {
+        let arguments = FileArguments {
+            format: self.format,
+            dialect: self.dialect,
+            encoding: None,
+        };
+        let path = self.file.clone().unwrap_or_default();
+        let mut file = arguments.describe(&path, &[], prefix, self.root.clone())?;
+        if self.root.is_some() && file.format != Format::Reg.into() {
+            return Err(CommandError::usage(
+                "only reg files have a root; leave out --root",
+            ));
+        }
+        file.plain = self.plain;
+        Ok(file)
+    }
+
+    /// Reads page by page, because only names and values are needed. Also returns the revision.
+    async fn read(&self, client: &Client, prefix: &str) -> Result<(Fields, u64), CommandError> {
+        let selector = Selector {
+            roles: self.role.clone(),
+            node: self.node.clone(),
+        };
         let mut options = RangeOptions {
             revision: self.revision,
             ..RangeOptions::default()
         };
-        let mut range = KeyRange::prefix(prefix.clone());
-        let (mut entries, mut secrets) = (Vec::new(), 0);
-        // Page by page, because only keys and values are needed.
-        let revision = loop {
+        let mut range = KeyRange::prefix(prefix.to_owned());
+        let mut fields = Fields::default();
+        loop {
             let page = client.range(range.clone(), options.clone()).await?;
             for entry in page.entries {
-                match entry.is_secret() {
-                    true => secrets += 1,
-                    false => entries.push(relative(entry, &prefix)?),
-                }
+                fields.add(entry, prefix, &selector)?;
             }
             // All pages are of the same revision.
             options.revision = Revision::new(page.revision);
             match page.next {
                 Some(next) if page.more => range = range.continue_from(next.to_bytes()),
-                _ => break page.revision,
+                _ => return Ok((fields, page.revision)),
             }
-        };
-        if entries.is_empty() {
-            return Err(CommandError::failed(match secrets {
-                0 => format!(
-                    "no keys have the prefix {prefix}; nothing was exported, `kvctl list` shows all keys"
-                ),
-                _ => format!(
-                    "all keys with the prefix {prefix} are secrets, which are never exported; \
-                     `kvctl secret get` opens one"
-                ),
-            }));
         }
-        let written = formats::write_file(&entries, self.format)
-            .map_err(|error| CommandError::from(error).context("nothing was exported"))?;
-        match file_to_write(&self.file) {
-            None => session.output.bytes(&written)?,
-            Some(path) => guarded_fs::write(path, &written).map_err(|error| {
-                CommandError::failed(format!("could not write {}: {error}", path.display()))
-            })?,
-        }
+    }
+
+    fn warn_about_left_out(&self, output: &Output, secrets: usize, overrides: &[String]) {
         if secrets > 0 {
-            session.output.warn(format_args!(
+            output.warn(format_args!(
                 "{} left out: secrets are never exported, so importing this file restores only the rest",
-                count(secrets, "secret")
+                count(secrets as u64, "secret")
             ));
         }
-        let keys = count(entries.len() as u64, "key");
-        session
-            .output
-            .info(format_args!("{keys} exported at revision {revision}"));
-        Ok(())
+        if !overrides.is_empty() && self.node.is_none() && self.role.is_empty() {
+            output.warn(format_args!(
+                "overrides are left out: {}; --node and --role export what a service sees",
+                overrides.join(", ")
+            ));
+        }
     }
 }
 
-fn relative(entry: Entry, prefix: &str) -> Result<(String, Value), CommandError> {
-    let name = entry
-        .key
-        .as_str()
-        .and_then(|key| key.strip_prefix(prefix))
-        .map(str::to_owned);
-    match (name, entry.value) {
-        (Some(name), Some(value)) => Ok((name, value)),
-        _ => Err(CommandError::failed(format!(
-            "{} is not UTF-8 and cannot be written to a file; nothing was exported, use a longer prefix",
-            entry.key
-        ))),
+impl Fields {
+    fn add(&mut self, entry: Entry, prefix: &str, selector: &Selector) -> Result<(), CommandError> {
+        self.origins.add(prefix, &entry);
+        let is_secret = entry.is_secret();
+        let key = String::from_utf8_lossy(entry.key.as_bytes());
+        let (Some(value), true) = (entry.value, is_secret || entry.key.as_str().is_some()) else {
+            return Err(CommandError::failed(format!(
+                "{} is not UTF-8 and cannot be written to a file; nothing was exported, use a longer prefix",
+                entry.key
+            )));
+        };
+        let name = key.strip_prefix(prefix).unwrap_or(&key);
+        // The writer says what is wrong with a name.
+        let (field, layer) = split_name(name).unwrap_or((name, Layer::Cluster));
+        match selector.rank(&layer, false) {
+            None => self.other_overrides.push(name.to_owned()),
+            Some(rank)
+                if self
+                    .values
+                    .get(field)
+                    .is_some_and(|(other, _)| *other > rank) => {}
+            Some(rank) => drop(self.values.insert(field.to_owned(), (rank, value))),
+        }
+        Ok(())
     }
 }

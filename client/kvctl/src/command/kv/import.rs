@@ -1,20 +1,19 @@
 //! `import`: writes the parameters of a file under a prefix, or copies the keys of etcd.
 
+pub(crate) mod origin;
 pub(crate) mod report;
 pub(crate) mod secrets;
 pub(crate) mod source;
+mod suspicious;
 
 use std::path::PathBuf;
 
 use holdfast_client::{
     Client, Value,
-    formats::{
-        self, FileContent, FileFormat, ImportPlan, Imported, Overlap, Parameter, ReadOptions,
-        TextEncoding, import_prefix,
-    },
+    formats::{self, FileContent, ImportPlan, Imported, Overlap, Parameter, import_prefix},
 };
 
-use self::{report::Report, secrets::Secrets};
+use self::{report::Report, secrets::Secrets, source::FileArguments};
 use crate::{
     convert::text::count,
     error::CommandError,
@@ -45,14 +44,8 @@ pub(crate) struct Import {
     )]
     pub(crate) prefix: String,
 
-    /// File format: json, yaml, toml, env, properties, ini, reg, consul (`consul kv export`) or etcd (`etcdctl get -w
-    /// json`) [default: by the file's name and beginning]
-    #[arg(long)]
-    format: Option<FileFormat>,
-
-    /// Encoding of the file, such as windows-1252 [default: UTF-8 or UTF-16, whichever it is]
-    #[arg(long, value_name = "NAME")]
-    encoding: Option<TextEncoding>,
+    #[command(flatten)]
+    reading: FileArguments,
 
     /// Encrypt the keys that match, as `kvctl secret put` does. * stands for any characters, and letter case does not
     /// matter: '*password*'. May be repeated
@@ -64,7 +57,7 @@ pub(crate) struct Import {
     #[arg(long, value_name = "KEY")]
     root: Option<String>,
 
-    /// Also delete the keys with the prefix that are not in the file, except secrets
+    /// Also delete the keys with the prefix that are not in the file, except secrets and the overrides of other keys
     #[arg(long)]
     sync: bool,
 
@@ -72,7 +65,8 @@ pub(crate) struct Import {
     #[arg(long)]
     pub(crate) yes: bool,
 
-    /// What to do with null in JSON and YAML, which no parameter can be: skip, empty (import it as empty text) or refuse
+    /// What to do with null in JSON and YAML: skip, empty (import it as empty text), keep (as a value of the type json) or
+    /// refuse
     #[arg(long, value_name = "ACTION", default_value = "skip")]
     null: NullAction,
 
@@ -80,7 +74,8 @@ pub(crate) struct Import {
     #[arg(long)]
     pub(crate) dry_run: bool,
 
-    /// Note that is stored in the history of each key [default: the file's name]
+    /// Note that is stored in the history of each key [default: the file's name, with the dialect or the root for
+    /// later exports]
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
 
@@ -97,6 +92,7 @@ pub(crate) struct Import {
 enum NullAction {
     Skip,
     Empty,
+    Keep,
     Refuse,
 }
 
@@ -105,32 +101,37 @@ impl Import {
         let Some(file) = &self.file else {
             return etcd::run(&self, session).await;
         };
-        let options = ReadOptions {
-            encoding: self.encoding,
-            registry_root: self.root.clone(),
-        };
-        let mut content = source::read(file, self.format, &options)?;
-        self.handle_nulls(session, &mut content)?;
-        let document = &mut content.document;
+        let mut content = self.reading.read(file, &self.prefix, self.root.clone())?;
+        self.handle_nulls(&mut content)?;
+        source::warn(&session.output, &content);
+        let mut document = std::mem::take(&mut content.document);
         let name = file.display();
-        if document.entries.is_empty() && document.deletions.is_empty() {
-            return Err(CommandError::failed(format!(
-                "{name} contains no parameters; nothing was imported"
-            )));
+        if let (Some(dialect), None) = (content.dialect, self.reading.dialect) {
+            session
+                .output
+                .info(format_args!("{name} is read in the dialect {dialect}"));
         }
-        let secrets = Secrets::take(document, &self.prefix, &self.secret)?;
+        let is_empty = document.entries.is_empty() && document.deletions.is_empty();
+        let secrets = Secrets::take(&mut document, &self.prefix, &self.secret, &session.output)?;
         let client = session.connect_to_write(self.force).await?;
-        let document = std::mem::take(document);
         let mut plan = formats::compare(&client, &self.prefix, document, self.sync).await?;
         plan.keep(&secrets.keys.iter().cloned().collect());
+        // A file that a failed command has left empty must not empty a configuration.
+        if is_empty && !plan.changes().is_empty() {
+            return Err(CommandError::failed(format!(
+                "{name} contains no parameters, so --sync would delete all keys; nothing was changed. `kvctl delete \
+                 --prefix` does that"
+            )));
+        }
         self.check_root(session, content.registry_root.as_deref(), &plan)?;
-        warn(&session.output, &client, &self.prefix, &content, &plan).await;
+        warn(&session.output, &client, &self.prefix, &plan).await;
         let secret_keys = secrets.keys.clone();
         let mut done = None;
         if !self.dry_run {
             self.confirm_sync(session, &plan)?;
             let note = self.note.clone();
-            let note = note.unwrap_or_else(|| format!("import of {name}"));
+            let note =
+                note.unwrap_or_else(|| origin::note(name, &import_prefix(&self.prefix), &content));
             let secrets_at = secrets.store(&session.output, &client, &note).await?;
             let bar = progress::bar(session, Some(plan.changes().len() as u64), "keys");
             let imported = plan.apply_with(&client, &note, |done| bar.set_position(done as u64));
@@ -198,50 +199,32 @@ impl Import {
         prompt::confirm_unless(self.yes, &question)
     }
 
-    fn handle_nulls(
-        &self,
-        session: &Session,
-        content: &mut FileContent,
-    ) -> Result<(), CommandError> {
-        let nulls = std::mem::take(&mut content.nulls);
-        if nulls.is_empty() {
-            return Ok(());
-        }
-        match self.null {
-            NullAction::Skip => session.output.warn(format_args!(
-                "left out, because they are null: {}; --null empty imports them as empty text",
-                nulls.join(", ")
-            )),
-            NullAction::Empty => {
-                let empty = nulls.into_iter().map(|key| Parameter {
-                    key,
-                    value: Value::Text(String::new()),
-                    line: None,
-                });
-                content.document.entries.extend(empty);
-            }
-            NullAction::Refuse => {
+    fn handle_nulls(&self, content: &mut FileContent) -> Result<(), CommandError> {
+        let value = match self.null {
+            NullAction::Empty => Value::Text(String::new()),
+            NullAction::Keep => Value::Json("null".to_owned()),
+            NullAction::Refuse if !content.nulls.is_empty() => {
                 return Err(CommandError::failed(format!(
-                    "these are null, which no parameter can be: {}; nothing was imported",
-                    nulls.join(", ")
+                    "these are null: {}; nothing was imported",
+                    content.nulls.join(", ")
                 )));
             }
-        }
+            NullAction::Skip | NullAction::Refuse => return Ok(()),
+        };
+        let nulls = content.nulls.drain(..).map(|key| Parameter {
+            key,
+            value: value.clone(),
+            line: None,
+        });
+        content.document.entries.extend(nulls);
         Ok(())
     }
 }
 
 /// Warns about everything in an import that is probably a mistake.
-pub(crate) async fn warn(
-    output: &Output,
-    client: &Client,
-    prefix: &str,
-    content: &FileContent,
-    plan: &ImportPlan,
-) {
-    warn_about_content(output, content);
+pub(crate) async fn warn(output: &Output, client: &Client, prefix: &str, plan: &ImportPlan) {
     warn_about_overlaps(output, plan.overlaps());
-    secrets::warn_about_plain(output, plan.changes());
+    suspicious::warn(output, plan.changes());
     let schemas = Schemas::read_if_allowed(client, prefix).await;
     let written = plan
         .changes()
@@ -257,23 +240,6 @@ pub(crate) async fn warn_about_refused(output: &Output, client: &Client, plan: &
         .iter()
         .map(|change| (&change.key, change.after.as_ref()));
     schemas::warn_about_refused(output, client, changes.collect::<Vec<_>>()).await;
-}
-
-/// Names what other programs would read differently.
-fn warn_about_content(output: &Output, content: &FileContent) {
-    if !content.variables.is_empty() {
-        output.warn(format_args!(
-            "variables are kept as they are written, ${{NAME}}: {}; write their values instead if your program does not \
-             replace them",
-            content.variables.join(", ")
-        ));
-    }
-    if !content.comments.is_empty() {
-        output.warn(format_args!(
-            "; and # inside a line are part of the value: {}; give comments lines of their own",
-            content.comments.join(", ")
-        ));
-    }
 }
 
 fn warn_about_overlaps(output: &Output, overlaps: &[Overlap]) {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_formats::is_empty_table;
 use serde_json::{Map, Value as Json};
 
 use super::{ConfigError, layers::Chosen};
@@ -87,6 +88,11 @@ fn insert<'a>(
     let below = fields
         .entry(part)
         .or_insert_with(|| Tree::Branch(Fields::new()));
+    // An imported table or section without names is filled by later keys.
+    if matches!(below, Tree::Leaf(Leaf::Value(above)) if above.value.as_ref().is_some_and(is_empty_table))
+    {
+        *below = Tree::Branch(Fields::new());
+    }
     match below {
         Tree::Branch(fields) => insert(fields, rest, leaf, entry),
         Tree::Leaf(Leaf::Value(above) | Leaf::Secret(above, _)) => Err(ConfigError::Clash {

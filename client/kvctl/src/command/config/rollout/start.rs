@@ -2,14 +2,11 @@
 
 use std::path::PathBuf;
 
-use holdfast_client::{
-    Client, Key, NewRollout, Rollout, Standing,
-    formats::{FileFormat, ReadOptions, import_prefix},
-};
+use holdfast_client::{Client, Key, NewRollout, Rollout, Standing, formats::import_prefix};
 
 use super::pace::{self, Pace};
 use crate::{
-    command::kv::import::source,
+    command::kv::import::source::FileArguments,
     convert::{
         prefix::{self, PrefixArgument},
         text::count,
@@ -33,9 +30,8 @@ pub(super) struct Start {
     #[arg(long)]
     file: PathBuf,
 
-    /// Format of the file [default: by its name and beginning]
-    #[arg(long)]
-    format: Option<FileFormat>,
+    #[command(flatten)]
+    reading: FileArguments,
 
     #[command(flatten)]
     pace: Pace,
@@ -52,7 +48,9 @@ pub(super) struct Start {
 impl Start {
     pub(super) async fn run(self, session: &Session, client: &Client) -> Result<(), CommandError> {
         let name = self.file.display();
-        let content = source::read(&self.file, self.format, &ReadOptions::default())?;
+        let content =
+            self.reading
+                .read_and_warn(&self.file, self.prefix.as_str(), &session.output)?;
         let prefix = import_prefix(self.prefix.as_str());
         let mut values = Vec::new();
         for parameter in content.document.entries {

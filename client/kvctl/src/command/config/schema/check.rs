@@ -2,15 +2,12 @@
 
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
-use holdfast_client::{
-    Key, KeyRange, Place, RangeOptions, Value,
-    formats::{FileFormat, ReadOptions, import_prefix},
-};
+use holdfast_client::{Key, KeyRange, Place, RangeOptions, Value, formats::import_prefix};
 use serde_json::json;
 
 use crate::{
-    command::kv::import::source, convert::text::count, error::CommandError, schemas::Schemas,
-    session::Session,
+    command::kv::import::source::FileArguments, convert::text::count, error::CommandError,
+    schemas::Schemas, session::Session,
 };
 
 /// Check whether services would accept the parameters in a file. Writes nothing
@@ -26,14 +23,15 @@ pub(crate) struct Check {
     #[arg(long)]
     prefix: String,
 
-    /// Format of the file [default: by its name and beginning]
-    #[arg(long)]
-    format: Option<FileFormat>,
+    #[command(flatten)]
+    reading: FileArguments,
 }
 
 impl Check {
     pub(super) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
-        let content = source::read(&self.file, self.format, &ReadOptions::default())?;
+        let content = self
+            .reading
+            .read_and_warn(&self.file, &self.prefix, &session.output)?;
         let prefix = import_prefix(&self.prefix);
         let client = session.connect().await?;
         let range = KeyRange::prefix(prefix.clone());

@@ -2,15 +2,12 @@
 
 use std::path::PathBuf;
 
-use holdfast_client::{
-    Key, ValueKind,
-    formats::{FileFormat, ReadOptions, import_prefix},
-};
+use holdfast_client::{Key, ValueKind, formats::import_prefix};
 use serde_json::json;
 
 use super::name;
 use crate::{
-    command::kv::{import::source, put},
+    command::kv::{import::source::FileArguments, put},
     convert::{
         arguments::parse_key,
         value::{self, RawValue},
@@ -47,9 +44,8 @@ pub(super) struct Propose {
     #[arg(long, requires = "file")]
     prefix: Option<String>,
 
-    /// Format of the file [default: by its name and beginning]
-    #[arg(long, requires = "file")]
-    format: Option<FileFormat>,
+    #[command(flatten)]
+    reading: FileArguments,
 
     /// Note for the reviewer and the history
     #[arg(
@@ -87,8 +83,8 @@ impl Propose {
                 text[..text.rfind('/').map_or(0, |slash| slash + 1)].to_owned()
             }
             (None, Some(file)) => {
-                let content = source::read(file, self.format, &ReadOptions::default())?;
                 let prefix = import_prefix(self.prefix.as_deref().unwrap_or_default());
+                let content = self.reading.read_and_warn(file, &prefix, &session.output)?;
                 for parameter in content.document.entries {
                     let key = Key::try_from(format!("{prefix}{}", parameter.key));
                     let key = key.map_err(|error| CommandError::failed(error.to_string()))?;

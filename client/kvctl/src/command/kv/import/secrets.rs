@@ -1,11 +1,12 @@
-//! The parameters of a file that are encrypted, and those that probably should be.
+//! The parameters of a file that are encrypted.
 
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use holdfast_client::{
     Client, Key, Secret, SecretPutOptions, Value,
-    formats::{Change, Document, import_prefix},
+    formats::{Document, import_prefix, plain_text},
 };
 
+use super::suspicious;
 use crate::{command::secret::plain_versions, error::CommandError, output::Output};
 
 /// Parameters that are stored as secrets.
@@ -16,11 +17,12 @@ pub(crate) struct Secrets {
 
 impl Secrets {
     /// Takes the parameters that match a pattern out of the document. Each pattern must match one, because a mistyped one
-    /// would leave a password readable.
+    /// would leave a password readable. So would a match inside a list, which is one value.
     pub(crate) fn take(
         document: &mut Document,
         prefix: &str,
         patterns: &[String],
+        output: &Output,
     ) -> Result<Self, CommandError> {
         let set = compile(patterns)?;
         let mut is_used = vec![false; patterns.len()];
@@ -29,23 +31,57 @@ impl Secrets {
             values: Vec::new(),
         };
         let prefix = import_prefix(prefix);
-        let mut plain = Vec::new();
+        let (mut plain, mut lists, mut retyped) = (Vec::new(), Vec::new(), Vec::new());
         for parameter in std::mem::take(&mut document.entries) {
-            let matches = set.matches(&parameter.key);
-            if matches.is_empty() {
+            let (key, value) = (&parameter.key, &parameter.value);
+            let mut matches = |name: &str| {
+                let matches = set.matches(name);
+                matches.iter().for_each(|index| is_used[*index] = true);
+                !matches.is_empty()
+            };
+            let mut has_match_inside = false;
+            if !patterns.is_empty() {
+                for part in suspicious::parts(value) {
+                    has_match_inside |= matches(&format!("{key}/{}", part.path))
+                        | matches(&format!("{key}/{}", part.name));
+                }
+            }
+            // A name without a value and an empty section hide nothing, and are no text.
+            let is_blank = matches!(value, Value::Json(text) if text == "null" || text == "{}");
+            if !matches(key) || is_blank {
+                lists.extend(has_match_inside.then(|| key.clone()));
                 plain.push(parameter);
                 continue;
             }
-            matches.into_iter().for_each(|index| is_used[index] = true);
-            let key = Key::try_from(format!("{prefix}{}", parameter.key).as_str());
+            let bytes = match value {
+                Value::Text(_) | Value::Bytes(_) => value.to_canonical().to_vec(),
+                _ => {
+                    retyped.push(key.clone());
+                    plain_text(value).into_bytes()
+                }
+            };
+            let key = Key::try_from(format!("{prefix}{key}").as_str());
             secrets
                 .keys
                 .push(key.map_err(|error| CommandError::failed(error.to_string()))?);
-            secrets
-                .values
-                .push(Secret::from(parameter.value.to_canonical().to_vec()));
+            secrets.values.push(Secret::from(bytes));
         }
         document.entries = plain;
+        if let Some(first) = lists.first() {
+            return Err(CommandError::usage(format!(
+                "--secret matches names inside of {}, but a list is one value; nothing was imported. Encrypt the whole \
+                 list with --secret '{}', or make it a table in the file",
+                lists.join(", "),
+                globset::escape(first)
+            )));
+        }
+        if !retyped.is_empty() {
+            output.warn(format_args!(
+                "secrets are text, so these lose their type: {}; kvagent writes them with it if its setting \
+                 typed_secrets names them",
+                retyped.join(", ")
+            ));
+        }
         match is_used.iter().position(|used| !used) {
             Some(unused) => Err(CommandError::usage(format!(
                 "no key of the file matches --secret '{}'; nothing was imported. Patterns are compared with the whole \
@@ -107,57 +143,6 @@ fn compile(patterns: &[String]) -> Result<GlobSet, CommandError> {
     set.build().map_err(invalid)
 }
 
-/// Warns about changes that store what looks like a secret as a plain value.
-pub(super) fn warn_about_plain(output: &Output, changes: &[Change]) {
-    let suspicious: Vec<String> = changes
-        .iter()
-        .filter(|change| change.after.as_ref().is_some_and(is_text))
-        .filter(|change| looks_secret(&String::from_utf8_lossy(change.key.as_bytes())))
-        .map(|change| change.key.to_string())
-        .collect();
-    let Some(first) = suspicious.first() else {
-        return;
-    };
-    let name = first.rsplit('/').next().unwrap_or_default();
-    output.warn(format_args!(
-        "by their names, these are secrets, but they are imported as plain values that everyone with read access, \
-         backups and the history show: {}; --secret '*{name}' encrypts them",
-        suspicious.join(", ")
-    ));
-}
-
-fn is_text(value: &Value) -> bool {
-    value.printable().is_some_and(|text| !text.is_empty())
-}
-
-/// By the last part of the key.
-fn looks_secret(key: &str) -> bool {
-    let name = key.rsplit('/').next().unwrap_or_default().to_lowercase();
-    let name: String = name.chars().filter(|c| c.is_alphanumeric()).collect();
-    SECRET_WORDS.iter().any(|word| name.contains(word))
-        && !NOT_SECRET.iter().any(|end| name.ends_with(end))
-}
-
-const SECRET_WORDS: [&str; 12] = [
-    "password",
-    "passwd",
-    "passphrase",
-    "passwort",
-    "kennwort",
-    "pwd",
-    "secret",
-    "token",
-    "apikey",
-    "privatekey",
-    "accesskey",
-    "credential",
-];
-/// Settings about secrets: `password_min_length`, `token_url`.
-const NOT_SECRET: [&str; 12] = [
-    "length", "url", "uri", "file", "path", "ttl", "timeout", "lifetime", "policy", "name", "type",
-    "enabled",
-];
-
 #[cfg(test)]
 mod tests {
     use holdfast_client::formats::{self, Format};
@@ -165,36 +150,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_secrets_are_recognised() {
-        for key in [
-            "db/PASSWORD",
-            "a/api_key",
-            "Smtp/ClientSecret",
-            "access-token",
-            "DbPwd",
-        ] {
-            assert!(looks_secret(key), "{key}");
-        }
-        for key in [
-            "secrets/port",
-            "a/token_url",
-            "password_min_length",
-            "keyboard",
-            "user",
-        ] {
-            assert!(!looks_secret(key), "{key}");
-        }
-    }
-
-    #[test]
     fn each_pattern_must_match_a_key() {
         let read = || formats::read(b"DB__PASSWORD=a\nPORT=1\n", Format::Env).unwrap();
         let mut document = read();
-        let secrets = Secrets::take(&mut document, "f", &["*password".to_owned()]).unwrap();
+        let secrets = Secrets::take(
+            &mut document,
+            "f",
+            &["*password".to_owned()],
+            &Output::collecting(),
+        )
+        .unwrap();
         assert_eq!(secrets.keys, [Key::try_from("f/DB/PASSWORD").unwrap()]);
         assert_eq!(document.entries.len(), 1);
         let patterns = ["*password".to_owned(), "*paswort*".to_owned()];
-        let refused = Secrets::take(&mut read(), "f", &patterns).err().unwrap();
+        let refused = Secrets::take(&mut read(), "f", &patterns, &Output::collecting())
+            .err()
+            .unwrap();
         assert!(refused.to_string().contains("'*paswort*'"), "{refused}");
     }
 }

@@ -1,57 +1,184 @@
 //! What is imported: a file, standard input, or a folder with a file for each key.
 
-use std::{io::Read as _, path::Path};
+use std::{
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
 
-use holdfast_client::formats::{self, FileContent, FileFormat, InvalidFile, ReadOptions};
-use holdfast_client::guarded_fs;
+use holdfast_client::{
+    formats::{
+        self, Dialect, FileContent, FileFormat, FileWarning, InvalidFile, SettingsFile,
+        TextEncoding, WarningReason, import_prefix,
+    },
+    guarded_fs, limits,
+};
 
-use crate::error::CommandError;
+use crate::{error::CommandError, output::Output};
 
-/// Reads a file. The format is detected if none is given.
-pub(crate) fn read(
-    path: &Path,
-    format: Option<FileFormat>,
-    options: &ReadOptions,
-) -> Result<FileContent, CommandError> {
-    let name = path.display();
-    let invalid = |invalid: InvalidFile| {
-        CommandError::failed(format!("{name}: nothing was imported: {invalid}"))
-    };
-    if path.is_dir() {
-        if format.is_some() {
+/// How to read a file, in every command that takes one.
+#[derive(Debug, Default, clap::Args)]
+pub(crate) struct FileArguments {
+    /// File format: json, yaml, toml, env, properties, ini, reg, dotnet (web.config, app.config), consul (`consul kv
+    /// export`) or etcd (`etcdctl get -w json`) [default: by the file's name and beginning]
+    #[arg(long, requires = "file")]
+    pub(crate) format: Option<FileFormat>,
+
+    /// Program that reads the file: php, mysql, samba or python for INI, yaml-1.1 or yaml-1.2 for YAML [default: by the
+    /// file's name and content]
+    #[arg(long, requires = "file")]
+    pub(crate) dialect: Option<Dialect>,
+
+    /// Encoding of the file, such as windows-1252 [default: UTF-8 or UTF-16, whichever it is]
+    #[arg(long, value_name = "NAME", requires = "file")]
+    pub(crate) encoding: Option<TextEncoding>,
+}
+
+impl FileArguments {
+    /// Reads a file, and warns about what is left out or may be misread.
+    pub(crate) fn read_and_warn(
+        &self,
+        path: &Path,
+        prefix: &str,
+        output: &Output,
+    ) -> Result<FileContent, CommandError> {
+        let content = self.read(path, prefix, None)?;
+        warn(output, &content);
+        Ok(content)
+    }
+
+    /// `root` is the registry key for which the prefix stands.
+    pub(crate) fn read(
+        &self,
+        path: &Path,
+        prefix: &str,
+        root: Option<String>,
+    ) -> Result<FileContent, CommandError> {
+        if path.is_dir() {
+            return self.read_folder(path);
+        }
+        let bytes = match path.as_os_str() == "-" {
+            true => read_up_to(io::stdin(), formats::limits::FILE_BYTES),
+            false => guarded_fs::open(path)
+                .and_then(|file| read_up_to(file, formats::limits::FILE_BYTES)),
+        };
+        let bytes = bytes.map_err(|error| unreadable(path, &error))?;
+        let file = self.describe(path, &bytes, prefix, root)?;
+        file.read(&bytes).map_err(|invalid| refused(path, &invalid))
+    }
+
+    /// The format is detected if none is given.
+    pub(crate) fn describe(
+        &self,
+        path: &Path,
+        bytes: &[u8],
+        prefix: &str,
+        root: Option<String>,
+    ) -> Result<SettingsFile, CommandError> {
+        let format = self.format.or_else(|| FileFormat::detect(path, bytes));
+        let format = format
+            .or(self.dialect.map(Dialect::format))
+            .ok_or_else(|| {
+                let name = path.display();
+                CommandError::usage(format!(
+                    "cannot tell the format from the name {name}; add --format"
+                ))
+            })?;
+        if let Some(dialect) = self.dialect.filter(|dialect| dialect.format() != format) {
             return Err(CommandError::usage(format!(
-                "{name} is a folder, in which each file is the value of one key; leave out --format"
+                "{dialect} is a dialect of {}, but the format is {format}; leave out --dialect, or add --format",
+                dialect.format()
             )));
         }
-        let mut files = Vec::new();
-        read_folder(path, "", &mut files)?;
-        let mut content = FileContent::default();
-        content.document = formats::from_files(files).map_err(invalid)?;
-        return Ok(content);
+        let mut file = SettingsFile::new(format);
+        file.dialect = self.dialect;
+        file.encoding = self.encoding;
+        file.path = path.to_owned();
+        file.prefix = import_prefix(prefix);
+        file.registry_root = root;
+        Ok(file)
     }
-    let bytes = match path.as_os_str() == "-" {
-        true => {
-            let mut bytes = Vec::new();
-            std::io::stdin().read_to_end(&mut bytes).map(|_| bytes)
+
+    fn read_folder(&self, folder: &Path) -> Result<FileContent, CommandError> {
+        if self.format.is_some() || self.dialect.is_some() {
+            return Err(CommandError::usage(format!(
+                "{} is a folder, in which each file is the value of one key; leave out --format and --dialect",
+                folder.display()
+            )));
         }
-        false => guarded_fs::read(path),
-    };
-    let bytes = bytes.map_err(|error| unreadable(path, &error))?;
-    let format = format.or_else(|| FileFormat::detect(path, &bytes));
-    let format = format.ok_or_else(|| {
-        CommandError::usage(format!(
-            "cannot tell the format from the name {name}; add --format"
-        ))
-    })?;
-    formats::read_file(&bytes, format, options).map_err(invalid)
+        let mut paths = Vec::new();
+        list_folder(folder, "", &mut paths)?;
+        // One at a time, so that the limits end the reading.
+        let mut failure = None;
+        let files = paths.into_iter().map_while(|(key, path)| {
+            let content =
+                guarded_fs::open(&path).and_then(|file| read_up_to(file, limits::VALUE_BYTES));
+            let content = content.map_err(|error| failure = Some(unreadable(&path, &error)));
+            Some((key, content.ok()?))
+        });
+        let mut content = FileContent::default();
+        content.document =
+            formats::from_files(files).map_err(|invalid| refused(folder, &invalid))?;
+        failure.map_or(Ok(content), Err)
+    }
+}
+
+/// Names what is left out, or what other programs would read differently.
+pub(crate) fn warn(output: &Output, content: &FileContent) {
+    if !content.nulls.is_empty() {
+        output.warn(format_args!(
+            "left out, because they are null: {}; `kvctl import --null empty` imports them as empty text, `--null keep` \
+             as null",
+            content.nulls.join(", ")
+        ));
+    }
+    if !content.variables.is_empty() {
+        output.warn(format_args!(
+            "variables are kept as they are written, ${{NAME}}: {}; exports quote them where they can, so write their \
+             values instead unless your program replaces them in any text",
+            content.variables.join(", ")
+        ));
+    }
+    if !content.comments.is_empty() {
+        output.warn(format_args!(
+            "; and # inside a line are part of the value: {}; give comments lines of their own",
+            content.comments.join(", ")
+        ));
+    }
+    warn_about(output, &content.warnings);
+}
+
+/// One warning for each reason, with the option that ends it.
+pub(crate) fn warn_about(output: &Output, warnings: &[FileWarning]) {
+    for (reason, sentence) in FileWarning::summarize(warnings) {
+        let advice = match reason {
+            WarningReason::Dialects => {
+                "; name your program with --dialect php, mysql, samba or python"
+            }
+            WarningReason::YamlVersions => {
+                "; add --dialect yaml-1.1 (PyYAML, Ansible, SnakeYAML) or --dialect yaml-1.2, or put them in quotes"
+            }
+            WarningReason::Marker => "; --plain writes them without",
+            WarningReason::Order => "; compare an export with your file before you use it",
+            WarningReason::TooLarge => "; export longer prefixes to import them again",
+            _ => "",
+        };
+        output.warn(format_args!("{sentence}{advice}"));
+    }
+}
+
+/// One byte more than the limit is enough for a refusal.
+fn read_up_to(source: impl Read, limit: usize) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    source.take(limit as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 /// Folders below become parts of the keys. Names that begin with `..` are left out: Kubernetes keeps the versions of a
 /// mounted volume in them, and links to the current one.
-fn read_folder(
+fn list_folder(
     folder: &Path,
     above: &str,
-    files: &mut Vec<(String, Vec<u8>)>,
+    files: &mut Vec<(String, PathBuf)>,
 ) -> Result<(), CommandError> {
     let failed = |error| unreadable(folder, &error);
     let entries = std::fs::read_dir(folder).map_err(failed)?;
@@ -63,18 +190,24 @@ fn read_folder(
             let name = path.display();
             CommandError::failed(format!("the name {name} is not UTF-8; rename the file"))
         })?;
-        if name.starts_with("..") {
+        if name.starts_with("..") || files.len() > formats::limits::VALUES {
             continue;
         }
         let is_folder = entry.file_type().is_ok_and(|kind| kind.is_dir());
         if is_folder {
-            read_folder(&path, &format!("{above}{name}/"), files)?;
+            list_folder(&path, &format!("{above}{name}/"), files)?;
         } else if path.is_file() {
-            let content = guarded_fs::read(&path).map_err(|error| unreadable(&path, &error))?;
-            files.push((format!("{above}{name}"), content));
+            files.push((format!("{above}{name}"), path));
         }
     }
     Ok(())
+}
+
+fn refused(path: &Path, invalid: &InvalidFile) -> CommandError {
+    CommandError::failed(format!(
+        "{}: nothing was imported: {invalid}",
+        path.display()
+    ))
 }
 
 fn unreadable(path: &Path, error: &std::io::Error) -> CommandError {
@@ -94,7 +227,9 @@ mod tests {
         std::fs::write(at("..2026_01/port"), "8080\n").unwrap();
         std::os::unix::fs::symlink("..2026_01/port", at("port")).unwrap();
         std::fs::write(at("tls/a@b"), b"\xff\0").unwrap();
-        let content = read(folder.path(), None, &ReadOptions::default()).unwrap();
+        let content = FileArguments::default()
+            .read(folder.path(), "", None)
+            .unwrap();
         let found: Vec<_> = content
             .document
             .entries

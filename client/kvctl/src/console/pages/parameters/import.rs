@@ -4,12 +4,17 @@ use std::path::Path;
 
 use holdfast_client::{
     Client, KeyRange, RangeOptions,
-    formats::{self, FileContent, FileFormat, ReadOptions, import_prefix},
+    formats::{self, Dialect, FileContent, FileFormat, import_prefix},
 };
 use maud::{Markup, html};
 
 use crate::{
-    command::kv::import::{self, report::ChangeCounts, secrets::Secrets},
+    command::kv::import::{
+        self, origin,
+        report::ChangeCounts,
+        secrets::Secrets,
+        source::{self, FileArguments},
+    },
     console::{
         pages::{Outcome, Reply},
         request::{Link, Request},
@@ -23,6 +28,11 @@ use crate::{
 
 pub(in crate::console::pages) fn form(request: &Request) -> Reply {
     let formats = FileFormat::ALL.map(FileFormat::as_str);
+    let dialects: Vec<_> = Dialect::INI
+        .iter()
+        .chain(Dialect::YAML)
+        .map(|dialect| dialect.as_str())
+        .collect();
     let content = html! {
         form.card.stack id="import" method="post" action="parameters-dry-run" {
             label.drop { "Drop a file here, or choose one" input type="file" required; }
@@ -32,6 +42,7 @@ pub(in crate::console::pages) fn form(request: &Request) -> Reply {
             }
             div.row {
                 (select("Format", "format", Some("Detect"), &formats, ""))
+                (select("Dialect (--dialect)", "dialect", Some("Detect"), &dialects, ""))
                 (field("Encoding", "encoding", "", "UTF-8 or UTF-16"))
                 (field("Registry key of the prefix (--root)", "root", "", "For .reg files"))
             }
@@ -45,26 +56,22 @@ pub(in crate::console::pages) fn form(request: &Request) -> Reply {
 pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Request) -> Outcome {
     let client = &console.client;
     let prefix = import_prefix(&request.required::<String>("prefix")?);
-    let mut content = read(request)?;
+    let mut content = read(request, &prefix)?;
+    let output = Output::collecting();
+    source::warn(&output, &content);
     let patterns: Vec<String> = request
         .text("secrets")
         .split_whitespace()
         .map(str::to_owned)
         .collect();
     let mut document = std::mem::take(&mut content.document);
-    let secrets = Secrets::take(&mut document, &prefix, &patterns)?;
+    let secrets = Secrets::take(&mut document, &prefix, &patterns, &output)?;
     check_size(client, &prefix).await?;
     let mut plan = formats::compare(client, &prefix, document, false).await?;
     plan.keep(&secrets.keys.iter().cloned().collect());
-    let output = Output::collecting();
-    import::warn(&output, client, &prefix, &content, &plan).await;
+    import::warn(&output, client, &prefix, &plan).await;
     import::warn_about_refused(&output, client, &plan).await;
-    if !content.nulls.is_empty() {
-        output.warn(format_args!(
-            "left out, because they are null: {}",
-            content.nulls.join(", ")
-        ));
-    }
+    let note = origin::note(request.text("name"), &prefix, &content);
     let has_changes = !plan.changes().is_empty() || !secrets.keys.is_empty();
     let dry_run = DryRun {
         prefix,
@@ -76,12 +83,15 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
         @if let Some(root) = &content.registry_root {
             (Tone::Neutral.message(format!("{} stands for {root}.", dry_run.prefix)))
         }
+        @if let Some(dialect) = content.dialect {
+            (Tone::Neutral.message(format!("The file was read in the dialect {dialect}.")))
+        }
         (warnings(output))
         (changes(&dry_run))
         @if has_changes {
             form.row method="post" action="parameters-import" {
                 input type="hidden" name="plan" value=(console.dry_runs.insert(dry_run));
-                (field("Note for the history", "note", &format!("import of {}", request.text("name")), ""))
+                (field("Note for the history", "note", &note, ""))
                 button.primary { "Import" }
             }
         }
@@ -111,21 +121,20 @@ pub(in crate::console::pages) async fn apply(console: &Console, request: &Reques
     ))
 }
 
-fn read(request: &Request) -> Result<FileContent, CommandError> {
+fn read(request: &Request, prefix: &str) -> Result<FileContent, CommandError> {
     let name = request.text("name");
-    let format = request
-        .optional("format")?
-        .or_else(|| FileFormat::detect(Path::new(&name), &request.file));
-    let format = format.ok_or_else(|| {
-        CommandError::usage(format!(
-            "cannot tell the format from the name {name}; select one"
-        ))
-    })?;
-    let options = ReadOptions {
+    let arguments = FileArguments {
+        format: request.optional("format")?,
+        dialect: request.optional("dialect")?,
         encoding: request.optional("encoding")?,
-        registry_root: request.optional("root")?,
     };
-    formats::read_file(&request.file, format, &options)
+    let file = arguments.describe(
+        Path::new(&name),
+        &request.file,
+        prefix,
+        request.optional("root")?,
+    )?;
+    file.read(&request.file)
         .map_err(|invalid| CommandError::usage(format!("{name}: nothing was imported: {invalid}")))
 }
 

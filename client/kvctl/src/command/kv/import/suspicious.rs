@@ -1,0 +1,289 @@
+//! Finds what looks like a secret among plain values: by its name, inside a list, or inside a URL or connection string.
+
+use holdfast_client::{Value, formats::Change};
+use serde_json::Value as Json;
+
+use crate::output::Output;
+
+/// A named value inside a list or a document.
+pub(super) struct Part {
+    /// With the positions in lists: `0/password`.
+    pub(super) path: String,
+    pub(super) name: String,
+    value: Json,
+}
+
+/// Warns about changes that store what looks like a secret as a plain value.
+pub(super) fn warn(output: &Output, changes: &[Change]) {
+    let (mut by_name, mut by_content) = (Vec::new(), Vec::new());
+    for (key, value) in changes
+        .iter()
+        .filter_map(|change| Some((&change.key, change.after.as_ref()?)))
+    {
+        let text = String::from_utf8_lossy(key.as_bytes());
+        let name = text.rsplit('/').next().unwrap_or_default();
+        let is_secret = match value {
+            Value::Integer(_) | Value::Float(_) => names_secret_number(name),
+            Value::List(items) => !items.is_empty() && names_secret(name),
+            value => value.printable().is_some_and(|text| !text.is_empty()) && names_secret(name),
+        };
+        if is_secret {
+            by_name.push(key.to_string());
+        } else if value.printable().is_some_and(has_password)
+            || parts(value).iter().any(Part::is_secret)
+        {
+            by_content.push(key.to_string());
+        }
+    }
+    for (keys, why) in [
+        (by_name, "by their names, these are secrets"),
+        (by_content, "these seem to contain passwords"),
+    ] {
+        let Some(first) = keys.first() else { continue };
+        let name = globset::escape(first.rsplit('/').next().unwrap_or_default());
+        output.warn(format_args!(
+            "{why}, but they are imported as plain values that everyone with read access, backups and the history \
+             show: {}; --secret '*{name}' encrypts them",
+            keys.join(", ")
+        ));
+    }
+}
+
+/// Everything inside a list or a document. `NAME=value` and `{name: NAME, value: …}` have that name, too.
+pub(super) fn parts(value: &Value) -> Vec<Part> {
+    let json = match value {
+        Value::List(items) => items.clone().into(),
+        Value::Json(text) => serde_json::from_str(text).unwrap_or_default(),
+        _ => return Vec::new(),
+    };
+    let mut parts = Vec::new();
+    add_parts(&json, "", &mut parts);
+    parts
+}
+
+fn add_parts(json: &Json, above: &str, parts: &mut Vec<Part>) {
+    let mut named: Vec<(String, &Json)> = match json {
+        Json::Array(items) => items
+            .iter()
+            .enumerate()
+            .map(|(index, item)| (index.to_string(), item))
+            .collect(),
+        Json::Object(names) => names
+            .iter()
+            .map(|(name, item)| (name.clone(), item))
+            .collect(),
+        _ => Vec::new(),
+    };
+    let field = |names: [&str; 2]| {
+        json.as_object()?
+            .iter()
+            .find(|(name, _)| names.contains(&&*name.to_lowercase()))
+            .map(|(_, item)| item)
+    };
+    if let (Some(Json::String(name)), Some(value)) = (field(["name", "key"]), field(["value"; 2])) {
+        named.extend((!value.is_array() && !value.is_object()).then(|| (name.clone(), value)));
+    }
+    for (name, item) in named {
+        let path = format!("{above}{name}");
+        if let (true, Some((name, text))) = (
+            json.is_array(),
+            item.as_str().and_then(|text| text.split_once('=')),
+        ) {
+            let (path, name, value) = (format!("{path}/{name}"), name.to_owned(), text.into());
+            parts.push(Part { path, name, value });
+        }
+        add_parts(item, &format!("{path}/"), parts);
+        // Of a list or table, the first item tells whether its name is that of secrets.
+        let value = item.get(0).unwrap_or(item);
+        let value = if value.is_array() || value.is_object() {
+            Json::Null
+        } else {
+            value.clone()
+        };
+        parts.push(Part { path, name, value });
+    }
+}
+
+impl Part {
+    fn is_secret(&self) -> bool {
+        match &self.value {
+            Json::Number(_) => names_secret_number(&self.name),
+            Json::String(text) => {
+                (!text.is_empty() && names_secret(&self.name)) || has_password(text)
+            }
+            _ => false,
+        }
+    }
+}
+
+fn names_secret(name: &str) -> bool {
+    let letters = letters(name);
+    let has_word = SECRET_WORDS.iter().any(|word| letters.contains(word));
+    (has_word && !NOT_SECRET.iter().any(|end| letters.ends_with(end))) || ends_with_short_word(name)
+}
+
+/// Most numbers with such a word are settings, as in `token_expiry` and `max_tokens`.
+fn names_secret_number(name: &str) -> bool {
+    let letters = letters(name);
+    SECRET_WORDS.iter().any(|word| letters.ends_with(word)) || ends_with_short_word(name)
+}
+
+fn letters(name: &str) -> String {
+    let letters = name.chars().filter(|character| character.is_alphanumeric());
+    letters.flat_map(char::to_lowercase).collect()
+}
+
+/// `DB_PASS` and `cardPin`, but not `bypass`, `spin` or nginx's `proxy_pass`.
+fn ends_with_short_word(name: &str) -> bool {
+    let word = name
+        .rsplit(|character: char| !character.is_alphanumeric())
+        .next()
+        .unwrap_or_default();
+    let is_word = |short: &&str| word.eq_ignore_ascii_case(short) || word.ends_with(short);
+    ["Pass", "Pin", "Pw"].iter().any(is_word)
+        && !name.starts_with("proxy_")
+        && !name.ends_with("cgi_pass")
+}
+
+/// `postgres://app:PASSWORD@db`, `app:PASSWORD@tcp(db)`, `thin:app/PASSWORD@db` or `Server=db;Password=PASSWORD`.
+fn has_password(text: &str) -> bool {
+    let is_value = |value: &str| {
+        let value = value.trim().trim_matches(['"', '\'']).to_lowercase();
+        !matches!(&*value, "" | "true" | "false")
+            && !value.starts_with("${")
+            && !value.starts_with("{{")
+    };
+    let in_address = text.split_whitespace().any(|word| {
+        let Some((before, after)) = word.rsplit_once('@') else {
+            return false;
+        };
+        let password = match (before.split_once("://"), before.split_once(":thin:")) {
+            (Some((_, login)), _) => login.split_once(':').filter(|(user, rest)| {
+                // `host:8080/people/@me` has none.
+                let is_port = rest
+                    .split_once('/')
+                    .is_some_and(|(port, _)| port.parse::<u16>().is_ok());
+                !user.contains('/') && !is_port
+            }),
+            (_, Some((_, login))) => login.split_once('/'),
+            _ => before
+                .split_once(':')
+                .filter(|_| after.starts_with("tcp(") || after.starts_with("unix(")),
+        };
+        password.is_some_and(|(_, password)| is_value(password))
+    });
+    let pieces = || text.split('=');
+    let in_pair = pieces().zip(pieces().skip(1)).any(|(before, after)| {
+        let name = before
+            .trim_end()
+            .rsplit([';', '&', '?', ',', ' ', '\n'])
+            .next()
+            .unwrap_or_default();
+        let is_name = name.len() <= MAX_NAME_BYTES
+            && (names_secret_number(name) || letters(name) == "accountkey");
+        is_name && is_value(after.split([';', '&']).next().unwrap_or_default())
+    });
+    in_address || in_pair
+}
+
+const SECRET_WORDS: [&str; 12] = [
+    "password",
+    "passwd",
+    "passphrase",
+    "passwort",
+    "kennwort",
+    "pwd",
+    "secret",
+    "token",
+    "apikey",
+    "privatekey",
+    "accesskey",
+    "credential",
+];
+/// Settings about secrets: `password_min_length`, `token_url`.
+const NOT_SECRET: [&str; 12] = [
+    "length", "url", "uri", "file", "path", "ttl", "timeout", "lifetime", "policy", "name", "type",
+    "enabled",
+];
+
+/// What is longer before a `=` is base64, not a name.
+const MAX_NAME_BYTES: usize = 40;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_of_secrets_are_recognised() {
+        for name in [
+            "PASSWORD",
+            "api_key",
+            "ClientSecret",
+            "access-token",
+            "DbPwd",
+            "DB_PASS",
+            "cardPin",
+        ] {
+            assert!(names_secret(name) && names_secret_number(name), "{name}");
+        }
+        for name in [
+            "port",
+            "token_url",
+            "password_min_length",
+            "keyboard",
+            "bypass",
+            "proxy_pass",
+        ] {
+            assert!(!names_secret(name), "{name}");
+        }
+        for name in ["token_expiry", "max_tokens", "password_retries"] {
+            assert!(!names_secret_number(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn passwords_in_addresses_and_connection_strings_are_recognised() {
+        for text in [
+            "postgres://app:s3@db/shop",
+            "redis://:s3@cache:6379",
+            "amqp://app:1234@a,amqp://b",
+            "https://app:a/b@host",
+            "jdbc:mysql://db/shop?user=app&password=s3",
+            "jdbc:oracle:thin:app/s3@db:1521:shop",
+            "app:s3@tcp(db)/shop",
+            "Server=db;User Id=app;Password = s3;",
+            "Server=db;PWD=1234",
+            "host=db password=s3",
+            "AccountName=a;AccountKey=czM=",
+        ] {
+            assert!(has_password(text), "{text}");
+        }
+        for text in [
+            "https://app@host:8443/a",
+            "https://host:8443/people/@me",
+            "mailto:app@example.com",
+            "postgres://app:${PASSWORD}@db",
+            "Server=db;Password=;Persist Security Info=true",
+            "AllowPublicKeyRetrieval=true;UseToken=false",
+            "Password for the shop",
+        ] {
+            assert!(!has_password(text), "{text}");
+        }
+    }
+
+    #[test]
+    fn secrets_inside_lists_are_found() {
+        let has_secret = |value: Value| parts(&value).iter().any(Part::is_secret);
+        let json = |text: &str| Value::Json(text.to_owned());
+        assert!(has_secret(json(
+            r#"[{"name":"a","login":{"password":1234}}]"#
+        )));
+        assert!(has_secret(json(r#"[{"name":"DB_PASSWORD","value":"s3"}]"#)));
+        assert!(has_secret(json(r#"[{"tokens":["s3"]}]"#)));
+        assert!(has_secret(Value::List(vec!["DB_PASSWORD=s3".to_owned()])));
+        assert!(has_secret(Value::List(vec!["amqp://app:s3@a".to_owned()])));
+        assert!(!has_secret(json(
+            r#"[{"name":"a","password":"","port":1}]"#
+        )));
+    }
+}
