@@ -9,9 +9,11 @@
 //! ```text
 //! FOLDER/000012-r345/…      a version: serial number and revision
 //! FOLDER/current            link to the version in use
+//! FOLDER/watched/…          a copy of that version, if the settings ask for one
 //! FOLDER/.new-000013/…      a version that is being written
 //! ```
 
+mod access;
 mod desired;
 mod diff;
 mod directory;
@@ -20,6 +22,7 @@ mod owner;
 mod record;
 mod single_files;
 mod versions;
+mod watched;
 
 use std::path::{Path, PathBuf};
 
@@ -109,8 +112,7 @@ pub(crate) fn stage(
                 path: folder.to_owned(),
                 why,
             })?;
-            versions::stage(folder, settings.folder_mode, owner, serial, desired)
-                .map(Staged::Version)
+            versions::stage(folder, settings, owner, serial, desired).map(Staged::Version)
         }
         Target::SingleFiles => single_files::stage(desired).map(Staged::SingleFiles),
     }
@@ -124,6 +126,7 @@ pub(crate) fn restore(settings: &SetSettings, previous: &Installed) -> Result<bo
     let is_intact = drift::is_intact(folder, previous)?;
     if is_intact {
         versions::restore(folder, version)?;
+        watched::update(folder, version, settings.watched)?;
     }
     Ok(is_intact)
 }

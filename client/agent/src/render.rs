@@ -6,9 +6,8 @@
 mod certificate;
 mod env;
 mod limited_buffer;
-mod structured;
+mod settings_file;
 mod template;
-mod text;
 
 use std::{
     collections::BTreeSet,
@@ -16,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-use holdfast_client::Secret;
+use holdfast_client::{Secret, formats};
 use zeroize::Zeroizing;
 
 pub(crate) use self::{
@@ -35,6 +34,8 @@ pub(crate) struct Content {
     pub(crate) secrets: BTreeSet<String>,
     /// Hash of what the content was made from, if the same values give other bytes each time.
     pub(crate) source_digest: Option<String>,
+    /// What the program may read differently than it is meant.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// How secrets are rendered.
@@ -60,6 +61,12 @@ pub(crate) enum RenderError {
     Template { path: PathBuf, why: String },
     #[error("{key}: {why}")]
     Unrepresentable { key: String, why: String },
+    /// The message begins with the rest of the key.
+    #[error("{prefix}{error}")]
+    Format {
+        prefix: String,
+        error: formats::RenderError,
+    },
 }
 
 /// Renders a file. `set` is the name of its set.
@@ -81,14 +88,20 @@ pub(crate) fn render(
         });
     }
     let mut reader = ValueReader::new(values, secrets);
+    let mut warnings = Vec::new();
     let bytes = match (file.format, &file.key) {
         (Some(FileFormat::Raw), Some(key)) => reader.raw(key)?,
-        (Some(FileFormat::Env), _) => {
-            env::write(&mut reader, prefix, &file.allow_variables, file.dialect)?
+        (Some(FileFormat::Env), _) => env::write(
+            &mut reader,
+            prefix,
+            &file.allow_variables,
+            file.env_dialect(),
+        )?,
+        (Some(FileFormat::Settings(format)), _) => {
+            let bytes;
+            (bytes, warnings) = settings_file::write(&mut reader, prefix, format, file)?;
+            bytes
         }
-        (Some(FileFormat::Json), _) => structured::json(&mut reader, prefix)?,
-        (Some(FileFormat::Yaml), _) => structured::yaml(&mut reader, prefix)?,
-        (Some(FileFormat::Toml), _) => structured::toml(&mut reader, prefix)?,
         // The settings were validated when they were loaded. Certificates are rendered by `CertificateContent`.
         (Some(FileFormat::Raw | FileFormat::Certificate(_)) | None, _) => {
             return Err(RenderError::Unrepresentable {
@@ -101,10 +114,11 @@ pub(crate) fn render(
         bytes,
         secrets: reader.secrets_read,
         source_digest: None,
+        warnings,
     })
 }
 
-/// The variables of an `env` file with these prefixes, with plaintext secrets.
+/// The environment of a command with these prefixes, with plaintext secrets.
 pub(crate) fn variables(
     values: &Values,
     prefixes: &[String],
@@ -112,7 +126,7 @@ pub(crate) fn variables(
 ) -> Result<Vec<Variable>, RenderError> {
     let mut reader = ValueReader::new(values, SecretMode::Reveal);
     let prefixes = prefixes.iter().map(String::as_str);
-    env::variables(&mut reader, prefixes, allowed)
+    env::variables(&mut reader, prefixes, allowed, env::Names::Both)
 }
 
 /// Checks the syntax of a template.
@@ -180,7 +194,7 @@ impl<'a> ValueReader<'a> {
         let item = item.ok_or_else(|| LookupError::Key(key.to_owned()))?;
         let bytes = match self.read(key, item)? {
             ReadValue::Plaintext(holdfast_client::Value::Bytes(bytes)) => bytes.to_vec(),
-            ReadValue::Plaintext(value) => text::of(value).into_bytes(),
+            ReadValue::Plaintext(value) => formats::plain_text(value).into_bytes(),
             ReadValue::Secret(secret) => secret.expose().clone(),
             ReadValue::Redacted(placeholder) => placeholder.into_bytes(),
         };

@@ -8,6 +8,7 @@ mod crash;
 mod escrow;
 mod examples;
 mod exec;
+mod formats;
 mod health;
 mod hooks;
 mod members;
@@ -19,6 +20,7 @@ mod reverted;
 mod rollouts;
 mod sets;
 mod socket;
+mod watched;
 
 use std::time::Duration;
 

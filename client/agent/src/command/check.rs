@@ -33,6 +33,7 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
         agent.supervisor.mirrors = Arc::new(MirrorPool::in_memory(agent.client.clone()));
         for set in sets.into_iter().map(Arc::new) {
             let built = super::render::build(&agent, &set, &Record::default()).await?;
+            super::render::print_warnings(&set, &built);
             let table = set.table();
             problems.extend(built.held_back.iter().map(|why| format!("{table}: {why}")));
         }

@@ -113,7 +113,14 @@ async fn diff_set(
     for why in &desired.held_back {
         failed(set, format!("a file stays as it is installed: {why}")).print();
     }
+    print_warnings(set, &desired);
     diff(set, &record, &desired).map_err(|error| failed(set, chain(&error)))
+}
+
+pub(super) fn print_warnings(set: &SetSettings, desired: &DesiredSet) {
+    for warning in &desired.warnings {
+        anstream::eprintln!("warning: {}: {warning}", set.name);
+    }
 }
 
 fn failed(set: &SetSettings, why: String) -> CommandError {

@@ -163,6 +163,37 @@ mod tests {
     }
 
     #[test]
+    fn names_that_shells_drop_have_an_alias_if_it_is_free_and_harmless() {
+        let keys = [
+            "app/LD-PRELOAD",
+            "app/a-b",
+            "app/a_b",
+            "app/db/pool-size",
+            "app/log file",
+            "app/8080",
+        ];
+        let built = build("app/", &keys.map(|key| (key, text("1")))).unwrap();
+        let names: Vec<_> = built
+            .variables
+            .iter()
+            .map(|variable| &variable.name)
+            .collect();
+        assert_eq!(
+            names,
+            [
+                "_8080",
+                "LD-PRELOAD",
+                "a-b",
+                "a_b",
+                "db__pool-size",
+                "log_file",
+                "db__pool_size"
+            ]
+        );
+        assert!(build("app/", &[("app/LD PRELOAD", text("1"))]).is_err());
+    }
+
+    #[test]
     fn prefix_without_keys_is_rejected() {
         let why = build("app/", &[]).err().unwrap();
         assert!(

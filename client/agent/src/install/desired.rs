@@ -4,12 +4,12 @@ use std::{path::PathBuf, sync::Arc, time::SystemTime};
 
 use zeroize::Zeroizing;
 
-use super::{Installed, Owner, directory::Access, record::InstalledFile};
+use super::{Installed, access, diff, directory::Access, record::InstalledFile};
 use crate::{
     certificate::CertificateSummary,
     error::chain,
     render::{self, CertificateContent, CertificateProblem, Content, RenderError, SecretMode},
-    settings::{FileFormat, FileMode, FileSettings, SetSettings},
+    settings::{FileFormat, FileSettings, SetSettings},
     values::Values,
 };
 
@@ -26,6 +26,8 @@ pub(crate) struct DesiredSet {
     /// Files that cannot contain a key or a value, with the reason. They stay as they are installed. Also what the
     /// files of a certificate lack.
     pub(crate) held_back: Vec<String>,
+    /// What an operator should know about the files, which are installed nevertheless.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// A file of the set.
@@ -95,14 +97,15 @@ impl DesiredSet {
             .zip(source)
             .map_or_else(Vec::new, |(content, source)| content.further_files(source));
         let mut files = Vec::new();
-        let mut held_back = Vec::new();
+        let (mut held_back, mut warnings) = (Vec::new(), Vec::new());
         for file in settings.files.iter().chain(&further) {
             let render =
                 |secrets| render_file(settings, file, certificate.as_ref(), values, secrets);
+            let mut records = installed.iter().flat_map(|installed| &installed.files);
+            let record = records.find(|record| record.path == file.path);
             let content = match render(SecretMode::Reveal) {
                 Err(why) if why.is_about_one_file() => {
-                    let mut records = installed.iter().flat_map(|installed| &installed.files);
-                    if let Some(record) = records.find(|record| record.path == file.path) {
+                    if let Some(record) = record {
                         // Without its content, the new set would lose the file.
                         let Some(kept) = kept_file(settings, record) else {
                             return Err(why);
@@ -120,23 +123,22 @@ impl DesiredSet {
             let has_secrets = !content.secrets.is_empty();
             let redacted = match has_secrets {
                 true => Some(match render(SecretMode::Redact) {
-                    Ok(redacted) => String::from_utf8_lossy(&redacted.bytes).into_owned(),
+                    Ok(redacted) => diff::utf_16(&redacted.bytes)
+                        .unwrap_or_else(|| String::from_utf8_lossy(&redacted.bytes).into_owned()),
                     Err(_) => NOT_SHOWN.to_owned(),
                 }),
                 false => None,
             };
-            let owner = Owner::resolve(
-                file.owner.as_deref().or(settings.owner.as_deref()),
-                file.group.as_deref().or(settings.group.as_deref()),
-            );
-            let owner = owner.map_err(|why| BuildError::Owner {
+            let chosen = access::choose(settings, file, record, has_secrets);
+            let (access, is_stricter) = chosen.map_err(|why| BuildError::Owner {
                 path: file.path.clone(),
                 why,
             })?;
-            let default_mode = match has_secrets {
-                true => FileMode::of(0o600),
-                false => FileMode::of(0o644),
-            };
+            let stricter = is_stricter.then(|| {
+                format!("it contains a secret, so its mode becomes {:04o}; set mode or group if its service needs more", access.mode)
+            });
+            let all = content.warnings.iter().chain(&stricter);
+            warnings.extend(all.map(|warning| format!("{}: {warning}", file.path.display())));
             let digest = digest(&content.bytes);
             files.push(DesiredFile {
                 public_digest: match &redacted {
@@ -144,10 +146,7 @@ impl DesiredSet {
                     Some(redacted) => redacted_digest(redacted, &content, values),
                 },
                 path: file.path.clone(),
-                access: Access {
-                    owner,
-                    mode: file.mode.unwrap_or(default_mode).bits(),
-                },
+                access,
                 digest,
                 source_digest: content.source_digest,
                 content: content.bytes,
@@ -167,6 +166,7 @@ impl DesiredSet {
                 .map(|why| chain(why))
                 .chain(shortcoming)
                 .collect(),
+            warnings,
             digest: digest_of_all(&files),
             files,
             revision: values.revision,
@@ -183,7 +183,10 @@ impl BuildError {
         let Self::Render { source, .. } = self else {
             return false;
         };
-        matches!(source, RenderError::Unrepresentable { .. })
+        matches!(
+            source,
+            RenderError::Unrepresentable { .. } | RenderError::Format { .. }
+        )
     }
 }
 
@@ -192,13 +195,7 @@ fn kept_file(settings: &SetSettings, record: &InstalledFile) -> Option<DesiredFi
     let on_disk = super::read_file(settings, &record.path).ok()??;
     (on_disk.digest == record.digest).then(|| DesiredFile {
         path: record.path.clone(),
-        access: Access {
-            owner: Owner {
-                uid: record.uid,
-                gid: record.gid,
-            },
-            mode: record.mode,
-        },
+        access: Access::recorded(record),
         content: Zeroizing::new(on_disk.content),
         digest: record.digest.clone(),
         source_digest: record.source_digest.clone(),

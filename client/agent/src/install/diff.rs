@@ -120,12 +120,19 @@ fn unified(path: &Path, old: &str, new: &str, is_new: bool) -> String {
 
 /// The text of a file, or a description if it is binary.
 fn text(path: &Path, content: &[u8]) -> String {
-    match std::str::from_utf8(content) {
-        Ok(text) => text.to_owned(),
-        Err(_) => format!(
+    match utf_16(content).or_else(|| String::from_utf8(content.to_vec()).ok()) {
+        Some(text) => text,
+        None => format!(
             "({} has {} bytes of binary data)\n",
             PathBuf::from(path).display(),
             content.len()
         ),
     }
+}
+
+/// The text of a `.reg` file.
+pub(super) fn utf_16(content: &[u8]) -> Option<String> {
+    let (pairs, _) = content.strip_prefix(b"\xff\xfe")?.as_chunks();
+    let units = pairs.iter().map(|pair| u16::from_le_bytes(*pair));
+    char::decode_utf16(units).collect::<Result<_, _>>().ok()
 }

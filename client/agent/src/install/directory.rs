@@ -128,7 +128,14 @@ impl Directory {
         // Group and others get access after the owner is set.
         let first = Mode::from_raw_mode((access.mode & 0o600) as RawMode);
         let fd = fs::openat(&self.fd, name, flags, first).map_err(failed(&path, "create"))?;
-        set_access(&fd, access).map_err(failed(&path, "set the owner and mode of"))?;
+        set_access(&fd, access).map_err(|errno| match errno {
+            Errno::PERM => InstallError::Unusable {
+                path: path.clone(),
+                why: "needs an owner or group that the agent may not give it; run the agent as root, or set owner and \
+                      group to its own",
+            },
+            errno => failed(&path, "set the owner and mode of")(errno),
+        })?;
         let mut file = std::fs::File::from(fd);
         let half = content.len() / 2;
         let written = file.write_all(&content[..half]).and_then(|()| {
@@ -207,6 +214,20 @@ impl Directory {
     ) -> Result<(), InstallError> {
         let (from, to) = (from.as_ref(), to.as_ref());
         fs::renameat(&self.fd, from, &self.fd, to).map_err(failed(&self.path.join(to), "replace"))
+    }
+
+    /// Sets the times of a file to now.
+    pub(super) fn touch(&self, name: &OsStr) -> Result<(), InstallError> {
+        let now = fs::Timespec {
+            tv_sec: 0,
+            tv_nsec: fs::UTIME_NOW,
+        };
+        let times = fs::Timestamps {
+            last_access: now,
+            last_modification: now,
+        };
+        fs::utimensat(&self.fd, name, &times, AtFlags::SYMLINK_NOFOLLOW)
+            .map_err(failed(&self.path.join(name), "set the time of"))
     }
 
     /// Deletes a file or link, if it exists.

@@ -12,6 +12,7 @@ use super::{
     desired::digest,
     directory::{Access, Directory, kind},
     single_files, versions,
+    watched::WATCHED,
 };
 use crate::settings::{SetSettings, Target};
 
@@ -34,6 +35,7 @@ pub(crate) fn find_drift(
             }
             if found.is_empty() {
                 compare_version(folder, version, installed, &mut found)?;
+                compare_watched(folder, settings.watched, installed, &mut found)?;
             }
         }
         (Target::SingleFiles, None) => {
@@ -59,6 +61,32 @@ pub(super) fn is_intact(folder: &Path, installed: &Installed) -> Result<bool, In
     let mut found = Vec::new();
     compare_version(folder, version, installed, &mut found)?;
     Ok(found.is_empty())
+}
+
+fn compare_watched(
+    folder: &Path,
+    is_wanted: bool,
+    installed: &Installed,
+    found: &mut Vec<String>,
+) -> Result<(), InstallError> {
+    let kind = Directory::open(folder)?
+        .stat(WATCHED)?
+        .map(|stat| kind(&stat));
+    match (is_wanted, kind) {
+        (true, Some(FileType::Directory)) => {
+            let mut differences = Vec::new();
+            compare_version(folder, WATCHED, installed, &mut differences)?;
+            found.extend(
+                differences
+                    .iter()
+                    .map(|difference| format!("{WATCHED}/{difference}")),
+            );
+        }
+        (true, _) => found.push(format!("{WATCHED} is missing")),
+        (false, Some(_)) => found.push(format!("{WATCHED} is not part of the set")),
+        (false, None) => {}
+    }
+    Ok(())
 }
 
 fn compare_version(

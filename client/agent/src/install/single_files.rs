@@ -11,7 +11,6 @@ use rustix::fs::FileType;
 
 use super::{
     DesiredSet, InstallError,
-    desired::digest,
     directory::{Access, Directory, kind},
 };
 
@@ -29,35 +28,65 @@ pub(super) fn stage(desired: &DesiredSet) -> Result<Staged, InstallError> {
     let mut files = Vec::new();
     for file in &desired.files {
         let (folder, name) = open(&file.path)?;
-        if let Some((stat, content)) = folder.read(name)? {
-            if kind(&stat) != FileType::RegularFile {
-                return Err(InstallError::Unusable {
-                    path: file.path.clone(),
-                    why: "is not a regular file and is not replaced; move it away",
-                });
-            }
-            if Access::of(&stat) == file.access && digest(&content) == file.digest {
-                continue;
-            }
+        if stage_file(&folder, name, file.access, &file.content)? {
+            let name = name.to_owned();
+            files.push(StagedFile { folder, name });
         }
-        let new = new_name(name);
-        folder.remove_file(&new)?;
-        folder.write(&new, file.access, &file.content)?;
-        crate::fault::crash_at("a file written");
-        files.push(StagedFile {
-            folder,
-            name: name.to_owned(),
-        });
     }
     crate::fault::crash_at("files written");
     Ok(Staged { files })
 }
 
+/// Writes a file next to its place. Returns `false` if the installed one is the same.
+pub(super) fn stage_file(
+    folder: &Directory,
+    name: &OsStr,
+    access: Access,
+    content: &[u8],
+) -> Result<bool, InstallError> {
+    if let Some((stat, present)) = folder.read(name)? {
+        if kind(&stat) != FileType::RegularFile {
+            return Err(InstallError::Unusable {
+                path: folder.path().join(name),
+                why: "is not a regular file and is not replaced; move it away",
+            });
+        }
+        if Access::of(&stat) == access && present == content {
+            return Ok(false);
+        }
+    }
+    let new = new_name(name);
+    folder.remove_file(&new)?;
+    folder.write(&new, access, content)?;
+    crate::fault::crash_at("a file written");
+    Ok(true)
+}
+
+/// Puts a staged file in its place.
+pub(super) fn replace(folder: &Directory, name: &OsStr) -> Result<(), InstallError> {
+    folder.rename(new_name(name), name)?;
+    crate::fault::crash_at("a file replaced");
+    // For Java a rename is a creation, but most programs wait for a modification.
+    folder.touch(name)
+}
+
+/// The owner and mode that a new file should keep. In a folder in which everyone may write, the present file may be
+/// anyone's.
+pub(super) fn present_access(path: &Path) -> Option<Access> {
+    let (folder, name) = open(path).ok()?;
+    let stat = folder.stat(name).ok()??;
+    let mut access = Access::of(&stat);
+    access.mode &= 0o777;
+    let is_shared = folder.access().ok()?.mode & 0o002 != 0;
+    let is_trusted =
+        !is_shared || [0, rustix::process::geteuid().as_raw()].contains(&access.owner.uid);
+    (kind(&stat) == FileType::RegularFile && is_trusted).then_some(access)
+}
+
 impl Staged {
     pub(super) fn install(self) -> Result<(), InstallError> {
         for file in &self.files {
-            file.folder.rename(new_name(&file.name), &file.name)?;
-            crate::fault::crash_at("a file replaced");
+            replace(&file.folder, &file.name)?;
         }
         self.files.iter().try_for_each(|file| file.folder.sync())
     }

@@ -10,8 +10,9 @@ use rustix::fs::Stat;
 use super::{
     CURRENT, DesiredSet, InstallError, Owner,
     directory::{Access, Directory},
+    watched,
 };
-use crate::settings::FileMode;
+use crate::settings::SetSettings;
 
 /// A version that is written but not in use.
 pub(crate) struct Staged {
@@ -19,18 +20,19 @@ pub(crate) struct Staged {
     /// Temporary name of the folder.
     staging: String,
     version: String,
+    is_watched: bool,
 }
 
 pub(super) fn stage(
     folder: &Path,
-    mode: FileMode,
+    settings: &SetSettings,
     owner: Owner,
     serial: u64,
     desired: &DesiredSet,
 ) -> Result<Staged, InstallError> {
     let access = Access {
         owner,
-        mode: mode.bits(),
+        mode: settings.folder_mode.bits(),
     };
     let root = open_root(folder, access)?;
     delete_leftovers(&root)?;
@@ -70,6 +72,7 @@ pub(super) fn stage(
         root,
         staging,
         version,
+        is_watched: settings.watched,
     })
 }
 
@@ -90,6 +93,7 @@ impl Staged {
         root.sync()?;
         crate::fault::crash_at("folder renamed");
         move_link(root, &self.version)?;
+        watched::update(root.path(), &self.version, self.is_watched)?;
         let previous = previous.and_then(|previous| previous.file_name().map(OsStr::to_owned));
         delete_old_versions(root, &self.version, previous.as_deref(), keep)
     }
@@ -113,6 +117,7 @@ pub(super) fn remove(folder: &Path) -> Result<(), InstallError> {
         root.remove_file(CURRENT)?;
     }
     delete_leftovers(&root)?;
+    root.remove_all(watched::WATCHED)?;
     for name in root.names()? {
         if serial_of(&name).is_some() {
             root.remove_all(&name)?;

@@ -32,6 +32,9 @@ impl Reconciler {
         match self.try_install(&desired).await {
             Ok(()) => {
                 tracing::info!(set = %self.settings.name, revision, "installed a set");
+                for warning in &desired.warnings {
+                    tracing::warn!(set = %self.settings.name, "{warning}");
+                }
                 self.desired = Some(desired);
                 self.needs_inspection = false;
                 self.status.installs += 1;

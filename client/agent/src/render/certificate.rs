@@ -297,6 +297,7 @@ impl CertificateContent {
             bytes: key,
             secrets: BTreeSet::from([private_key]),
             source_digest: None,
+            warnings: Vec::new(),
         };
         match output {
             CertificateOutput::Leaf => return Ok(public(leaf.to_owned())),
@@ -423,6 +424,7 @@ fn public(text: String) -> Content {
         bytes: Zeroizing::new(text.into_bytes()),
         secrets: BTreeSet::new(),
         source_digest: None,
+        warnings: Vec::new(),
     }
 }
 

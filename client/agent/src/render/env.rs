@@ -1,14 +1,14 @@
 //! `NAME=value` lines for shells, systemd and other programs. Values are quoted and escaped where necessary.
 //!
-//! The parts of a key are joined with `__`. A key that is not a valid variable name is an error, and so is one that
-//! could run code in the program, unless the settings allow it: whoever may write keys must not become its user.
+//! The parts of a key are joined with `__`. Characters that shells do not allow in a name become `_`. A variable that could
+//! run code in the program is an error, unless the settings allow it: whoever may write keys must not become its user.
 
 use std::{collections::BTreeMap, io::Write as _};
 
-use holdfast_client::formats::EnvDialect;
+use holdfast_client::formats::{self, EnvDialect};
 use zeroize::Zeroizing;
 
-use super::{ReadValue, RenderError, ValueReader, limited_buffer::LimitedBuffer, text};
+use super::{ReadValue, RenderError, ValueReader, limited_buffer::LimitedBuffer};
 
 /// An environment variable. Wiped when dropped.
 pub(crate) struct Variable {
@@ -18,6 +18,15 @@ pub(crate) struct Variable {
     pub(crate) value: Zeroizing<String>,
 }
 
+/// What becomes of a name with `-` or `.`, which programs can read, but shells cannot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Names {
+    Replaced,
+    Exact,
+    /// The exact name and, unless another variable has it, the replaced one.
+    Both,
+}
+
 pub(super) fn write<'a>(
     reader: &mut ValueReader<'a>,
     prefix: &'a str,
@@ -25,7 +34,11 @@ pub(super) fn write<'a>(
     dialect: Option<EnvDialect>,
 ) -> Result<Zeroizing<Vec<u8>>, RenderError> {
     let mut out = LimitedBuffer::default();
-    for Variable { key, name, value } in &variables(reader, [prefix], allowed)? {
+    let names = match dialect {
+        Some(EnvDialect::Docker | EnvDialect::Dotenv) => Names::Exact,
+        _ => Names::Replaced,
+    };
+    for Variable { key, name, value } in &variables(reader, [prefix], allowed, names)? {
         write!(out, "{name}=")
             .and_then(|()| EnvDialect::write(dialect, value, &mut out))
             .and_then(|()| out.write_all(b"\n"))
@@ -40,12 +53,13 @@ pub(super) fn variables<'a>(
     reader: &mut ValueReader<'a>,
     prefixes: impl IntoIterator<Item = &'a str>,
     allowed: &[String],
+    spelling: Names,
 ) -> Result<Vec<Variable>, RenderError> {
     let mut variables: Vec<Variable> = Vec::new();
     let mut names = BTreeMap::<String, String>::new();
     for prefix in prefixes {
         for (name, value) in reader.under(prefix)? {
-            let variable = variable(format!("{prefix}{name}"), &name, value)?;
+            let variable = variable(format!("{prefix}{name}"), name_of(&name, spelling), value)?;
             let key = variable.key.clone();
             if changes_programs(&variable.name) && !allowed.contains(&variable.name) {
                 let why = format!(
@@ -65,17 +79,50 @@ pub(super) fn variables<'a>(
             variables.push(variable);
         }
     }
+    if spelling == Names::Both {
+        add_aliases(&mut variables, &names);
+    }
     Ok(variables)
 }
 
-fn variable(key: String, name: &str, value: ReadValue<'_>) -> Result<Variable, RenderError> {
-    let name = name.replace('/', "__");
-    if !is_name(&name) {
-        let why = "names of variables consist of letters, digits and `_`; rename the key, or use a template";
-        return Err(unrepresentable(&key, why));
+fn add_aliases(variables: &mut Vec<Variable>, taken: &BTreeMap<String, String>) {
+    let mut aliases = BTreeMap::<String, Vec<usize>>::new();
+    for (index, variable) in variables.iter().enumerate() {
+        aliases
+            .entry(name_of(&variable.name, Names::Replaced))
+            .or_default()
+            .push(index);
     }
+    for (name, indexes) in aliases {
+        if let ([index], false) = (
+            &indexes[..],
+            taken.contains_key(&name) || changes_programs(&name),
+        ) {
+            let Variable { key, value, .. } = &variables[*index];
+            let (key, value) = (key.clone(), value.clone());
+            variables.push(Variable { key, name, value });
+        }
+    }
+}
+
+fn name_of(key: &str, spelling: Names) -> String {
+    let parts = formats::names(key).unwrap_or_else(|_| vec![key.to_owned()]);
+    let is_allowed = |character: char| {
+        character.is_ascii_alphanumeric()
+            || (spelling != Names::Replaced && "-.".contains(character))
+    };
+    let name = parts
+        .join("__")
+        .replace(|character| !is_allowed(character), "_");
+    match name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_') {
+        true => name,
+        false => format!("_{name}"),
+    }
+}
+
+fn variable(key: String, name: String, value: ReadValue<'_>) -> Result<Variable, RenderError> {
     let value = match value {
-        ReadValue::Plaintext(value) => Zeroizing::new(text::of(value)),
+        ReadValue::Plaintext(value) => Zeroizing::new(formats::plain_text(value)),
         ReadValue::Secret(secret) => {
             let text = secret
                 .text()
@@ -146,8 +193,3 @@ const NAMES_OF_CODE: [&str; 37] = [
     "PHPRC",
     "DOTNET_STARTUP_HOOKS",
 ];
-
-fn is_name(name: &str) -> bool {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    !name.is_empty() && !name.as_bytes()[0].is_ascii_digit() && name.bytes().all(is_allowed)
-}

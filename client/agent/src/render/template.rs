@@ -9,7 +9,9 @@ mod secret_value;
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use holdfast_client::guarded_fs;
-use minijinja::{AutoEscape, Environment, Error, UndefinedBehavior, syntax::SyntaxConfig};
+use minijinja::{
+    AutoEscape, Environment, Error, UndefinedBehavior, escape_formatter, syntax::SyntaxConfig,
+};
 use parking_lot::Mutex;
 
 use super::{Content, RenderError, SecretMode, limited_buffer::LimitedBuffer};
@@ -53,6 +55,7 @@ pub(super) fn render(
         bytes: out.into_bytes(),
         secrets,
         source_digest: None,
+        warnings: Vec::new(),
     })
 }
 
@@ -79,6 +82,9 @@ fn environment(path: &Path) -> Environment<'_> {
     // An undefined name is an error instead of an empty text.
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
     environment.set_auto_escape_callback(|_| AutoEscape::None);
+    environment.set_formatter(|out, state, value| {
+        escape_formatter(out, state, &filters::printable(value))
+    });
     environment.set_fuel(Some(FUEL));
     // As in Ansible: a line with only a statement produces no empty line.
     let syntax = SyntaxConfig::builder()

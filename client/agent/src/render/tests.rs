@@ -153,6 +153,18 @@ fn template_functions_and_filters_work() {
         ("{% include 'part.j2' %}", "part of db7"),
         ("{{ env('HOLDFAST_NO_SUCH', 'd') }}", "d"),
         ("<{{ '<&>' }}>", "<<&>>"),
+        (
+            "{{ key('web/tls') }} {{ not key('web/tls') }} {{ none }}",
+            "true false null",
+        ),
+        (
+            "{{ [true, {'a': none}] }} {{ [true, 1] | join(',') }}",
+            r#"[true,{"a":null}] true,1"#,
+        ),
+        (
+            "{{ 'a=' ~ (key('web/tls') | string) }} {{ true | quote }}",
+            r#"a=true "true""#,
+        ),
     ] {
         assert_eq!(render_template(source).as_deref(), Ok(expected), "{source}");
     }
@@ -188,4 +200,17 @@ fn env_file_rejects_two_keys_with_the_same_variable_name() {
     let result = render("s", &file, "web/", &Arc::new(values), SecretMode::Reveal);
     let why = result.err().unwrap().to_string();
     assert!(why.contains("web/a/b") && why.contains("web/a__b"), "{why}");
+}
+
+#[test]
+fn env_files_have_the_names_that_their_readers_allow() {
+    let values = Arc::new(values("web/", &[("web/db/pool-size", Value::Float(1.0))]));
+    for (dialect, expected) in [
+        ("", "db__pool_size=1.0\n"),
+        ("dialect = 'dotenv'", "db__pool-size=1.0\n"),
+    ] {
+        let file = file(&format!("format = 'env'\n{dialect}"));
+        let content = render("s", &file, "web/", &values, SecretMode::Reveal).unwrap();
+        assert_eq!(*content.bytes, expected.as_bytes());
+    }
 }

@@ -39,6 +39,8 @@ pub(crate) struct CertificateSettings {
     /// As for a set.
     #[serde(default = "set::default_keep")]
     keep: usize,
+    #[serde(default)]
+    watched: bool,
     #[serde(default = "set::default_folder_mode")]
     folder_mode: FileMode,
     owner: Option<String>,
@@ -226,6 +228,7 @@ impl CertificateSettings {
             }),
             folder: Some(self.folder),
             single: false,
+            watched: self.watched,
             prefixes,
             secrets: !self.trust,
             keep: self.keep,
@@ -331,6 +334,8 @@ impl FileSettings {
             prefix: None,
             allow_variables: Vec::new(),
             dialect: None,
+            root: None,
+            typed_secrets: Vec::new(),
             mode: key_mode.filter(|_| output.has_key()),
             owner: None,
             group: None,

@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use holdfast_client::formats::EnvDialect;
+use holdfast_client::formats::{self, Dialect, EnvDialect, Format};
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{CertificateOutput, FileMode, InvalidField};
@@ -24,37 +24,56 @@ pub(crate) struct FileSettings {
     /// Variables of an `env` file that may change how programs run, such as `PATH`. Default: none.
     #[serde(default)]
     pub(crate) allow_variables: Vec<String>,
-    /// The programs that read an `env` file. Default: all of them, as far as they read values identically.
-    #[serde(default, deserialize_with = "parse_dialect")]
-    pub(crate) dialect: Option<EnvDialect>,
-    /// Permissions. Default: 0600 if the file contains a secret, otherwise 0644.
+    /// The programs that read an `env` or `ini` file. Default: all of them, as far as they read values identically.
+    pub(super) dialect: Option<String>,
+    /// The registry key that the prefix stands for; for `reg` only.
+    pub(crate) root: Option<String>,
+    /// Secrets, named from the prefix on, that are written as the number, boolean or list that they spell. Default: none.
+    #[serde(default)]
+    pub(crate) typed_secrets: Vec<String>,
+    /// Permissions. Default: those of the single file that it replaces, else 0600 with a secret and 0644 without.
     pub(crate) mode: Option<FileMode>,
-    /// Owner, by name or number. Default: the set's.
+    /// Owner, by name or number. Default: the set's, else that of the single file that it replaces.
     pub(crate) owner: Option<String>,
-    /// Group, by name or number. Default: the set's.
+    /// Group, by name or number. Default: the set's, else that of the single file that it replaces.
     pub(crate) group: Option<String>,
 }
 
 /// File formats.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileFormat {
     /// The value of one key, unchanged.
     Raw,
     /// `NAME=value` lines.
     Env,
-    /// JSON.
-    Json,
-    /// YAML.
-    Yaml,
-    /// TOML.
-    Toml,
+    /// Any other format that can be imported.
+    Settings(formats::FileFormat),
     /// A part of a certificate. Used by [`super::CertificateSettings`] only.
-    #[serde(skip)]
     Certificate(CertificateOutput),
 }
 
+impl<'de> Deserialize<'de> for FileFormat {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        match &*String::deserialize(from)? {
+            "raw" => Ok(Self::Raw),
+            "env" => Ok(Self::Env),
+            name => name
+                .parse()
+                .map(Self::Settings)
+                .map_err(|error| D::Error::custom(format!("{error}, or raw"))),
+        }
+    }
+}
+
 impl FileSettings {
+    pub(crate) fn dialect(&self) -> Option<Dialect> {
+        self.dialect.as_ref()?.parse().ok()
+    }
+
+    pub(crate) fn env_dialect(&self) -> Option<EnvDialect> {
+        self.dialect.as_ref()?.parse().ok()
+    }
+
     pub(super) fn rebase(&mut self, folder: &Path) {
         if let Some(template) = &mut self.template {
             *template = folder.join(&template);
@@ -80,7 +99,7 @@ impl FileSettings {
             }
             (Some(_), None, None) => self.check_prefix(prefixes)?,
             (None, None, _) => {
-                let why = "specify raw, env, json, yaml or toml, or a template";
+                let why = "specify a format, such as raw, env, json or ini, or a template";
                 return Err(InvalidField::new("format", why));
             }
             (Some(_), Some(_), _) => {
@@ -96,17 +115,54 @@ impl FileSettings {
             let why = "only env files have variables; remove it";
             return Err(InvalidField::new("allow_variables", why));
         }
-        if self.dialect.is_some() && self.format != Some(FileFormat::Env) {
-            let why = "only env files have a dialect; remove it";
-            return Err(InvalidField::new("dialect", why));
+        self.check_dialect()
+            .map_err(|why| InvalidField::new("dialect", why))?;
+        let is_reg = self.format == Some(FileFormat::Settings(Format::Reg.into()));
+        let has_hive = |root: &String| {
+            ["HKEY_", "COMPUTER"]
+                .iter()
+                .any(|begin| root.to_uppercase().starts_with(begin))
+        };
+        if is_reg && !self.root.as_ref().is_some_and(has_hive) {
+            let why = r"a reg file needs the key that its prefix stands for, such as 'HKEY_LOCAL_MACHINE\SOFTWARE\Name'";
+            return Err(InvalidField::new("root", why));
+        }
+        if !is_reg && self.root.is_some() {
+            return Err(InvalidField::new(
+                "root",
+                "only reg files have a root; remove it",
+            ));
+        }
+        if !self.typed_secrets.is_empty() && !matches!(self.format, Some(FileFormat::Settings(_))) {
+            let why = "raw and env files have no types, and templates have parse_json; remove it";
+            return Err(InvalidField::new("typed_secrets", why));
         }
         let has_prefix_format = !matches!(self.format, None | Some(FileFormat::Raw));
         match self.prefix.is_some() && !has_prefix_format {
             true => Err(InvalidField::new(
                 "prefix",
-                "only env, json, yaml and toml files have a prefix; remove it",
+                "raw files and templates have no prefix; remove it",
             )),
             false => Ok(()),
+        }
+    }
+
+    fn check_dialect(&self) -> Result<(), String> {
+        match (&self.dialect, self.format) {
+            (None, _) => Ok(()),
+            (Some(name), Some(FileFormat::Env)) => name
+                .parse::<EnvDialect>()
+                .map(drop)
+                .map_err(|error| error.to_string()),
+            (Some(name), Some(FileFormat::Settings(formats::FileFormat::Ini))) => {
+                match self.dialect() {
+                    Some(dialect) if Dialect::INI.contains(&dialect) => Ok(()),
+                    _ => Err(format!(
+                        "{name:?} is not a dialect of ini files; use php, mysql, samba or python"
+                    )),
+                }
+            }
+            (Some(_), _) => Err("only env and ini files have a dialect; remove it".to_owned()),
         }
     }
 
@@ -124,11 +180,6 @@ impl FileSettings {
             }
         }
     }
-}
-
-fn parse_dialect<'de, D: Deserializer<'de>>(from: D) -> Result<Option<EnvDialect>, D::Error> {
-    let name = String::deserialize(from)?;
-    name.parse().map(Some).map_err(D::Error::custom)
 }
 
 /// Rejects paths that could leave the set's folder.

@@ -25,6 +25,9 @@ pub(crate) struct SetSettings {
     /// together. Default: false.
     #[serde(default)]
     pub(super) single: bool,
+    /// Whether the folder also has the real folder `watched`, for programs that miss the switch of a link. Default: false.
+    #[serde(default)]
+    pub(crate) watched: bool,
     /// Prefixes of the keys that the files use.
     pub(crate) prefixes: Vec<String>,
     /// Whether files may contain secrets, which are then stored on disk. Default: false.
@@ -118,6 +121,10 @@ impl SetSettings {
                 "folder",
                 "specify either folder, or single = true with absolute paths of the files",
             ));
+        }
+        if self.watched && self.single {
+            let why = "programs notice when a single file is replaced; remove it";
+            return Err(InvalidField::new("watched", why));
         }
         if self.prefixes.is_empty() {
             return Err(InvalidField::new("prefixes", "specify at least one prefix"));

@@ -4,7 +4,10 @@ use base64::{
     Engine as _,
     prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD},
 };
-use minijinja::{Environment, Error, Value, value::Serde};
+use minijinja::{
+    Environment, Error, State, Value,
+    value::{Kwargs, Serde, StringInput, ValueKind},
+};
 use regex::Regex;
 use sha2::{Digest as _, Sha256};
 
@@ -66,6 +69,52 @@ pub(super) fn add(environment: &mut Environment<'_>) {
     });
     add_parsers(environment);
     add_writers(environment);
+    add_conversions(environment);
+}
+
+/// minijinja prints `True` and `None` as Python does, which few settings files allow.
+pub(super) fn printable(value: &Value) -> Value {
+    match has_python_words(value) {
+        true => serde_json::to_string(value).map_or_else(|_| value.clone(), Value::from),
+        false => value.clone(),
+    }
+}
+
+fn has_python_words(value: &Value) -> bool {
+    let items = || value.try_iter().into_iter().flatten();
+    match value.kind() {
+        ValueKind::Bool | ValueKind::None => true,
+        ValueKind::Seq => items().any(|item| has_python_words(&item)),
+        ValueKind::Map => items().any(|name| {
+            value
+                .get_item(&name)
+                .is_ok_and(|item| has_python_words(&item))
+        }),
+        _ => false,
+    }
+}
+
+/// Replaces the filters of minijinja that convert any value to text.
+fn add_conversions(environment: &mut Environment<'_>) {
+    environment.add_filter("string", |state: &mut State<'_, '_>, value: &Value| {
+        minijinja::filters::string(state, &printable(value))
+    });
+    environment.add_filter("join", join);
+}
+
+fn join(
+    state: &mut State<'_, '_>,
+    items: &Value,
+    with: Option<StringInput<'_>>,
+    attribute: Option<&str>,
+    options: Kwargs,
+) -> Result<Value, Error> {
+    let printable = |item: Value| match item.kind() {
+        ValueKind::Bool | ValueKind::None => printable(&item),
+        _ => item,
+    };
+    let items: Value = items.try_iter()?.map(printable).collect();
+    minijinja::filters::join(state, &items, with, attribute, options)
 }
 
 fn add_parsers(environment: &mut Environment<'_>) {

@@ -8,6 +8,8 @@ use minijinja::{
 };
 use zeroize::Zeroizing;
 
+use super::filters::printable;
+
 /// A secret, a value derived from one, or the placeholder for a secret.
 pub(super) struct SecretValue {
     bytes: Zeroizing<Vec<u8>>,
@@ -48,7 +50,7 @@ pub(super) fn map(
     }
     let made = match value.as_bytes() {
         Some(bytes) => make(bytes)?,
-        None => make(value.to_string().as_bytes())?,
+        None => make(printable(value).to_string().as_bytes())?,
     };
     String::from_utf8(made)
         .map(Value::from)
@@ -62,7 +64,7 @@ pub(super) fn read<T>(
 ) -> Result<T, Error> {
     match value.downcast_object_ref::<SecretValue>() {
         Some(secret) => read(text(&secret.bytes)?),
-        None => read(&value.to_string()),
+        None => read(&printable(value).to_string()),
     }
 }
 

@@ -1,0 +1,62 @@
+//! The owner and the mode of a file: those of the settings, else those of the single file that it replaces.
+
+use super::{InstalledFile, Owner, directory::Access, single_files};
+use crate::settings::{FileSettings, SetSettings};
+
+/// `record` is the file as the agent has installed it. It counts instead of the disk, so that later changes there are
+/// undone. Also returns whether the mode is stricter than the present one.
+pub(super) fn choose(
+    set: &SetSettings,
+    file: &FileSettings,
+    record: Option<&InstalledFile>,
+    has_secrets: bool,
+) -> Result<(Access, bool), &'static str> {
+    let user = file.owner.as_deref().or(set.owner.as_deref());
+    let group = file.group.as_deref().or(set.group.as_deref());
+    let mut owner = Owner::resolve(user, group)?;
+    let default = Access { owner, mode: 0o644 };
+    let present = match (set.is_in_folder(), record) {
+        (true, _) => None,
+        (false, Some(record)) => Some(Access::recorded(record)),
+        (false, None) => single_files::present_access(&file.path),
+    };
+    let mut mode = match present {
+        Some(present) => {
+            owner.uid = if user.is_some() {
+                owner.uid
+            } else {
+                present.owner.uid
+            };
+            owner.gid = if group.is_some() {
+                owner.gid
+            } else {
+                present.owner.gid
+            };
+            present.mode
+        }
+        None => default.mode,
+    };
+    if has_secrets && mode & OTHERS != 0 {
+        // A group that someone has chosen is that of the service.
+        mode &= if present.is_some_and(|present| present.owner.gid != default.owner.gid) {
+            !OTHERS
+        } else {
+            0o700
+        };
+    }
+    let is_stricter = file.mode.is_none() && present.is_some_and(|present| present.mode != mode);
+    let mode = file.mode.map_or(mode, |mode| mode.bits());
+    Ok((Access { owner, mode }, is_stricter))
+}
+
+impl Access {
+    pub(super) fn recorded(record: &InstalledFile) -> Self {
+        let (uid, gid) = (record.uid, record.gid);
+        Self {
+            owner: Owner { uid, gid },
+            mode: record.mode,
+        }
+    }
+}
+
+const OTHERS: u32 = 0o007;

@@ -1,0 +1,88 @@
+//! Files with all keys of a prefix, as `kvctl export --plain` writes them, but with secrets.
+
+use holdfast_client::{
+    Value,
+    formats::{self, FileWarning, SettingsFile, WarningReason},
+};
+use zeroize::{Zeroize as _, Zeroizing};
+
+use super::{ReadValue, RenderError, ValueReader};
+use crate::settings::FileSettings;
+
+/// Returns the content, and what its program may misread.
+pub(super) fn write<'a>(
+    reader: &mut ValueReader<'a>,
+    prefix: &'a str,
+    format: formats::FileFormat,
+    settings: &FileSettings,
+) -> Result<(Zeroizing<Vec<u8>>, Vec<String>), RenderError> {
+    let mut entries = Entries(Vec::new());
+    for (name, value) in reader.under(prefix)? {
+        let value = match value {
+            ReadValue::Plaintext(value) => value.clone(),
+            ReadValue::Redacted(placeholder) => Value::Text(placeholder),
+            ReadValue::Secret(secret) => {
+                let text = secret
+                    .text()
+                    .map_err(|error| RenderError::Unrepresentable {
+                        key: format!("{prefix}{name}"),
+                        why: error.to_string(),
+                    })?;
+                match settings.typed_secrets.contains(&name) {
+                    true => typed(text),
+                    false => Value::Text(text.to_owned()),
+                }
+            }
+        };
+        entries.0.push((name, value));
+    }
+    let mut file = SettingsFile::new(format);
+    file.plain = true;
+    file.dialect = settings.dialect();
+    file.path.clone_from(&settings.path);
+    file.prefix = prefix.to_owned();
+    file.registry_root.clone_from(&settings.root);
+    let written = file
+        .write(&entries.0)
+        .map_err(|error| RenderError::Format {
+            prefix: prefix.to_owned(),
+            error,
+        })?;
+    let warnings = FileWarning::summarize(&written.warnings).into_iter();
+    let warnings = warnings.map(|(reason, sentence)| match reason {
+        WarningReason::Dialects => {
+            format!("{sentence}; set dialect to php, mysql, samba or python")
+        }
+        _ => sentence,
+    });
+    Ok((Zeroizing::new(written.bytes), warnings.collect()))
+}
+
+/// Reverses what `kvctl import --secret` does to a number, a boolean or a list.
+fn typed(text: &str) -> Value {
+    use serde_json::Value as Json;
+    match serde_json::from_str(text) {
+        Ok(Json::Bool(flag)) => Value::Boolean(flag),
+        Ok(Json::Number(number)) => match number.as_i64() {
+            Some(number) => Value::Integer(number),
+            None => Value::Float(number.as_f64().unwrap_or_default()),
+        },
+        Ok(_) => Value::Json(text.to_owned()),
+        Err(_) => Value::List(text.lines().map(str::to_owned).collect()),
+    }
+}
+
+/// Wiped when dropped.
+struct Entries(Vec<(String, Value)>);
+
+impl Drop for Entries {
+    fn drop(&mut self) {
+        for (_, value) in &mut self.0 {
+            match value {
+                Value::Text(text) | Value::Json(text) => text.zeroize(),
+                Value::List(items) => items.zeroize(),
+                _ => {}
+            }
+        }
+    }
+}
