@@ -17,13 +17,14 @@ pub use dialect::{EnvDialect, UnknownDialect};
 use dialect::{is_plain, quote};
 pub(super) use value::{parse_unquoted, unquoted_form};
 
-use super::{Format, FormatError, RenderError, findings::Findings, name};
+use super::{Format, FormatError, RenderError, WarningReason, findings::Findings, name};
 
 pub(super) fn read(text: &str, found: &mut Findings) {
     let mut lines = Lines {
         rest: text,
         line: 0,
         has_variable: false,
+        differs_in_shell: false,
     };
     while let Some(line) = lines.next_line().filter(|_| !found.is_full()) {
         let statement = line.trim();
@@ -38,7 +39,10 @@ pub(super) fn read(text: &str, found: &mut Findings) {
         if std::mem::take(&mut lines.has_variable) {
             found.content.variables.push(key.clone());
         }
-        found.parameter(key, value, Some(position));
+        if std::mem::take(&mut lines.differs_in_shell) {
+            found.warn(&key, Some(position), WarningReason::Shell);
+        }
+        found.last_parameter(key, value, Some(position));
     }
 }
 
@@ -63,6 +67,8 @@ struct Lines<'a> {
     line: usize,
     /// Whether the last value contains `$NAME` where shells replace it.
     has_variable: bool,
+    /// Whether shells read something else in it, besides variables.
+    differs_in_shell: bool,
 }
 
 impl<'a> Lines<'a> {
@@ -83,7 +89,12 @@ impl<'a> Lines<'a> {
             _ => {
                 let value = strip_comment(text);
                 self.has_variable = has_variable(value);
-                Ok(parse_unquoted(value))
+                let parsed = parse_unquoted(value);
+                let is_special = value.starts_with('~')
+                    || value.contains(['\\', '`', '"', '\''])
+                    || value.contains("$(");
+                self.differs_in_shell = is_special && matches!(parsed, Value::Text(_));
+                Ok(parsed)
             }
         }
     }
@@ -106,6 +117,13 @@ impl<'a> Lines<'a> {
                         "only a comment may follow the closing quote",
                     ));
                 }
+                let rest = characters.as_str();
+                self.differs_in_shell |= quote == '"'
+                    && match character {
+                        '\\' => rest.starts_with(['n', 'r', 't']),
+                        '$' => rest.starts_with('('),
+                        other => other == '`',
+                    };
                 match (character, quote) {
                     ('\\', '"') => unescape(&mut characters, &mut text),
                     ('$', '"') => {
@@ -227,7 +245,7 @@ fn variable(names: &[String]) -> String {
                     name::escape(character, &mut part);
                 }
             }
-            if name.is_empty() {
+            if name.is_empty() && position == 0 {
                 "%".to_owned()
             } else {
                 part

@@ -270,8 +270,8 @@ pub enum PlanError {
     },
     /// A plain value would replace a secret, and remain readable in the history.
     #[error(
-        "{key} is a secret, but the file has a plain value for it; remove it from the file and write \
-         it with `kvctl secret put`, or delete the secret first"
+        "{key} is a secret, but the file has a plain value for it; add a --secret that matches it, \
+         remove it from the file and write it with `kvctl secret put`, or delete the secret first"
     )]
     Secret {
         /// The key.

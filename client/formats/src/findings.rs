@@ -1,6 +1,6 @@
 //! What a parser finds, so that one reading names everything, and how much more it may read.
 
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 use holdfast_proto::{Key, Value};
 
@@ -12,10 +12,11 @@ use super::{
 #[derive(Default)]
 pub(super) struct Findings {
     pub(super) content: FileContent,
-    /// Whether null is a problem.
-    pub(super) refuses_nulls: bool,
+    /// Whether null and a replaced line are problems, because nobody would see a warning.
+    pub(super) is_strict: bool,
     problems: Vec<FormatError>,
-    keys: HashSet<String>,
+    /// The index of each parameter.
+    keys: HashMap<String, usize>,
     pub(super) budget: Budget,
 }
 
@@ -125,13 +126,29 @@ impl Findings {
             let problem = Problem::TooLarge { name: key, bytes };
             return self.add(FormatError::maybe_at(line, problem));
         }
-        if !self.keys.insert(key.clone()) {
+        if self.keys.contains_key(&key) {
             let problem = Problem::Duplicate { name: key };
             return self.add(FormatError::maybe_at(line, problem));
         }
         if self.spend(values_in(&value), key.len() + bytes, line) {
             let entries = &mut self.content.document.entries;
+            self.keys.insert(key.clone(), entries.len());
             entries.push(Parameter { key, value, line });
+        }
+    }
+
+    /// Like [`Self::parameter`], for formats in which the last line of a name counts.
+    pub(super) fn last_parameter(&mut self, key: String, value: Value, line: Option<usize>) {
+        let Some(index) = (!self.is_strict).then(|| self.keys.remove(&key)).flatten() else {
+            return self.parameter(key, value, line);
+        };
+        let entries = &mut self.content.document.entries;
+        let (count, replaced) = (entries.len(), entries[index].line);
+        self.warn(&key, replaced, WarningReason::Ignored);
+        self.parameter(key.clone(), value, line);
+        if self.content.document.entries.len() > count {
+            self.content.document.entries.swap_remove(index);
+            self.keys.insert(key, index);
         }
     }
 

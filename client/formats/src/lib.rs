@@ -104,7 +104,7 @@ pub enum Deletion {
 /// Parses a file. The error names the first problem; [`read_file`] returns all of them.
 pub fn read(bytes: &[u8], format: Format) -> Result<Document, FormatError> {
     let mut found = Findings::default();
-    found.refuses_nulls = true;
+    found.is_strict = true;
     let content = SettingsFile::new(format.into()).read_with(bytes, found);
     content
         .map(|content| content.document)

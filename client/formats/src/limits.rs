@@ -5,9 +5,11 @@ pub const FILE_BYTES: usize = 64 << 20;
 /// The number of lines.
 pub const LINES: usize = 2_000_000;
 /// The number of values. Tables, sections and the items of lists count, too.
-pub const VALUES: usize = 500_000;
-/// The levels of tables, lists or elements in YAML and XML. The parser of TOML allows 80.
+pub const VALUES: usize = 250_000;
+/// The levels of tables, lists or elements in YAML and XML.
 pub const DEPTH: usize = 128;
+/// The levels in one statement of TOML.
+pub const TOML_DEPTH: usize = 80;
 /// The levels of tables in JSON.
 pub const JSON_DEPTH: usize = 256;
 /// The number of problems after which reading stops.

@@ -137,7 +137,7 @@ fn flatten_table(names: &[(String, Node)], above: &str, format: Format, found: &
                     continue;
                 }
             },
-            Content::Null if found.refuses_nulls => Err(NULL.at(&key, node.line)),
+            Content::Null if found.is_strict => Err(NULL.at(&key, node.line)),
             Content::Null => {
                 found.spend(1, key.len(), line);
                 found.content.nulls.push(key);

@@ -40,7 +40,7 @@ pub(super) fn read(text: &str, found: &mut Findings) {
             true => Value::Text(value),
             false => env::parse_unquoted(&value),
         };
-        found.parameter(key, value, Some(number));
+        found.last_parameter(key, value, Some(number));
     }
 }
 

@@ -9,8 +9,9 @@ use serde_json::Value as Json;
 use toml_parser::lexer::TokenKind;
 
 use super::{
-    Format, FormatError, RenderError, document,
+    Format, FormatError, Problem, RenderError, document,
     findings::Findings,
+    limits,
     lines::Lines,
     marker,
     node::{self, Content, Node},
@@ -19,10 +20,12 @@ use super::{
 };
 
 pub(super) fn read(text: &str, found: &mut Findings) {
-    if !fits(text, found) {
+    // Texts of several lines are the same whatever system has saved the file.
+    let text = &*text.replace("\r\n", "\n");
+    let lines = Lines::of(text);
+    if !fits(text, &lines, found) {
         return;
     }
-    let lines = Lines::of(text);
     let top = DeTable::parse(text).map_err(|error| {
         let line = error.span().map(|span| lines.at(span.start));
         FormatError::syntax(line, Format::Toml, error.message())
@@ -33,24 +36,41 @@ pub(super) fn read(text: &str, found: &mut Findings) {
     }
 }
 
-/// The parser keeps all tokens and tables in memory, so they are counted before.
-fn fits(text: &str, found: &mut Findings) -> bool {
+/// The parser keeps all tokens and tables in memory, and does not limit the depth that dotted keys add to brackets. So both
+/// are counted before.
+fn fits(text: &str, lines: &Lines, found: &mut Findings) -> bool {
     let mut counted = found.first_pass();
     let mut weight = 0;
+    // The depth inside each open bracket, and at this token.
+    let (mut open, mut depth) = (Vec::new(), 0);
     for token in toml_parser::Source::new(text).lex() {
-        weight += match token.kind() {
-            // Each may begin a table, which takes the most memory.
-            TokenKind::Dot | TokenKind::LeftCurlyBracket | TokenKind::LeftSquareBracket => {
-                TOKENS_PER_VALUE
+        weight += 1;
+        match token.kind() {
+            kind
+            @ (TokenKind::Dot | TokenKind::LeftCurlyBracket | TokenKind::LeftSquareBracket) => {
+                // Each may begin a table, which takes the most memory.
+                weight += TOKENS_PER_VALUE - 1;
+                depth += 1;
+                open.extend((kind != TokenKind::Dot).then_some(depth));
             }
-            _ => 1,
-        };
-        if !counted.spend(weight / TOKENS_PER_VALUE, 0, None) {
+            TokenKind::RightCurlyBracket | TokenKind::RightSquareBracket => drop(open.pop()),
+            TokenKind::Comma | TokenKind::Newline => depth = open.last().copied().unwrap_or(0),
+            _ => {}
+        }
+        if depth > limits::TOML_DEPTH {
+            let (limit, what) = (limits::TOML_DEPTH, "nested tables and lists");
+            counted.add(FormatError::at(
+                lines.at(token.span().start()),
+                Problem::Limit { limit, what },
+            ));
+        }
+        if counted.has_problems() || !counted.spend(weight / TOKENS_PER_VALUE, 0, None) {
             break;
         }
         weight %= TOKENS_PER_VALUE;
     }
-    found.extend(counted)
+    let fits = !counted.has_problems();
+    found.extend(counted) && fits
 }
 
 fn table(names: DeTable<'_>, lines: &Lines) -> Content {

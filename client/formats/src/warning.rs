@@ -28,6 +28,10 @@ pub enum WarningReason {
     Tag,
     /// PHP computes the value in the file or in its export, but not in both.
     Computed,
+    /// Shells and libraries read this line of an `env` file differently.
+    Shell,
+    /// PHP reads only the last item of a list, because its name does not end with `[]`.
+    Repeated,
     /// The position of the line matters, and is not stored.
     Order,
     /// The line has no effect.
@@ -95,6 +99,8 @@ impl fmt::Display for WarningReason {
                 "PHP may compute these, but an export leaves unquoted exactly the expressions of E_*, PHP_* and LOG_* \
                  constants"
             }
+            Self::Shell => "a shell reads these differently, because of a ~, \\, quote or command in them",
+            Self::Repeated => "PHP reads only the last item of these lists, since their names do not end with []",
             Self::Order => "the position of these matters, but an export sorts the lines",
             Self::Ignored => "left out, because the program ignores them or a later line replaces them",
             Self::LeftOut => "left out",

@@ -11,6 +11,7 @@ use crate::{Dialect, document, name};
 pub(super) struct Evidence {
     /// The file is named like an option file, as those of OpenSSL are, too.
     is_cnf: bool,
+    is_named_for_python: bool,
     by_name: Option<Dialect>,
     by_content: Option<Dialect>,
     /// Other programs with `[DEFAULT]` allow more than Python, so it must be able to read the file.
@@ -42,11 +43,19 @@ impl Evidence {
     pub(super) fn of_text(text: &str, path: &Path) -> Self {
         let mut evidence = Self::of_path(path);
         let mut section = "";
-        for line in text
-            .lines()
-            .map(str::trim_ascii)
-            .filter(|line| !line.starts_with(['#', ';']))
-        {
+        // A deeper line may be part of a value, which says nothing about the file.
+        let mut above = usize::MAX;
+        for line in text.lines() {
+            let indentation = line.len() - line.trim_ascii_start().len();
+            let line = line.trim_ascii();
+            if line.is_empty() || line.starts_with(['#', ';']) || indentation > above {
+                continue;
+            }
+            above = if line.starts_with('[') {
+                usize::MAX
+            } else {
+                indentation
+            };
             match line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
                 Some((name, _)) => {
                     section = name;
@@ -66,7 +75,8 @@ impl Evidence {
     }
 
     pub(super) fn dialect(&self) -> Option<Dialect> {
-        self.by_name.or(self.by_content)
+        self.by_name
+            .or(self.by_content.filter(|_| !self.is_named_for_python))
     }
 
     fn of_path(path: &Path) -> Self {
@@ -77,16 +87,20 @@ impl Evidence {
             .to_lowercase();
         let by_name = match name.as_str() {
             "my.cnf" | ".my.cnf" | "my.ini" => Some(Dialect::Mysql),
-            "php.ini" | "php-cli.ini" | "php-fpm.conf" | ".user.ini" => Some(Dialect::Php),
+            "php.ini" | "php-cli.ini" | "php-fpm.conf" | "www.conf" | ".user.ini" => {
+                Some(Dialect::Php)
+            }
             _ if name.starts_with("php.ini-") => Some(Dialect::Php),
             "smb.conf" | "smb4.conf" => Some(Dialect::Samba),
             _ => None,
         };
+        let is_named_for_python = PYTHON_FILES.contains(&name.as_str());
         Self {
             is_cnf: name.ends_with(".cnf"),
             by_name,
             by_content: None,
-            suggests_python: PYTHON_FILES.contains(&name.as_str()),
+            is_named_for_python,
+            suggests_python: is_named_for_python,
         }
     }
 
@@ -110,7 +124,8 @@ impl Evidence {
                 "php_value[",
                 "php_flag[",
                 "php_admin_",
-                "pm.max_children",
+                "pm.max_",
+                "listen.owner",
                 "opcache.",
                 "xdebug.",
             ]

@@ -80,7 +80,29 @@ pub(super) fn sensitive(scan: &Scan) -> BTreeSet<usize> {
         earlier.push(index);
     }
     sensitive.extend(moved(scan, &places));
+    if dialect == Dialect::Php {
+        sensitive.extend(mixed_arrays(scan));
+    }
     sensitive
+}
+
+/// PHP numbers `a[]` by the lines above it, and `a` replaces them.
+fn mixed_arrays(scan: &Scan) -> Vec<usize> {
+    let mut arrays = HashMap::<_, Vec<usize>>::new();
+    for (index, statement) in scan.statements.iter().enumerate() {
+        let base = statement.name.split('[').next().unwrap_or_default();
+        arrays
+            .entry((statement.section, base))
+            .or_default()
+            .push(index);
+    }
+    let is_mixed = |indexes: &Vec<usize>| {
+        let names = || indexes.iter().map(|index| &scan.statements[*index].name);
+        let first = &scan.statements[indexes[0]].name;
+        names().any(|name| name != first)
+            && names().any(|name| name.ends_with("[]") || !name.contains('['))
+    };
+    arrays.into_values().filter(is_mixed).flatten().collect()
 }
 
 /// Included files and defaults that an export moves past other lines.

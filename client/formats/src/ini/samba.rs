@@ -73,7 +73,12 @@ pub(super) fn is_global(section: &str) -> bool {
 }
 
 /// Names of one setting, from smb.conf(5). Some are inverted.
-const SYNONYMS: [&[&str]; 22] = [
+const SYNONYMS: [&[&str]; 27] = [
+    &["autoservices", "preload"],
+    &["disablespoolss", "enablespoolss"],
+    &["defaultservice", "default"],
+    &["rootdirectory", "rootdir", "root"],
+    &["ldappasswdsync", "ldappasswordsync"],
     &["readonly", "writeable", "writable", "writeok"],
     &["browseable", "browsable"],
     &["guestok", "public"],

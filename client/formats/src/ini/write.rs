@@ -80,7 +80,7 @@ pub(crate) fn unreadable(key: &str, dialect: Dialect) -> RenderError {
             "values have no line break, no two blanks in a row, and neither a blank nor \\ at their ends"
         }
         _ => {
-            "names need a section and have no colon or =; the lines of a value do not begin with # or ;, and have no blank at their ends"
+            "names need a section and have no colon or =; the lines of a value do not begin with # or ;, have no blank at their ends, and the last one is not empty"
         }
     };
     RenderError::unreadable(
@@ -177,6 +177,12 @@ impl Writer {
         let is_python = self.dialect == Some(Dialect::Python);
         if is_python && value.as_str().is_some_and(python::has_single_percent) {
             warnings.push(FileWarning::new(key, WarningReason::Percent));
+        }
+        let name = statement.name.as_str();
+        let is_list =
+            name.ends_with("[]") || matches!(name, "extension" | "zend_extension" | "include");
+        if self.dialect == Some(Dialect::Php) && statement.readings.len() > 1 && !is_list {
+            warnings.push(FileWarning::new(key, WarningReason::Repeated));
         }
         match self.dialect {
             Some(dialect) if !statement.is_read_by(dialect, statement.section.as_deref()) => {

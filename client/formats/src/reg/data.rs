@@ -63,7 +63,7 @@ impl Strings {
     fn decode(self, bytes: &[u8]) -> Result<String, String> {
         match self {
             Self::Utf16 => utf16(bytes),
-            Self::CodePage(page) => encoding::decode(bytes, page)
+            Self::CodePage(page) => encoding::decode(bytes, page.or("utf-8".parse().ok()))
                 .map(|text| text.into_owned())
                 .map_err(|error| error.to_string()),
         }

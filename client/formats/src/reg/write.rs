@@ -107,11 +107,10 @@ fn data(key: &str, value: &Value) -> Result<String, RenderError> {
         },
         Value::Bytes(bytes) => hex("hex", bytes),
         Value::List(items)
-            if items
-                .iter()
-                .any(|item| item.is_empty() || item.contains('\0')) =>
+            if items.last().is_some_and(String::is_empty)
+                || items.iter().any(|item| item.contains('\0')) =>
         {
-            return refused("a list with an empty item or a NUL character");
+            return refused("a list with an empty item at its end, or a NUL character");
         }
         Value::List(items) => {
             let text: String = items.iter().flat_map(|item| [item, "\0"]).collect();

@@ -44,6 +44,12 @@ fn the_dialect_is_recognised_by_name_or_content() {
             "[a]\nb =\n  one two\n\n  three four",
             Some(Dialect::Python),
         ),
+        (
+            "tox.ini",
+            "[a]\nb =\n  pytest []\nc[] = 1",
+            Some(Dialect::Python),
+        ),
+        ("a.ini", "[a]\nb =\n  c[] = 1", None),
         ("a.ini", "[mysql]\nhost = db", None),
         ("openssl.cnf", "[ req ]\ndefault_bits = 2048", None),
         ("nova.conf", "[DEFAULT]\na = 1\na = 2", None),
@@ -130,6 +136,7 @@ fn lines_whose_position_matters_are_named() {
             "[mysqld]\nssl\nskip-ssl\n",
             &["mysqld/ssl", "mysqld/skip-ssl"],
         ),
+        ("php.ini", "a[] = x\na[5] = y\nb[c] = 1\nb[d] = 2\n", &["a[]", "a[5]"]),
         ("smb.conf", "[a]\ninclude = /x\npath = /a\n", &["a/include"]),
         ("smb.conf", "[b]\npath = /b\n[a]\ncopy = b\n", &["a/copy"]),
         (

@@ -74,7 +74,7 @@ fn the_number_of_values_is_limited() {
             "{\"key\":\"a\"}]",
         ),
     ] {
-        // A file with half a million values would take seconds without optimisation.
+        // A file with so many values would take seconds without optimisation.
         let read = |count| {
             let mut found = Findings::default();
             found.spend(limits::VALUES - 100, 0, None);
@@ -139,7 +139,16 @@ fn nesting_is_limited_also_through_aliases() {
         (
             Format::Toml.into(),
             format!("a = {}{}", "[".repeat(9999), "]".repeat(9999)),
-            "recurs",
+            "80 nested",
+        ),
+        (
+            Format::Toml.into(),
+            format!(
+                "a = {}1{}",
+                format!("{{{}a=", "a.".repeat(70)).repeat(70),
+                "}".repeat(70)
+            ),
+            "80 nested",
         ),
         (
             FileFormat::Dotnet,

@@ -52,7 +52,10 @@ impl Exported<'_> {
                 .is_some_and(|(above, _)| warned.starts_with(above));
             is_below(key, warned) || is_below(warned, key) || has_name
         };
-        self.warned.iter().any(covers)
+        // Samba prints names in lower case.
+        self.warned
+            .iter()
+            .any(|warned| covers(warned) || warned.eq_ignore_ascii_case(key))
     }
 }
 

@@ -1,8 +1,8 @@
 //! Files as people and their editors write them.
 
 use super::{
-    super::{FileFormat, Format, ReadOptions, read, read_file, write},
-    assert_parameters, parameters, parsed, text,
+    super::{FileFormat, Format, ReadOptions, WarningReason, read, read_file, write},
+    assert_parameters, parameters, parsed, text, warned,
 };
 use holdfast_proto::Value;
 
@@ -125,9 +125,9 @@ fn all_problems_of_a_file_are_listed_at_once() {
         (
             "A B=1\nC=1\nC=2\nnonsense\nD",
             Format::Env.into(),
-            "4 problems\n  line 1: cannot be read as env: a name has no spaces, quotes or '#', and '%' only before two \
-             hex digits\n  line 3: C is given twice; remove one of them\n  line 4: cannot be read as env: a line needs \
-             NAME=value\n  line 5: cannot be read as env: a line needs NAME=value",
+            "3 problems\n  line 1: cannot be read as env: a name has no spaces, quotes or '#', and '%' only before two \
+             hex digits\n  line 4: cannot be read as env: a line needs NAME=value\n  line 5: cannot be read as env: a \
+             line needs NAME=value",
         ),
         (
             "Windows Registry Editor Version 5.00\n[HKEY_USERS\\A]\n\"a\"=hex:0g,\\\n 11\n\"b\"=dword:x\n",
@@ -142,10 +142,10 @@ fn all_problems_of_a_file_are_listed_at_once() {
              ini: a line needs NAME=value; name its dialect, or another format",
         ),
         (
-            "a=\\u12\na=1\na:2\n",
+            "a=\\u12\nb=\\ud800\n",
             FileFormat::Properties,
-            "2 problems\n  line 1: cannot be read as properties: \\u needs four hex digits\n  line 3: a is given \
-             twice; remove one of them",
+            "2 problems\n  line 1: cannot be read as properties: \\u needs four hex digits\n  line 2: cannot be read as \
+             properties: a \\u sequence is half of a character",
         ),
     ] {
         let invalid = read_file(file.as_bytes(), format, &ReadOptions::default()).unwrap_err();
@@ -249,4 +249,45 @@ fn yaml_binary_values_are_bytes() {
             ("f", Value::Integer(1)),
         ],
     );
+}
+
+#[test]
+fn the_last_line_of_a_name_counts_with_a_warning() {
+    for format in [FileFormat::Properties, Format::Env.into()] {
+        let content = content("a=1\nb=2\na=3\na=4\n", format);
+        assert_eq!(
+            warned(&content.warnings, WarningReason::Ignored),
+            ["a", "a"]
+        );
+        assert_parameters(
+            parameters(content.document),
+            [("a", Value::Integer(4)), ("b", Value::Integer(2))],
+        );
+    }
+}
+
+#[test]
+fn what_a_shell_reads_differently_is_named() {
+    let file = "A=~/x\nB=a\\ b\nC=\"a\\nb\"\nD=\"$(date)\"\nE='$(date)'\nF=\"a\\\\nb\"\nZ__=1\n";
+    let content = content(file, Format::Env.into());
+    assert_eq!(
+        warned(&content.warnings, WarningReason::Shell),
+        ["A", "B", "C", "D"]
+    );
+    let written = write(&Vec::from_iter(parameters(content.document)), Format::Env).unwrap();
+    assert!(written.ends_with(b"\nZ__=1\n"));
+}
+
+#[test]
+fn files_of_windows_keep_their_texts_and_lists() {
+    assert_parameters(
+        parsed("a = \"\"\"\r\nb\r\nc\"\"\"\r\n", Format::Toml),
+        [("a", text("b\nc"))],
+    );
+    let found = parsed(
+        "REGEDIT4\n[HKEY_USERS\\A]\n\"a\"=hex(7):61,00,00,62,00,00\n",
+        Format::Reg,
+    );
+    assert!(write(&Vec::from_iter(found.clone()), Format::Reg).is_ok());
+    assert_parameters(found, [("a", super::list(&["a", "", "b"]))]);
 }
