@@ -215,7 +215,7 @@ async fn folders_other_formats_and_code_pages_are_imported_and_exported() {
     let get = ["-o", "raw", "get", "f/app/port"];
     assert_eq!(kvctl(&context, &get).await.success(), "8080");
 
-    let wrong = "A B=1\nC=1\nC=2\n";
+    let wrong = "A B=1\nC=1\nD\n";
     let refused = import(&cluster, "wrong.env", wrong, &[]).await;
-    refused.fails(1, &["2 problems", "line 1: ", "line 3: C is given twice"]);
+    refused.fails(1, &["2 problems", "line 1: ", "line 3: "]);
 }

@@ -9,7 +9,7 @@ async fn an_export_has_the_dialect_and_the_root_of_the_import() {
     let cluster = Cluster::of(1).await.unwrap();
     let operator = Operator::of(&cluster);
     let file = "[a]\nb = 1\nc = x;y\nd = \"q\"\n";
-    let guessed = import(&cluster, "a.conf", file, &["--dry-run"]).await;
+    let guessed = import(&cluster, "a.conf", file, &[]).await;
     assert!(
         guessed
             .stderr
@@ -18,16 +18,25 @@ async fn an_export_has_the_dialect_and_the_root_of_the_import() {
     );
     let named = import(&cluster, "a.conf", file, &["--dialect", "python"]).await;
     assert!(!named.stderr.contains("warning"), "{named:?}");
-    operator.ok("put f/a/b 2").await;
+    // An import that changes no value still records its dialect, once.
+    for (dialect, is_new) in [("samba", true), ("python", true), ("python", false)] {
+        let again = import(&cluster, "a.conf", file, &["--dialect", dialect]).await;
+        assert_eq!(
+            again.stderr.contains("f/a/b has a new note"),
+            is_new,
+            "{again:?}"
+        );
+    }
+    operator.ok("put f/a/c x;z").await;
     assert_eq!(
         operator.ok("export f --format ini").await,
-        file.replace('1', "2")
+        file.replace('y', "z")
     );
     assert!(
         operator
             .ok("export f --dialect php")
             .await
-            .contains("c = \"x;y\"")
+            .contains("c = \"x;z\"")
     );
     operator
         .run("export f --format json --dialect php")
@@ -157,6 +166,17 @@ async fn no_password_stays_readable_unnoticed() {
             "{warned}"
         );
     }
+    let path = cluster.folder().join("a.yaml");
+    let proposed = operator
+        .run(&format!(
+            "change propose --prefix g --file {}",
+            path.display()
+        ))
+        .await;
+    assert!(
+        proposed.stderr.contains("show: g/password;"),
+        "{proposed:?}"
+    );
     let refused = import(&cluster, "a.yaml", file, &["--secret", "*password*"]).await;
     refused.fails(
         2,

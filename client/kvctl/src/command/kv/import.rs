@@ -113,6 +113,7 @@ impl Import {
         }
         let is_empty = document.entries.is_empty() && document.deletions.is_empty();
         let secrets = Secrets::take(&mut document, &self.prefix, &self.secret, &session.output)?;
+        let first = document.entries.first().map(|first| first.key.clone());
         let client = session.connect_to_write(self.force).await?;
         let mut plan = formats::compare(&client, &self.prefix, document, self.sync).await?;
         plan.keep(&secrets.keys.iter().cloned().collect());
@@ -137,7 +138,30 @@ impl Import {
             let imported = plan.apply_with(&client, &note, |done| bar.set_position(done as u64));
             let imported = imported.await;
             bar.finish_and_clear();
-            let imported = imported?;
+            let imported = imported.map_err(|error| match secret_keys.len() {
+                0 => CommandError::from(error),
+                all => CommandError::from(error)
+                    .context(format_args!("only {} stored", count(all as u64, "secret"))),
+            })?;
+            if let (0, Some(first)) = (imported.written, first) {
+                match origin::record(
+                    &client,
+                    &import_prefix(&self.prefix),
+                    &first,
+                    &content,
+                    &note,
+                )
+                .await
+                {
+                    Ok(None) => {}
+                    Ok(Some(key)) => session
+                        .output
+                        .info(format_args!("{key} has a new note for exports: {note}")),
+                    Err(error) => session.output.warn(format_args!(
+                        "exports will need --dialect or --root: {error}"
+                    )),
+                }
+            }
             done = Some(Imported {
                 revision: imported.revision.or(secrets_at),
                 ..imported
@@ -224,7 +248,13 @@ impl Import {
 /// Warns about everything in an import that is probably a mistake.
 pub(crate) async fn warn(output: &Output, client: &Client, prefix: &str, plan: &ImportPlan) {
     warn_about_overlaps(output, plan.overlaps());
-    suspicious::warn(output, plan.changes());
+    let values = plan
+        .changes()
+        .iter()
+        .filter_map(|change| Some((change.key.to_string(), change.after.as_ref()?)));
+    suspicious::warn(output, values, |name| {
+        format!("--secret '*{name}' encrypts them")
+    });
     let schemas = Schemas::read_if_allowed(client, prefix).await;
     let written = plan
         .changes()
@@ -251,7 +281,7 @@ fn warn_about_overlaps(output: &Output, overlaps: &[Overlap]) {
         all => format!(", and {} more such keys", all - 1),
     };
     output.warn(format_args!(
-        "{key} has a value, and {below} is below it{more}: JSON, YAML and TOML files cannot contain both, so delete or \
-         rename one of them"
+        "{key} has a value, and {below} is below it{more}: JSON, YAML and TOML files cannot contain both; for those, delete \
+         or rename one of them"
     ));
 }

@@ -4,25 +4,19 @@
 //! The note of an import names it, as in `import of my.cnf (db/: mysql)`. So it needs no key and no right of its own, and
 //! lasts as long as one of the imported values.
 
-use std::{collections::BTreeSet, fmt::Display};
+use std::fmt::Display;
 
 use holdfast_client::{
-    Entry,
-    formats::{Dialect, FileContent, FileFormat, Format, SettingsFile},
+    Client, Condition, Entry, Key, KeyRange, Operation, RangeOptions, Relation, Revision, Target,
+    Transaction,
+    formats::{Dialect, FileContent, FileFormat, Format, SettingsFile, names},
 };
+
+use crate::error::CommandError;
 
 /// The default note of an import.
 pub(crate) fn note(name: impl Display, prefix: &str, content: &FileContent) -> String {
-    let ruled_out = content
-        .ruled_out
-        .iter()
-        .map(|dialect| format!("{NOT}{dialect}"));
-    let origin = match (content.registry_root.as_deref(), content.dialect) {
-        (Some(""), _) => ABOVE_HIVES.to_owned(),
-        (Some(root), _) => root.to_owned(),
-        (None, Some(dialect)) => dialect.to_string(),
-        (None, None) => ruled_out.collect::<Vec<_>>().join(", "),
-    };
+    let origin = origin_of(content);
     let note = format!("import of {name} ({prefix}: {origin})");
     match origin.is_empty() || note.len() > holdfast_client::limits::NOTE_BYTES {
         true => format!("import of {name}"),
@@ -30,11 +24,77 @@ pub(crate) fn note(name: impl Display, prefix: &str, content: &FileContent) -> S
     }
 }
 
-/// What the notes of the exported keys say about a prefix.
+fn origin_of(content: &FileContent) -> String {
+    let ruled_out = content
+        .ruled_out
+        .iter()
+        .map(|dialect| format!("{NOT}{dialect}"));
+    match (content.registry_root.as_deref(), content.dialect) {
+        (Some(""), _) => ABOVE_HIVES.to_owned(),
+        (Some(root), _) => root.to_owned(),
+        (None, Some(dialect)) => dialect.to_string(),
+        (None, None) => ruled_out.collect::<Vec<_>>().join(", "),
+    }
+}
+
+/// For an import that has changed no value: writes one of its keys again, if the notes do not name its origin yet.
+/// Returns that key.
+pub(crate) async fn record(
+    client: &Client,
+    prefix: &str,
+    name: &str,
+    content: &FileContent,
+    note: &str,
+) -> Result<Option<Key>, CommandError> {
+    let origin = origin_of(content);
+    if (content.dialect.is_none() && content.registry_root.is_none())
+        || !note.ends_with(&format!(": {origin})"))
+    {
+        return Ok(None);
+    }
+    let entries = client
+        .range_all(KeyRange::prefix(prefix.to_owned()), RangeOptions::default())
+        .await?
+        .entries;
+    let mut origins = Origins::default();
+    entries.iter().for_each(|entry| origins.add(prefix, entry));
+    let is_known = [origins.root, origins.dialect]
+        .into_iter()
+        .flatten()
+        .any(|(_, known)| known == origin);
+    let key = format!("{prefix}{name}");
+    let entry = entries
+        .into_iter()
+        .find(|entry| entry.key.as_bytes() == key.as_bytes() && entry.lease.is_none());
+    let Some(Entry {
+        key,
+        value: Some(value),
+        modified,
+        ..
+    }) = entry.filter(|_| !is_known)
+    else {
+        return Ok(None);
+    };
+    let is_unchanged = Condition::new(
+        KeyRange::single(&key),
+        Relation::Equal,
+        Target::Modified(modified.get()),
+    );
+    let transaction = Transaction::new()
+        .when(is_unchanged)
+        .then(Operation::put(&key, value));
+    Ok(client
+        .transact(transaction, note)
+        .await?
+        .succeeded
+        .then_some(key))
+}
+
+/// What the newest notes of the exported keys say about a prefix, each with its revision.
 #[derive(Default)]
 pub(crate) struct Origins {
-    roots: BTreeSet<String>,
-    dialects: BTreeSet<String>,
+    root: Option<(Revision, String)>,
+    dialect: Option<(Revision, String)>,
 }
 
 impl Origins {
@@ -50,25 +110,25 @@ impl Origins {
             };
             if origin == ABOVE_HIVES || origin.to_ascii_uppercase().starts_with("HKEY_") {
                 let below = below.split_terminator('/');
-                let below = below
-                    .flat_map(|part| holdfast_client::formats::names(part).unwrap_or_default());
-                self.roots
-                    .insert(below.fold(origin.to_owned(), |root, part| format!("{root}\\{part}")));
+                let below = below.flat_map(|part| names(part).unwrap_or_default());
+                let root = below.fold(origin.to_owned(), |root, part| format!("{root}\\{part}"));
+                self.root = self.root.take().max(Some((entry.modified, root)));
             } else if below.is_empty() {
-                self.dialects.insert(origin.to_owned());
+                self.dialect = self
+                    .dialect
+                    .take()
+                    .max(Some((entry.modified, origin.to_owned())));
             }
         }
     }
 
-    /// Completes what the options leave open, if all notes agree.
+    /// Completes what the options leave open.
     pub(crate) fn apply_to(self, file: &mut SettingsFile) {
-        let only = |all: BTreeSet<String>| all.first().filter(|_| all.len() == 1).cloned();
-        match file.format {
-            FileFormat::Typed(Format::Reg) => {
-                file.registry_root = file.registry_root.take().or(only(self.roots))
+        match (file.format, self.root, self.dialect) {
+            (FileFormat::Typed(Format::Reg), Some((_, root)), _) => {
+                file.registry_root.get_or_insert(root);
             }
-            FileFormat::Ini if file.dialect.is_none() => {
-                let origin = only(self.dialects).unwrap_or_default();
+            (FileFormat::Ini, _, Some((_, origin))) if file.dialect.is_none() => {
                 let ruled_out = origin.split(", ").filter_map(|part| part.strip_prefix(NOT));
                 file.ruled_out = ruled_out.filter_map(|name| name.parse().ok()).collect();
                 file.dialect = origin.parse::<Dialect>().ok();

@@ -57,7 +57,7 @@ impl Secrets {
                 Value::Text(_) | Value::Bytes(_) => value.to_canonical().to_vec(),
                 _ => {
                     retyped.push(key.clone());
-                    plain_text(value).into_bytes()
+                    text_of(value).into_bytes()
                 }
             };
             let key = Key::try_from(format!("{prefix}{key}").as_str());
@@ -77,8 +77,8 @@ impl Secrets {
         }
         if !retyped.is_empty() {
             output.warn(format_args!(
-                "secrets are text, so these lose their type: {}; kvagent writes them with it if its setting \
-                 typed_secrets names them",
+                "secrets are text, so these lose their type, and numbers their spelling (1.10 is 1.1): {}; put them in \
+                 quotes, or name them in typed_secrets of kvagent",
                 retyped.join(", ")
             ));
         }
@@ -129,6 +129,19 @@ impl Secrets {
     }
 }
 
+/// A list has one item per line, unless the agent could not tell that from JSON or from other items.
+fn text_of(value: &Value) -> String {
+    let text = plain_text(value);
+    let is_json =
+        || text.starts_with(['[', '{']) || serde_json::from_str::<serde_json::Value>(&text).is_ok();
+    match value {
+        Value::List(items) if is_json() || !text.lines().eq(items) => {
+            serde_json::Value::from(items.clone()).to_string()
+        }
+        _ => text,
+    }
+}
+
 fn compile(patterns: &[String]) -> Result<GlobSet, CommandError> {
     let mut set = GlobSetBuilder::new();
     let invalid = |error: globset::Error| {
@@ -148,6 +161,19 @@ mod tests {
     use holdfast_client::formats::{self, Format};
 
     use super::*;
+
+    #[test]
+    fn lists_that_lines_would_change_are_json() {
+        for (items, expected) in [
+            (&["a", "b"][..], "a\nb"),
+            (&["1"], r#"["1"]"#),
+            (&["a\nb"], r#"["a\nb"]"#),
+            (&[""], r#"[""]"#),
+        ] {
+            let list = Value::List(items.iter().map(|item| (*item).to_owned()).collect());
+            assert_eq!(text_of(&list), expected);
+        }
+    }
 
     #[test]
     fn each_pattern_must_match_a_key() {

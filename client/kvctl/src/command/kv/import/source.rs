@@ -43,6 +43,16 @@ impl FileArguments {
     ) -> Result<FileContent, CommandError> {
         let content = self.read(path, prefix, None)?;
         warn(output, &content);
+        let entries = content.document.entries.iter();
+        let values = entries.map(|entry| {
+            (
+                format!("{}{}", import_prefix(prefix), entry.key),
+                &entry.value,
+            )
+        });
+        super::suspicious::warn(output, values, |_| {
+            "remove them from the file, and use `kvctl secret put`".to_owned()
+        });
         Ok(content)
     }
 
@@ -152,7 +162,7 @@ pub(crate) fn warn_about(output: &Output, warnings: &[FileWarning]) {
     for (reason, sentence) in FileWarning::summarize(warnings) {
         let advice = match reason {
             WarningReason::Dialects => {
-                "; name your program with --dialect php, mysql, samba or python"
+                "; name your program with --dialect php, mysql, samba or python; for another program, samba changes the fewest characters"
             }
             WarningReason::YamlVersions => {
                 "; add --dialect yaml-1.1 (PyYAML, Ansible, SnakeYAML) or --dialect yaml-1.2, or put them in quotes"

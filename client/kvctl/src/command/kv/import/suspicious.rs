@@ -1,6 +1,6 @@
 //! Finds what looks like a secret among plain values: by its name, inside a list, or inside a URL or connection string.
 
-use holdfast_client::{Value, formats::Change};
+use holdfast_client::Value;
 use serde_json::Value as Json;
 
 use crate::output::Output;
@@ -13,26 +13,30 @@ pub(super) struct Part {
     value: Json,
 }
 
-/// Warns about changes that store what looks like a secret as a plain value.
-pub(super) fn warn(output: &Output, changes: &[Change]) {
+/// Warns about plain values that look like secrets. `advise` gets a pattern for the name of the first one.
+pub(super) fn warn<'a>(
+    output: &Output,
+    values: impl Iterator<Item = (String, &'a Value)>,
+    advise: impl Fn(&str) -> String,
+) {
     let (mut by_name, mut by_content) = (Vec::new(), Vec::new());
-    for (key, value) in changes
-        .iter()
-        .filter_map(|change| Some((&change.key, change.after.as_ref()?)))
-    {
-        let text = String::from_utf8_lossy(key.as_bytes());
-        let name = text.rsplit('/').next().unwrap_or_default();
+    for (key, value) in values {
+        let mut names = key.rsplit('/');
+        let name = names.next().unwrap_or_default();
+        let is_in_table = names
+            .next()
+            .is_some_and(|table| SECRET_TABLES.contains(&&*letters(table)));
         let is_secret = match value {
             Value::Integer(_) | Value::Float(_) => names_secret_number(name),
             Value::List(items) => !items.is_empty() && names_secret(name),
-            value => value.printable().is_some_and(|text| !text.is_empty()) && names_secret(name),
+            value => value.printable().is_some_and(is_value) && (names_secret(name) || is_in_table),
         };
         if is_secret {
-            by_name.push(key.to_string());
+            by_name.push(key);
         } else if value.printable().is_some_and(has_password)
             || parts(value).iter().any(Part::is_secret)
         {
-            by_content.push(key.to_string());
+            by_content.push(key);
         }
     }
     for (keys, why) in [
@@ -42,9 +46,10 @@ pub(super) fn warn(output: &Output, changes: &[Change]) {
         let Some(first) = keys.first() else { continue };
         let name = globset::escape(first.rsplit('/').next().unwrap_or_default());
         output.warn(format_args!(
-            "{why}, but they are imported as plain values that everyone with read access, backups and the history \
-             show: {}; --secret '*{name}' encrypts them",
-            keys.join(", ")
+            "{why}, but they are stored as plain values that everyone with read access, backups and the history \
+             show: {}; {}",
+            keys.join(", "),
+            advise(&name)
         ));
     }
 }
@@ -145,19 +150,26 @@ fn ends_with_short_word(name: &str) -> bool {
         && !name.ends_with("cgi_pass")
 }
 
+/// Neither empty, nor a switch, nor a placeholder.
+fn is_value(value: &str) -> bool {
+    let value = value.trim().trim_matches(['"', '\'']).to_lowercase();
+    let is_switch = matches!(&*value, "true" | "false" | "yes" | "no" | "on" | "off");
+    !value.is_empty() && !is_switch && !value.starts_with("${") && !value.starts_with("{{")
+}
+
 /// `postgres://app:PASSWORD@db`, `app:PASSWORD@tcp(db)`, `thin:app/PASSWORD@db` or `Server=db;Password=PASSWORD`.
 fn has_password(text: &str) -> bool {
-    let is_value = |value: &str| {
-        let value = value.trim().trim_matches(['"', '\'']).to_lowercase();
-        !matches!(&*value, "" | "true" | "false")
-            && !value.starts_with("${")
-            && !value.starts_with("{{")
-    };
     let in_address = text.split_whitespace().any(|word| {
         let Some((before, after)) = word.rsplit_once('@') else {
             return false;
         };
         let password = match (before.split_once("://"), before.split_once(":thin:")) {
+            // A token instead of a user.
+            (Some((_, login)), _)
+                if login.len() >= MIN_TOKEN_BYTES && !login.contains([':', '/', '.']) =>
+            {
+                Some(("", login))
+            }
             (Some((_, login)), _) => login.split_once(':').filter(|(user, rest)| {
                 // `host:8080/people/@me` has none.
                 let is_port = rest
@@ -186,7 +198,17 @@ fn has_password(text: &str) -> bool {
     in_address || in_pair
 }
 
-const SECRET_WORDS: [&str; 12] = [
+/// All texts in these are secrets.
+const SECRET_TABLES: [&str; 4] = ["secrets", "passwords", "password", "tokens"];
+/// Longer than the names of users.
+const MIN_TOKEN_BYTES: usize = 24;
+const SECRET_WORDS: [&str; 18] = [
+    "bindpw",
+    "rootpw",
+    "requirepass",
+    "storepass",
+    "keypass",
+    "appkey",
     "password",
     "passwd",
     "passphrase",
@@ -201,9 +223,9 @@ const SECRET_WORDS: [&str; 12] = [
     "credential",
 ];
 /// Settings about secrets: `password_min_length`, `token_url`.
-const NOT_SECRET: [&str; 12] = [
-    "length", "url", "uri", "file", "path", "ttl", "timeout", "lifetime", "policy", "name", "type",
-    "enabled",
+const NOT_SECRET: [&str; 14] = [
+    "program", "chat", "length", "url", "uri", "file", "path", "ttl", "timeout", "lifetime",
+    "policy", "name", "type", "enabled",
 ];
 
 /// What is longer before a `=` is base64, not a name.
@@ -223,6 +245,8 @@ mod tests {
             "DbPwd",
             "DB_PASS",
             "cardPin",
+            "bindpw",
+            "KEYSTOREPASS",
         ] {
             assert!(names_secret(name) && names_secret_number(name), "{name}");
         }
@@ -245,6 +269,7 @@ mod tests {
     fn passwords_in_addresses_and_connection_strings_are_recognised() {
         for text in [
             "postgres://app:s3@db/shop",
+            "https://abcdefghij_0123456789abcdefghij@host/a",
             "redis://:s3@cache:6379",
             "amqp://app:1234@a,amqp://b",
             "https://app:a/b@host",
