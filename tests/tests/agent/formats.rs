@@ -130,6 +130,11 @@ async fn a_single_file_keeps_its_owner_and_mode() {
     }
     let (_, user, group) = access("kept");
     put(&client, &[("f/a", "new")]).await;
+    let shown = agent.render(&["--dry-run"]).await.success();
+    assert!(
+        shown.contains("a=new") && !shown.contains("a=old"),
+        "{shown}"
+    );
     agent.start().unwrap();
     until("the files", || agent.log().contains("installed a set")).await;
     assert_eq!(agent.read("kept"), "a=new\n");

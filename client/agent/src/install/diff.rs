@@ -23,7 +23,7 @@ pub(crate) fn diff(
     for file in &desired.files {
         let known = recorded.iter().find(|known| known.path == file.path);
         let on_disk = read_file(settings, &file.path)?;
-        diff_file(&mut out, file, known, on_disk.as_ref());
+        diff_file(&mut out, file, known, on_disk.as_ref(), settings.secrets);
     }
     for removed in recorded {
         let is_desired = desired.files.iter().any(|file| file.path == removed.path);
@@ -52,10 +52,12 @@ fn diff_file(
     file: &DesiredFile,
     known: Option<&InstalledFile>,
     on_disk: Option<&FileOnDisk>,
+    allows_secrets: bool,
 ) {
     let path = &file.path;
+    // A file that the agent takes over may have a password that is not in the store yet.
     let has_secrets =
-        file.redacted.is_some() || known.is_some_and(|known| known.redacted.is_some());
+        file.redacted.is_some() || known.map_or(allows_secrets, |known| known.redacted.is_some());
     let new = match &file.redacted {
         Some(redacted) => redacted.clone(),
         None => text(path, &file.content),

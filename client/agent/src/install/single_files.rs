@@ -10,7 +10,7 @@ use std::{
 use rustix::fs::FileType;
 
 use super::{
-    DesiredSet, InstallError,
+    DesiredSet, InstallError, Owner,
     directory::{Access, Directory, kind},
 };
 
@@ -57,7 +57,9 @@ pub(super) fn stage_file(
     }
     let new = new_name(name);
     folder.remove_file(&new)?;
-    folder.write(&new, access, content)?;
+    folder
+        .write(&new, access, content)
+        .inspect_err(|_| drop(folder.remove_file(&new)))?;
     crate::fault::crash_at("a file written");
     Ok(true)
 }
@@ -71,16 +73,18 @@ pub(super) fn replace(folder: &Directory, name: &OsStr) -> Result<(), InstallErr
 }
 
 /// The owner and mode that a new file should keep. In a folder in which everyone may write, the present file may be
-/// anyone's.
+/// anyone's, so it can only make the mode stricter.
 pub(super) fn present_access(path: &Path) -> Option<Access> {
     let (folder, name) = open(path).ok()?;
     let stat = folder.stat(name).ok()??;
     let mut access = Access::of(&stat);
     access.mode &= 0o777;
     let is_shared = folder.access().ok()?.mode & 0o002 != 0;
-    let is_trusted =
-        !is_shared || [0, rustix::process::geteuid().as_raw()].contains(&access.owner.uid);
-    (kind(&stat) == FileType::RegularFile && is_trusted).then_some(access)
+    if is_shared && ![0, rustix::process::geteuid().as_raw()].contains(&access.owner.uid) {
+        access.owner = Owner::resolve(None, None).ok()?;
+        access.mode = 0o600 | (access.mode & 0o044);
+    }
+    (kind(&stat) == FileType::RegularFile).then_some(access)
 }
 
 impl Staged {

@@ -22,14 +22,15 @@ pub(super) fn write<'a>(
             ReadValue::Plaintext(value) => value.clone(),
             ReadValue::Redacted(placeholder) => Value::Text(placeholder),
             ReadValue::Secret(secret) => {
-                let text = secret
-                    .text()
-                    .map_err(|error| RenderError::Unrepresentable {
-                        key: format!("{prefix}{name}"),
-                        why: error.to_string(),
-                    })?;
+                let refused = |why: String| RenderError::Unrepresentable {
+                    key: format!("{prefix}{name}"),
+                    why,
+                };
+                let text = secret.text().map_err(|error| refused(error.to_string()))?;
                 match settings.typed_secrets.contains(&name) {
-                    true => typed(text),
+                    true => typed(text).ok_or_else(|| {
+                        refused("the secret is not valid JSON; correct it".to_owned())
+                    })?,
                     false => Value::Text(text.to_owned()),
                 }
             }
@@ -55,21 +56,32 @@ pub(super) fn write<'a>(
         }
         _ => sentence,
     });
-    Ok((Zeroizing::new(written.bytes), warnings.collect()))
+    let unknown = settings
+        .typed_secrets
+        .iter()
+        .filter(|name| !reader.secrets_read.contains(&format!("{prefix}{name}")));
+    let unknown =
+        unknown.map(|name| format!("typed_secrets names {name}, but {prefix}{name} is no secret"));
+    Ok((
+        Zeroizing::new(written.bytes),
+        warnings.chain(unknown).collect(),
+    ))
 }
 
 /// Reverses what `kvctl import --secret` does to a number, a boolean or a list.
-fn typed(text: &str) -> Value {
+fn typed(text: &str) -> Option<Value> {
     use serde_json::Value as Json;
-    match serde_json::from_str(text) {
+    Some(match serde_json::from_str(text) {
         Ok(Json::Bool(flag)) => Value::Boolean(flag),
-        Ok(Json::Number(number)) => match number.as_i64() {
-            Some(number) => Value::Integer(number),
-            None => Value::Float(number.as_f64().unwrap_or_default()),
-        },
-        Ok(_) => Value::Json(text.to_owned()),
+        Ok(Json::Number(number)) => number
+            .as_i64()
+            .map_or(Value::Float(number.as_f64()?), Value::Integer),
+        Ok(_) => {
+            serde_json::from_str(text).map_or_else(|_| Value::Json(text.to_owned()), Value::List)
+        }
+        Err(_) if text.starts_with(['[', '{']) => return None,
         Err(_) => Value::List(text.lines().map(str::to_owned).collect()),
-    }
+    })
 }
 
 /// Wiped when dropped.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use holdfast_client::Value as Stored;
+use holdfast_client::{Value as Stored, formats};
 use minijinja::{Environment, Error, Value, value::Serde};
 
 use super::{
@@ -159,7 +159,9 @@ fn value(stored: &Stored) -> Result<Value, Error> {
         Stored::List(items) => Value::from(items.clone()),
         Stored::Bytes(bytes) => Value::from_bytes(bytes.to_vec()),
         Stored::Json(text) => {
-            let json: serde_json::Value = serde_json::from_str(text)
+            // Without the markers of the dates in a list.
+            let plain = text.starts_with('[').then(|| formats::plain_text(stored));
+            let json: serde_json::Value = serde_json::from_str(plain.as_deref().unwrap_or(text))
                 .map_err(|_| error("the value is not valid JSON; write it again"))?;
             Value::from(Serde(json))
         }
