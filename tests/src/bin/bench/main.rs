@@ -13,6 +13,7 @@ mod fill;
 mod growth;
 mod machines;
 mod mirror;
+mod refusals;
 mod report;
 mod schemas;
 mod secrets;
@@ -66,6 +67,8 @@ enum Bench {
     Programs,
     /// Import and export.
     Files,
+    /// The time and memory for refusing large files.
+    Refusals,
     /// Enrolment, escrow and reports with many machines.
     Machines,
     /// Everything.
@@ -123,6 +126,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(Bench::Files) {
         files::measure().await?;
+    }
+    if wants(Bench::Refusals) {
+        refusals::measure()?;
     }
     if wants(Bench::Machines) {
         machines::measure(machines).await?;
