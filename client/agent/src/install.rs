@@ -135,7 +135,7 @@ pub(crate) fn restore(settings: &SetSettings, previous: &Installed) -> Result<bo
 pub(crate) fn remove(settings: &SetSettings) -> Result<bool, InstallError> {
     match settings.target() {
         Target::Folder(folder) if versions::newest(folder)? > 0 => {
-            versions::remove(folder).map(|()| true)
+            versions::remove(folder, settings.watched).map(|()| true)
         }
         _ => Ok(false),
     }

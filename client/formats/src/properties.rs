@@ -6,7 +6,7 @@
 
 use holdfast_proto::{Value, limits};
 
-use super::{FileFormat, FormatError, RenderError, env, findings::Findings, name};
+use super::{FileFormat, FormatError, RenderError, WarningReason, env, findings::Findings, name};
 
 pub(super) fn read(text: &str, found: &mut Findings) {
     // A carriage return alone ends a line, too.
@@ -16,6 +16,11 @@ pub(super) fn read(text: &str, found: &mut Findings) {
             .map(move |line| (line.trim_start_matches(BLANKS), number))
     });
     while let Some((mut line, number)) = lines.next().filter(|_| !found.is_full()) {
+        if matches!(line, "#---" | "!---") {
+            let what = "the separator of Spring's documents, which become one";
+            found.warn(what, Some(number), WarningReason::LeftOut);
+            found.spend(1, 0, Some(number));
+        }
         // A backslash alone continues nothing, so the next line may be a comment.
         if matches!(line, "" | "\\") || line.starts_with(['#', '!']) {
             continue;

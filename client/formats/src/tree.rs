@@ -95,8 +95,9 @@ fn form(value: &Value, format: Format, is_plain: bool) -> Result<Form<'_>, &'sta
         _ if !has_own_form && !is_plain => Form::Marker(value),
         Value::Json(text) => {
             let json = serde_json::from_str(text).map_err(|_| "invalid JSON")?;
-            if format == Format::Toml && !document::all(&json, &|part| !part.is_null()) {
-                return Err("null");
+            let fits_toml = |part: &Json| !part.is_null() && (part.is_i64() || !part.is_u64());
+            if format == Format::Toml && !document::all(&json, &fits_toml) {
+                return Err("null, or a number beyond 63 bits");
             }
             Form::Document(json, text)
         }

@@ -69,8 +69,8 @@ async fn assert_notices_changes(client: &Client, agent: &Agent, program: impl Fn
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_copy_is_restored_and_removed_with_its_setting() {
-    let (cluster, _client, mut agent) = start().await;
+async fn the_copy_is_restored_and_left_alone_without_its_setting() {
+    let (cluster, client, mut agent) = start().await;
     agent.write(FILES[0], "edited").unwrap();
     agent.write("folder/watched/other", "").unwrap();
     until("the repair", || {
@@ -85,7 +85,14 @@ async fn the_copy_is_restored_and_removed_with_its_setting() {
         )
         .unwrap();
     agent.start().unwrap();
-    until("the removal", || !agent.join("folder/watched").exists()).await;
+    put(&client, &[("app/value", "second")]).await;
+    until("the change", || {
+        agent
+            .read("folder/current/conf/app.json")
+            .contains("second")
+    })
+    .await;
+    assert!(agent.read(FILES[0]).contains("first"));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -83,8 +83,7 @@ fn compare_watched(
             );
         }
         (true, _) => found.push(format!("{WATCHED} is missing")),
-        (false, Some(_)) => found.push(format!("{WATCHED} is not part of the set")),
-        (false, None) => {}
+        (false, _) => {}
     }
     Ok(())
 }

@@ -111,13 +111,15 @@ pub(super) fn restore(folder: &Path, version: &str) -> Result<(), InstallError> 
 }
 
 /// Deletes the link and all versions. The folder stays, because others may have created it.
-pub(super) fn remove(folder: &Path) -> Result<(), InstallError> {
+pub(super) fn remove(folder: &Path, is_watched: bool) -> Result<(), InstallError> {
     let root = Directory::open(folder)?;
     if root.link(CURRENT)?.is_some() {
         root.remove_file(CURRENT)?;
     }
     delete_leftovers(&root)?;
-    root.remove_all(watched::WATCHED)?;
+    if is_watched {
+        root.remove_all(watched::WATCHED)?;
+    }
     for name in root.names()? {
         if serial_of(&name).is_some() {
             root.remove_all(&name)?;

@@ -13,12 +13,12 @@ use super::{
     single_files,
 };
 
-/// Makes `watched` a copy of a version, or deletes it, since it may contain old secrets.
+/// Makes `watched` a copy of a version. If it is not wanted, a folder of this name may be someone else's.
 pub(super) fn update(folder: &Path, version: &str, is_wanted: bool) -> Result<(), InstallError> {
     let root = Directory::open(folder)?;
     match is_wanted {
         true => copy(&root.enter(version)?, &root, WATCHED.as_ref()),
-        false => root.remove_all(WATCHED),
+        false => Ok(()),
     }
 }
 

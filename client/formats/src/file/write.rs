@@ -49,7 +49,8 @@ impl SettingsFile {
         match (self.plain, self.is_nested()) {
             // These formats can quote every text.
             (true, true) => {}
-            _ if entries.len() <= VERIFIED_TOGETHER => {
+            // A part could separate a connection from its provider.
+            _ if entries.len() <= VERIFIED_TOGETHER || self.format == FileFormat::Dotnet => {
                 file.verify(&entries, &bytes, &mut warnings)?
             }
             _ => {

@@ -78,7 +78,7 @@ fn group(mut scan: Scan) -> Vec<(String, usize, Vec<Reading>)> {
     groups
 }
 
-/// Sections without names, with their lines. For MySQL they have no meaning.
+/// Sections without names, with their lines.
 fn empty_sections(scan: &Scan) -> Vec<(String, usize)> {
     let used = scan
         .statements
@@ -87,11 +87,10 @@ fn empty_sections(scan: &Scan) -> Vec<(String, usize)> {
     let mut seen: HashSet<&str> = used
         .map(|index| scan.sections[index].key.as_str())
         .collect();
-    let sections = scan
+    let empty = scan
         .sections
         .iter()
-        .filter(|_| scan.dialect != Some(Dialect::Mysql));
-    let empty = sections.filter(|section| seen.insert(&section.key));
+        .filter(|section| seen.insert(&section.key));
     empty
         .map(|section| (section.key.clone(), section.line))
         .collect()

@@ -22,7 +22,6 @@ pub(crate) fn has_own_form(key: &str, value: &Value, dialect: Option<Dialect>) -
         (Value::List(items), _) => items.len() > 1,
         (_, Some(Dialect::Php | Dialect::Samba)) if document::is_null(value) => false,
         (_, None) if document::is_null(value) => key.rsplit('/').next().is_some_and(is_flag),
-        (_, Some(Dialect::Mysql)) if document::is_empty_table(value) => false,
         _ => plain::is_scalar(value) || document::is_null(value) || document::is_empty_table(value),
     }
 }

@@ -101,6 +101,11 @@ fn mysql_keeps_flags_and_includes() {
 }
 
 #[test]
+fn a_group_without_options_comes_back() {
+    assert_eq!(exported("mysql.cnf", "[mysql]\n"), "[mysql]\n");
+}
+
+#[test]
 fn samba_begins_with_its_defaults_and_takes_the_last_line() {
     let file = "[global]\nworkgroup = W\n   security = user\n[a]\n include = /x\n";
     assert_eq!(
@@ -136,7 +141,11 @@ fn lines_whose_position_matters_are_named() {
             "[mysqld]\nssl\nskip-ssl\n",
             &["mysqld/ssl", "mysqld/skip-ssl"],
         ),
-        ("php.ini", "a[] = x\na[5] = y\nb[c] = 1\nb[d] = 2\n", &["a[]", "a[5]"]),
+        (
+            "php.ini",
+            "a[] = x\na[5] = y\nb[c] = 1\nb[d] = 2\n",
+            &["a[]", "a[5]"],
+        ),
         ("smb.conf", "[a]\ninclude = /x\npath = /a\n", &["a/include"]),
         ("smb.conf", "[b]\npath = /b\n[a]\ncopy = b\n", &["a/copy"]),
         (

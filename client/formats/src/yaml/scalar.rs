@@ -11,7 +11,9 @@ use crate::{Dialect, node::Content};
 pub(super) fn resolve(text: &str, version: Option<Dialect>) -> (Content, bool) {
     match version {
         // No longer word has a meaning.
-        _ if text.len() > "false".len() && text.starts_with(char::is_alphabetic) => (Content::text(text), false),
+        _ if text.len() > "false".len() && text.starts_with(char::is_alphabetic) => {
+            (Content::text(text), false)
+        }
         Some(Dialect::Yaml11) => (version_1_1(text), false),
         Some(_) => (version_1_2(text), false),
         None => {

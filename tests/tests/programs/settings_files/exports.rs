@@ -160,7 +160,7 @@ async fn no_password_stays_readable_unnoticed() {
     let warned = import(&cluster, "a.yaml", file, &["--dry-run"])
         .await
         .stderr;
-    for keys in ["show: f/password;", "show: f/url, f/users;"] {
+    for keys in ["show: f/password;", "show: f/url, f/users; --secret 'url'"] {
         assert!(
             warned.contains(keys) && !warned.contains("hunter2"),
             "{warned}"

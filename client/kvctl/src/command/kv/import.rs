@@ -252,8 +252,8 @@ pub(crate) async fn warn(output: &Output, client: &Client, prefix: &str, plan: &
         .changes()
         .iter()
         .filter_map(|change| Some((change.key.to_string(), change.after.as_ref()?)));
-    suspicious::warn(output, values, |name| {
-        format!("--secret '*{name}' encrypts them")
+    suspicious::warn(output, &import_prefix(prefix), values, |pattern| {
+        format!("--secret '{pattern}' encrypts the first")
     });
     let schemas = Schemas::read_if_allowed(client, prefix).await;
     let written = plan

@@ -50,7 +50,7 @@ impl FileArguments {
                 &entry.value,
             )
         });
-        super::suspicious::warn(output, values, |_| {
+        super::suspicious::warn(output, prefix, values, |_| {
             "remove them from the file, and use `kvctl secret put`".to_owned()
         });
         Ok(content)

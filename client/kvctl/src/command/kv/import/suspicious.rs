@@ -13,9 +13,10 @@ pub(super) struct Part {
     value: Json,
 }
 
-/// Warns about plain values that look like secrets. `advise` gets a pattern for the name of the first one.
+/// Warns about plain values that look like secrets. `advise` gets a pattern for the first one, below `prefix`.
 pub(super) fn warn<'a>(
     output: &Output,
+    prefix: &str,
     values: impl Iterator<Item = (String, &'a Value)>,
     advise: impl Fn(&str) -> String,
 ) {
@@ -39,17 +40,32 @@ pub(super) fn warn<'a>(
             by_content.push(key);
         }
     }
-    for (keys, why) in [
-        (by_name, "by their names, these are secrets"),
-        (by_content, "these seem to contain passwords"),
+    // Other keys with the name of a secret are secrets, too; other keys called `url` are not.
+    let last_part = |key: &String| {
+        format!(
+            "*{}",
+            globset::escape(key.rsplit('/').next().unwrap_or(key))
+        )
+    };
+    let whole = |key: &String| globset::escape(key.strip_prefix(prefix).unwrap_or(key));
+    for (pattern, keys, why) in [
+        (
+            by_name.first().map(last_part),
+            &by_name,
+            "by their names, these are secrets",
+        ),
+        (
+            by_content.first().map(whole),
+            &by_content,
+            "these seem to contain passwords",
+        ),
     ] {
-        let Some(first) = keys.first() else { continue };
-        let name = globset::escape(first.rsplit('/').next().unwrap_or_default());
+        let Some(pattern) = pattern else { continue };
         output.warn(format_args!(
             "{why}, but they are stored as plain values that everyone with read access, backups and the history \
              show: {}; {}",
             keys.join(", "),
-            advise(&name)
+            advise(&pattern)
         ));
     }
 }
@@ -88,11 +104,29 @@ fn add_parts(json: &Json, above: &str, parts: &mut Vec<Part>) {
     if let (Some(Json::String(name)), Some(value)) = (field(["name", "key"]), field(["value"; 2])) {
         named.extend((!value.is_array() && !value.is_object()).then(|| (name.clone(), value)));
     }
+    // The argument behind an option, as in `[redis-server, --requirepass, X]`.
+    for pair in json
+        .as_array()
+        .into_iter()
+        .flat_map(|items| items.windows(2))
+    {
+        let option = pair[0]
+            .as_str()
+            .filter(|option| option.starts_with("--") && !option.contains('='));
+        let is_argument =
+            pair[1].is_number() || pair[1].as_str().is_some_and(|text| !text.starts_with("--"));
+        named.extend(
+            option
+                .filter(|_| is_argument)
+                .map(|option| (option[2..].to_owned(), &pair[1])),
+        );
+    }
     for (name, item) in named {
         let path = format!("{above}{name}");
         if let (true, Some((name, text))) = (
             json.is_array(),
-            item.as_str().and_then(|text| text.split_once('=')),
+            item.as_str()
+                .and_then(|text| text.split_once('=').or(text.split_once(": "))),
         ) {
             let (path, name, value) = (format!("{path}/{name}"), name.to_owned(), text.into());
             parts.push(Part { path, name, value });
@@ -157,7 +191,8 @@ fn is_value(value: &str) -> bool {
     !value.is_empty() && !is_switch && !value.starts_with("${") && !value.starts_with("{{")
 }
 
-/// `postgres://app:PASSWORD@db`, `app:PASSWORD@tcp(db)`, `thin:app/PASSWORD@db` or `Server=db;Password=PASSWORD`.
+/// `postgres://app:PASSWORD@db`, `app:PASSWORD@tcp(db)`, `thin:app/PASSWORD@db` or `Server=db;Password=PASSWORD`,
+/// and `password: PASSWORD` in a file that is kept as text.
 fn has_password(text: &str) -> bool {
     let in_address = text.split_whitespace().any(|word| {
         let Some((before, after)) = word.rsplit_once('@') else {
@@ -184,7 +219,7 @@ fn has_password(text: &str) -> bool {
         };
         password.is_some_and(|(_, password)| is_value(password))
     });
-    let pieces = || text.split('=');
+    let pieces = || text.split(['=', ':']);
     let in_pair = pieces().zip(pieces().skip(1)).any(|(before, after)| {
         let name = before
             .trim_end()
@@ -279,6 +314,8 @@ mod tests {
             "Server=db;User Id=app;Password = s3;",
             "Server=db;PWD=1234",
             "host=db password=s3",
+            "user: a\npassword: s3\n",
+            r#"{"password": "s3"}"#,
             "AccountName=a;AccountKey=czM=",
         ] {
             assert!(has_password(text), "{text}");
@@ -304,6 +341,8 @@ mod tests {
             r#"[{"name":"a","login":{"password":1234}}]"#
         )));
         assert!(has_secret(json(r#"[{"name":"DB_PASSWORD","value":"s3"}]"#)));
+        assert!(has_secret(json(r#"["redis-server","--requirepass","s3"]"#)));
+        assert!(has_secret(json(r#"["password: s3"]"#)));
         assert!(has_secret(json(r#"[{"tokens":["s3"]}]"#)));
         assert!(has_secret(Value::List(vec!["DB_PASSWORD=s3".to_owned()])));
         assert!(has_secret(Value::List(vec!["amqp://app:s3@a".to_owned()])));
