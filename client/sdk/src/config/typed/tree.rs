@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_formats::is_empty_table;
 use serde_json::{Map, Value as Json};
 
 use super::{ConfigError, layers::Chosen};
-use crate::{Entry, Secret, config::mirror::SecretSnapshot};
+use crate::{Entry, Secret, Value, config::mirror::SecretSnapshot};
 
 pub(super) type Fields<'a> = BTreeMap<&'a str, Tree<'a>>;
 
@@ -89,7 +88,7 @@ fn insert<'a>(
         .entry(part)
         .or_insert_with(|| Tree::Branch(Fields::new()));
     // An imported table or section without names is filled by later keys.
-    if matches!(below, Tree::Leaf(Leaf::Value(above)) if above.value.as_ref().is_some_and(is_empty_table))
+    if matches!(below, Tree::Leaf(Leaf::Value(above)) if matches!(&above.value, Some(Value::Json(text)) if text == "{}"))
     {
         *below = Tree::Branch(Fields::new());
     }
