@@ -135,7 +135,7 @@ impl DesiredSet {
                 why,
             })?;
             let stricter = is_stricter.then(|| {
-                format!("it contains a secret, so its mode becomes {:04o}; set mode or group if its service needs more", access.mode)
+                format!("it contains a secret, so its mode becomes {:04o}; set mode if its service needs more", access.mode)
             });
             let all = content.warnings.iter().chain(&stricter);
             warnings.extend(all.map(|warning| format!("{}: {warning}", file.path.display())));
