@@ -91,6 +91,7 @@ impl<'a> Lines<'a> {
                 self.has_variable = has_variable(value);
                 let parsed = parse_unquoted(value);
                 let is_special = value.starts_with('~')
+                    || value.contains(":~")
                     || value.contains(['\\', '`', '"', '\''])
                     || value.contains("$(");
                 self.differs_in_shell = is_special && matches!(parsed, Value::Text(_));
@@ -107,6 +108,14 @@ impl<'a> Lines<'a> {
         loop {
             let mut characters = line.chars();
             while let Some(character) = characters.next() {
+                // How shells write a quote inside of quotes.
+                if let ('\'', '\'', Some(rest)) =
+                    (character, quote, characters.as_str().strip_prefix(r"\''"))
+                {
+                    text.push(quote);
+                    characters = rest.chars();
+                    continue;
+                }
                 if character == quote {
                     let rest = characters.as_str().trim();
                     if rest.is_empty() || rest.starts_with('#') {
@@ -120,7 +129,7 @@ impl<'a> Lines<'a> {
                 let rest = characters.as_str();
                 self.differs_in_shell |= quote == '"'
                     && match character {
-                        '\\' => rest.starts_with(['n', 'r', 't']),
+                        '\\' => rest.is_empty() || rest.starts_with(['n', 'r', 't']),
                         '$' => rest.starts_with('('),
                         other => other == '`',
                     };

@@ -48,7 +48,7 @@ struct Reader<'a> {
 impl<'a> Reader<'a> {
     fn node(&mut self, depth: usize) -> Result<Node, FormatError> {
         let first = self.peek();
-        let line = self.lines.at(self.position);
+        let (start, line) = (self.position, self.lines.at(self.position));
         let content = match first {
             Some(b'{') => self.table(depth, line)?,
             Some(b'[') => list(self.next::<&RawValue>()?.get(), line)?,
@@ -62,7 +62,7 @@ impl<'a> Reader<'a> {
             _ => 1,
         };
         self.found.spend(values, 0, Some(line));
-        Ok(Node::new(line, content))
+        Ok(Node::new(line, content).spelled(&self.text[start..self.position]))
     }
 
     fn table(&mut self, depth: usize, line: usize) -> Result<Content, FormatError> {

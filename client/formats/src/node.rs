@@ -43,6 +43,17 @@ impl Node {
             warning: None,
         }
     }
+
+    /// Warns if this is a fraction that an export spells differently. Some programs read numbers as text.
+    pub(super) fn spelled(mut self, text: &str) -> Self {
+        if let Content::Scalar(Value::Float(number)) = self.content
+            && number.is_finite()
+            && Json::from(number).to_string().as_str() != text
+        {
+            self.warning.get_or_insert(WarningReason::Spelling);
+        }
+        self
+    }
 }
 
 impl Content {

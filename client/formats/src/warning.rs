@@ -24,6 +24,8 @@ pub enum WarningReason {
     YamlVersions,
     /// A name in YAML is a number or a boolean, and becomes text.
     NameType,
+    /// A number is written in another way by an export.
+    Spelling,
     /// The meaning of a YAML tag is lost.
     Tag,
     /// PHP computes the value in the file or in its export, but not in both.
@@ -94,6 +96,7 @@ impl fmt::Display for WarningReason {
             Self::NameType => {
                 "some readers take these names for numbers or booleans, but an export writes them as text"
             }
+            Self::Spelling => "an export keeps the values of these numbers, but not their spelling: 1.10 becomes 1.1",
             Self::Tag => "these lose their tags",
             Self::Computed => {
                 "PHP may compute these, but an export leaves unquoted exactly the expressions of E_*, PHP_* and LOG_* \

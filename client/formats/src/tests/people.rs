@@ -279,6 +279,31 @@ fn what_a_shell_reads_differently_is_named() {
 }
 
 #[test]
+fn quotes_and_continued_lines_of_shells_are_read_or_named() {
+    let content = content("A='it'\\''s'\nB=a:~/b\nC=\"a\\\nb\"\n", Format::Env.into());
+    assert_eq!(warned(&content.warnings, WarningReason::Shell), ["B", "C"]);
+    assert!(parameters(content.document)["A"] == text("it's"));
+}
+
+#[test]
+fn numbers_that_lose_their_spelling_are_named() {
+    let file = r#"{"a": 1.10, "b": 1.5, "c": 2.0, "d": 0.1234567890123456789012, "e": 10}"#;
+    for format in [Format::Json, Format::Yaml] {
+        let content = content(file, format.into());
+        assert_eq!(
+            warned(&content.warnings, WarningReason::Spelling),
+            ["a", "d"]
+        );
+    }
+}
+
+#[test]
+fn the_separator_of_springs_documents_is_named() {
+    let content = content("a=1\n#---\nb=2\n", FileFormat::Properties);
+    assert_eq!(warned(&content.warnings, WarningReason::LeftOut).len(), 1);
+}
+
+#[test]
 fn files_of_windows_keep_their_texts_and_lists() {
     assert_parameters(
         parsed("a = \"\"\"\r\nb\r\nc\"\"\"\r\n", Format::Toml),

@@ -164,6 +164,7 @@ impl Builder {
         let mut node = Node::new(line, content);
         node.warning = is_ambiguous.then_some(WarningReason::YamlVersions);
         TagEffect::of(tag).apply(&mut node);
+        let node = node.spelled(text);
         let name = self.open.last_mut().and_then(|open| match &mut open.parts {
             Parts::Table {
                 name: name @ None, ..
