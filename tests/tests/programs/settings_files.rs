@@ -100,7 +100,10 @@ async fn a_registry_file_with_a_part_of_the_parameters_changes_only_these() {
     let all = file(
         "[HKEY_USERS\\App]\r\n\"A\"=\"1\"\r\n[HKEY_USERS\\App\\Jit]\r\n\"B\"=\"1\"\r\n\"C\"=\"1\"\r\n",
     );
-    import(&cluster, "all.reg", &all, &[]).await.success();
+    // Without the default note, nothing tells the root.
+    import(&cluster, "all.reg", &all, &["--note", "first"])
+        .await
+        .success();
     let reset = file("[-HKEY_USERS\\App\\Jit]\r\n[HKEY_USERS\\App\\Jit]\r\n\"B\"=\"2\"\r\n");
     let refused = import(&cluster, "reset.reg", &reset, &[]).await;
     refused.fails(
@@ -123,6 +126,17 @@ async fn a_registry_file_with_a_part_of_the_parameters_changes_only_these() {
             .collect::<Vec<_>>()
     };
     assert_eq!(keys().await, ["f/A", "f/Jit/B"]);
+    // Now a note tells it.
+    import(&cluster, "part.reg", &part, &[]).await.success();
+    assert_eq!(keys().await, ["f/A", "f/Jit/B", "f/Jit/D"]);
+    import(&cluster, "reset.reg", &reset, &[]).await.success();
+    assert_eq!(keys().await, ["f/A", "f/Jit/B"]);
+    let other = file("[HKEY_USERS\\Other]\r\n\"E\"=\"2\"\r\n");
+    let other = import(&cluster, "other.reg", &other, &["--dry-run"]).await;
+    assert!(
+        other.stderr.contains("stood for HKEY_USERS\\App"),
+        "{other:?}"
+    );
     let elsewhere = import(&cluster, "reset.reg", &reset, &["--root", "HKEY_USERS\\B"]).await;
     elsewhere.fails(1, &["not below"]);
 
@@ -158,6 +172,20 @@ async fn selected_keys_are_imported_as_secrets() {
     assert!(warned.contains("1 encrypted"), "{warned}");
     imported.success();
     let secret = ["secret", "get", "f/DB/PASSWORD"];
+    assert_eq!(kvctl(&context, &secret).await.success().trim(), "hunter2");
+    // A template with an empty password does not erase it.
+    let blank = import(
+        &cluster,
+        "a.env",
+        "DB__PASSWORD=\n",
+        &["--secret", "*password"],
+    )
+    .await;
+    assert!(
+        blank.stderr.contains("stay as they are: DB/PASSWORD"),
+        "{blank:?}"
+    );
+    blank.success();
     assert_eq!(kvctl(&context, &secret).await.success().trim(), "hunter2");
     // A plain value before it stays in the history.
     let both = [

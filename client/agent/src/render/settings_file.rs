@@ -21,6 +21,10 @@ pub(super) fn write<'a>(
         let value = match value {
             ReadValue::Plaintext(value) => value.clone(),
             ReadValue::Redacted(placeholder) => Value::Text(placeholder),
+            // As `import --secret` stores a binary value of the registry.
+            ReadValue::Secret(secret) if secret.text().is_err() => {
+                Value::Bytes(secret.expose().to_vec().into())
+            }
             ReadValue::Secret(secret) => {
                 let refused = |why: String| RenderError::Unrepresentable {
                     key: format!("{prefix}{name}"),

@@ -27,6 +27,9 @@ async fn an_export_has_the_dialect_and_the_root_of_the_import() {
             "{again:?}"
         );
     }
+    // A later import follows the note.
+    let later = import(&cluster, "a.conf", file, &[]).await;
+    assert!(!later.stderr.contains("warning"), "{later:?}");
     operator.ok("put f/a/c x;z").await;
     assert_eq!(
         operator.ok("export f --format ini").await,

@@ -9,11 +9,16 @@ mod suspicious;
 use std::path::PathBuf;
 
 use holdfast_client::{
-    Client, Value,
+    Client, Key, Value,
     formats::{self, FileContent, ImportPlan, Imported, Overlap, Parameter, import_prefix},
 };
 
-use self::{report::Report, secrets::Secrets, source::FileArguments};
+use self::{
+    origin::Origins,
+    report::Report,
+    secrets::Secrets,
+    source::{FileArguments, Source},
+};
 use crate::{
     convert::text::count,
     error::CommandError,
@@ -52,8 +57,8 @@ pub(crate) struct Import {
     #[arg(long, value_name = "PATTERN")]
     secret: Vec<String>,
 
-    /// Registry key that the prefix stands for, for .reg files with a part of its parameters [default: the deepest key
-    /// that contains everything in the file]
+    /// Registry key that the prefix stands for, for .reg files with a part of its parameters [default: that of the last
+    /// import, or the deepest key that contains everything in the file]
     #[arg(long, value_name = "KEY")]
     root: Option<String>,
 
@@ -101,22 +106,34 @@ impl Import {
         let Some(file) = &self.file else {
             return etcd::run(&self, session).await;
         };
-        let mut content = self.reading.read(file, &self.prefix, self.root.clone())?;
-        self.handle_nulls(&mut content)?;
-        source::warn(&session.output, &content);
-        let mut document = std::mem::take(&mut content.document);
+        let (output, prefix) = (&session.output, import_prefix(&self.prefix));
+        let Source {
+            mut content,
+            file: read,
+        } = self.reading.read(file, &prefix, self.root.clone())?;
         let name = file.display();
         if let (Some(dialect), None) = (content.dialect, self.reading.dialect) {
-            session
-                .output
-                .info(format_args!("{name} is read in the dialect {dialect}"));
+            output.info(format_args!("{name} is read in the dialect {dialect}"));
         }
-        let is_empty = document.entries.is_empty() && document.deletions.is_empty();
-        let secrets = Secrets::take(&mut document, &self.prefix, &self.secret, &session.output)?;
-        let first = document.entries.first().map(|first| first.key.clone());
         let client = session.connect_to_write(self.force).await?;
-        let mut plan = formats::compare(&client, &self.prefix, document, self.sync).await?;
-        plan.keep(&secrets.keys.iter().cloned().collect());
+        let origins = match read {
+            Some((file, bytes)) => {
+                origin::follow(&client, &file, &bytes, &mut content, output).await?
+            }
+            None => Origins::default(),
+        };
+        self.handle_nulls(&mut content)?;
+        source::warn(output, &content);
+        let note = self.note.clone();
+        let note = note.unwrap_or_else(|| origin::note(&name, &prefix, &content));
+        let is_empty = content.document.entries.is_empty() && content.document.deletions.is_empty();
+        let secrets = Secrets::take(&mut content.document, &prefix, &self.secret, output)?;
+        let kept = secrets
+            .spare(&client, &prefix, &mut content.document, output)
+            .await?;
+        let to_note = origin::key_to_note(&origins, &prefix, &content, &note);
+        let mut plan = formats::compare(&client, &prefix, content.document, self.sync).await?;
+        plan.keep(&kept);
         // A file that a failed command has left empty must not empty a configuration.
         if is_empty && !plan.changes().is_empty() {
             return Err(CommandError::failed(format!(
@@ -124,58 +141,71 @@ impl Import {
                  --prefix` does that"
             )));
         }
-        self.check_root(session, content.registry_root.as_deref(), &plan)?;
-        warn(&session.output, &client, &self.prefix, &plan).await;
+        let root = content.registry_root.as_deref();
+        self.check_root(session, root.filter(|root| !origins.has_root(root)), &plan)?;
+        warn(output, &client, &prefix, &plan).await;
         let secret_keys = secrets.keys.clone();
-        let mut done = None;
-        if !self.dry_run {
-            self.confirm_sync(session, &plan)?;
-            let note = self.note.clone();
-            let note =
-                note.unwrap_or_else(|| origin::note(name, &import_prefix(&self.prefix), &content));
-            let secrets_at = secrets.store(&session.output, &client, &note).await?;
-            let bar = progress::bar(session, Some(plan.changes().len() as u64), "keys");
-            let imported = plan.apply_with(&client, &note, |done| bar.set_position(done as u64));
-            let imported = imported.await;
-            bar.finish_and_clear();
-            let imported = imported.map_err(|error| match secret_keys.len() {
-                0 => CommandError::from(error),
-                all => CommandError::from(error)
-                    .context(format_args!("only {} stored", count(all as u64, "secret"))),
-            })?;
-            if let (0, Some(first)) = (imported.written, first) {
-                match origin::record(
-                    &client,
-                    &import_prefix(&self.prefix),
-                    &first,
-                    &content,
-                    &note,
-                )
-                .await
-                {
-                    Ok(None) => {}
-                    Ok(Some(key)) => session
-                        .output
-                        .info(format_args!("{key} has a new note for exports: {note}")),
-                    Err(error) => session.output.warn(format_args!(
-                        "exports will need --dialect or --root: {error}"
-                    )),
-                }
-            }
-            done = Some(Imported {
-                revision: imported.revision.or(secrets_at),
-                ..imported
-            });
-        } else {
-            warn_about_refused(&session.output, &client, &plan).await;
+        let done = match self.dry_run {
+            true => None,
+            false => Some(self.write(session, &client, &plan, secrets, &note).await?),
+        };
+        if self.dry_run {
+            warn_about_refused(output, &client, &plan).await;
+        }
+        if plan.changes().iter().all(|change| change.after.is_none())
+            && let Some(key) = to_note
+        {
+            self.renote(output, &client, &key, &note).await;
         }
         let report = Report {
-            prefix: &import_prefix(&self.prefix),
+            prefix: &prefix,
             plan: &plan,
             secrets: &secret_keys,
             done,
         };
         report.show(session)
+    }
+
+    async fn write(
+        &self,
+        session: &Session,
+        client: &Client,
+        plan: &ImportPlan,
+        secrets: Secrets,
+        note: &str,
+    ) -> Result<Imported, CommandError> {
+        self.confirm_sync(session, plan)?;
+        let stored = secrets.keys.len() as u64;
+        let secrets_at = secrets.store(&session.output, client, note).await?;
+        let bar = progress::bar(session, Some(plan.changes().len() as u64), "keys");
+        let imported = plan.apply_with(client, note, |done| bar.set_position(done as u64));
+        let imported = imported.await;
+        bar.finish_and_clear();
+        let imported = imported.map_err(|error| match stored {
+            0 => CommandError::from(error),
+            _ => CommandError::from(error)
+                .context(format_args!("only {} stored", count(stored, "secret"))),
+        })?;
+        Ok(Imported {
+            revision: imported.revision.or(secrets_at),
+            ..imported
+        })
+    }
+
+    /// Exports take the dialect and the root from a note, so an import that changes nothing else writes one.
+    async fn renote(&self, output: &Output, client: &Client, key: &Key, note: &str) {
+        if self.dry_run {
+            return output.info(format_args!(
+                "{key} would get a new note for exports: {note}"
+            ));
+        }
+        match origin::renote(client, key, note).await {
+            Ok(false) => {}
+            Ok(true) => output.info(format_args!("{key} has a new note for exports: {note}")),
+            Err(error) => output.warn(format_args!(
+                "exports will need --dialect or --root: {error}"
+            )),
+        }
     }
 
     /// The paths in registry files are absolute, so a file with a part of the parameters may mean other keys.

@@ -12,7 +12,7 @@ use holdfast_client::{
     formats::{Dialect, FileContent, FileFormat, Format, SettingsFile, names},
 };
 
-use crate::error::CommandError;
+use crate::{error::CommandError, output::Output};
 
 /// The default note of an import.
 pub(crate) fn note(name: impl Display, prefix: &str, content: &FileContent) -> String {
@@ -37,57 +37,84 @@ fn origin_of(content: &FileContent) -> String {
     }
 }
 
-/// For an import that has changed no value: writes one of its keys again, if the notes do not name its origin yet.
-/// Returns that key.
-pub(crate) async fn record(
+/// Reads a file as the earlier imports to its prefix did, unless an option or the file itself decides.
+///
+/// A registry file with a part of the parameters would otherwise move the root of all others.
+pub(crate) async fn follow(
     client: &Client,
+    file: &SettingsFile,
+    bytes: &[u8],
+    content: &mut FileContent,
+    output: &Output,
+) -> Result<Origins, CommandError> {
+    let is_registry = file.format == Format::Reg.into();
+    if !is_registry && file.format != FileFormat::Ini {
+        return Ok(Origins::default());
+    }
+    let origins = Origins::read(client, &file.prefix).await?;
+    let mut again = file.clone();
+    origins.apply_to(&mut again);
+    let known = match (&again.registry_root, again.dialect) {
+        (Some(root), _) if file.registry_root.is_none() => root.clone(),
+        (_, Some(dialect)) if content.dialect.is_none() => dialect.to_string(),
+        _ => return Ok(origins),
+    };
+    if !known.eq_ignore_ascii_case(&origin_of(content)) {
+        let prefix = &file.prefix;
+        match again.read(bytes) {
+            Ok(read) => {
+                *content = read;
+                output.info(format_args!("{prefix} stands for {known}, as in the last import"));
+            }
+            Err(_) => output.warn(format_args!(
+                "{prefix} stood for {known}, but this file does not fit that; exports will follow this file, so \
+                 import it to another prefix if both are needed"
+            )),
+        }
+    }
+    Ok(origins)
+}
+
+/// For an import that changes no value: the key to write again, if the notes do not name its origin yet.
+pub(crate) fn key_to_note(
+    origins: &Origins,
     prefix: &str,
-    name: &str,
     content: &FileContent,
     note: &str,
-) -> Result<Option<Key>, CommandError> {
+) -> Option<Key> {
     let origin = origin_of(content);
-    if (content.dialect.is_none() && content.registry_root.is_none())
-        || !note.ends_with(&format!(": {origin})"))
-    {
-        return Ok(None);
-    }
-    let entries = client
-        .range_all(KeyRange::prefix(prefix.to_owned()), RangeOptions::default())
-        .await?
-        .entries;
-    let mut origins = Origins::default();
-    entries.iter().for_each(|entry| origins.add(prefix, entry));
-    let is_known = [origins.root, origins.dialect]
+    let is_known = [&origins.root, &origins.dialect]
         .into_iter()
         .flatten()
-        .any(|(_, known)| known == origin);
-    let key = format!("{prefix}{name}");
-    let entry = entries
-        .into_iter()
-        .find(|entry| entry.key.as_bytes() == key.as_bytes() && entry.lease.is_none());
+        .any(|(_, known)| *known == origin);
+    let is_needed = (content.dialect.is_some() || content.registry_root.is_some())
+        && note.ends_with(&format!(": {origin})"))
+        && !is_known;
+    let first = content.document.entries.first().filter(|_| is_needed)?;
+    Key::try_from(format!("{prefix}{}", first.key).as_str()).ok()
+}
+
+/// Gives a key a new note, without changing its value. Returns whether it did.
+pub(crate) async fn renote(client: &Client, key: &Key, note: &str) -> Result<bool, CommandError> {
+    let entry = client.get(key.clone()).await?.map(|found| found.entry);
     let Some(Entry {
-        key,
         value: Some(value),
+        lease: None,
         modified,
         ..
-    }) = entry.filter(|_| !is_known)
+    }) = entry
     else {
-        return Ok(None);
+        return Ok(false);
     };
     let is_unchanged = Condition::new(
-        KeyRange::single(&key),
+        KeyRange::single(key),
         Relation::Equal,
         Target::Modified(modified.get()),
     );
     let transaction = Transaction::new()
         .when(is_unchanged)
-        .then(Operation::put(&key, value));
-    Ok(client
-        .transact(transaction, note)
-        .await?
-        .succeeded
-        .then_some(key))
+        .then(Operation::put(key, value));
+    Ok(client.transact(transaction, note).await?.succeeded)
 }
 
 /// What the newest notes of the exported keys say about a prefix, each with its revision.
@@ -98,11 +125,29 @@ pub(crate) struct Origins {
 }
 
 impl Origins {
+    async fn read(client: &Client, prefix: &str) -> Result<Self, CommandError> {
+        let options = RangeOptions {
+            keys_only: true,
+            ..RangeOptions::default()
+        };
+        let (mut origins, mut range) = (Self::default(), KeyRange::prefix(prefix.to_owned()));
+        loop {
+            let page = client.range(range.clone(), options.clone()).await?;
+            for entry in &page.entries {
+                origins.add(prefix, entry);
+            }
+            match page.next {
+                Some(next) if page.more => range = range.continue_from(next.to_bytes()),
+                _ => return Ok(origins),
+            }
+        }
+    }
+
     pub(crate) fn add(&mut self, prefix: &str, entry: &Entry) {
         let Some(note) = entry.note.strip_suffix(')') else {
             return;
         };
-        // An import to a shorter prefix also tells the root of this one.
+        // An import to a shorter prefix also tells about this one.
         let ends = prefix.match_indices('/').map(|(at, _)| at + 1).chain([0]);
         for (above, below) in ends.map(|end| prefix.split_at(end)) {
             let Some((_, origin)) = note.split_once(&format!(" ({above}: ")) else {
@@ -113,7 +158,7 @@ impl Origins {
                 let below = below.flat_map(|part| names(part).unwrap_or_default());
                 let root = below.fold(origin.to_owned(), |root, part| format!("{root}\\{part}"));
                 self.root = self.root.take().max(Some((entry.modified, root)));
-            } else if below.is_empty() {
+            } else {
                 self.dialect = self
                     .dialect
                     .take()
@@ -122,11 +167,17 @@ impl Origins {
         }
     }
 
+    /// Whether an earlier import had this root.
+    pub(crate) fn has_root(&self, root: &str) -> bool {
+        let known = self.root.as_ref();
+        known.is_some_and(|(_, known)| known.eq_ignore_ascii_case(root))
+    }
+
     /// Completes what the options leave open.
-    pub(crate) fn apply_to(self, file: &mut SettingsFile) {
-        match (file.format, self.root, self.dialect) {
+    pub(crate) fn apply_to(&self, file: &mut SettingsFile) {
+        match (file.format, &self.root, &self.dialect) {
             (FileFormat::Typed(Format::Reg), Some((_, root)), _) => {
-                file.registry_root.get_or_insert(root);
+                file.registry_root.get_or_insert_with(|| root.clone());
             }
             (FileFormat::Ini, _, Some((_, origin))) if file.dialect.is_none() => {
                 let ruled_out = origin.split(", ").filter_map(|part| part.strip_prefix(NOT));

@@ -1,5 +1,7 @@
 //! The parameters of a file that are encrypted.
 
+use std::collections::BTreeSet;
+
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use holdfast_client::{
     Client, Key, Secret, SecretPutOptions, Value,
@@ -13,6 +15,8 @@ use crate::{command::secret::plain_versions, error::CommandError, output::Output
 pub(crate) struct Secrets {
     pub(crate) keys: Vec<Key>,
     values: Vec<Secret>,
+    /// The names that match, but have no value.
+    blank: Vec<String>,
 }
 
 impl Secrets {
@@ -29,6 +33,7 @@ impl Secrets {
         let mut secrets = Self {
             keys: Vec::new(),
             values: Vec::new(),
+            blank: Vec::new(),
         };
         let prefix = import_prefix(prefix);
         let (mut plain, mut lists, mut retyped) = (Vec::new(), Vec::new(), Vec::new());
@@ -46,9 +51,12 @@ impl Secrets {
                         | matches(&format!("{key}/{}", part.name));
                 }
             }
-            // A name without a value and an empty section hide nothing, and are no text.
-            let is_blank = matches!(value, Value::Json(text) if text == "null" || text == "{}");
-            if !matches(key) || is_blank {
+            // Empty text, a name without a value and an empty section hide nothing.
+            let is_blank = value.size() == 0
+                || matches!(value, Value::Json(text) if text == "null" || text == "{}");
+            let is_match = matches(key);
+            if !is_match || is_blank {
+                secrets.blank.extend(is_match.then(|| key.clone()));
                 lists.extend(has_match_inside.then(|| key.clone()));
                 plain.push(parameter);
                 continue;
@@ -90,6 +98,34 @@ impl Secrets {
             ))),
             None => Ok(secrets),
         }
+    }
+
+    /// Leaves the secrets as they are for which the file has only a blank, as templates do. Returns the keys that no
+    /// import may delete.
+    pub(crate) async fn spare(
+        &self,
+        client: &Client,
+        prefix: &str,
+        document: &mut Document,
+        output: &Output,
+    ) -> Result<BTreeSet<Key>, CommandError> {
+        let mut spared = BTreeSet::new();
+        for name in &self.blank {
+            let found = client.get(format!("{prefix}{name}").as_str()).await?;
+            if found.is_some_and(|found| found.entry.is_secret()) {
+                spared.insert(name.as_str());
+            }
+        }
+        if !spared.is_empty() {
+            document
+                .entries
+                .retain(|parameter| !spared.contains(parameter.key.as_str()));
+            output.warn(format_args!(
+                "these are empty in the file, so their secrets stay as they are: {}; `kvctl delete` removes a secret",
+                Vec::from_iter(spared).join(", ")
+            ));
+        }
+        Ok(self.keys.iter().cloned().collect())
     }
 
     /// Stores them, and reports plaintext values that stay in the history. Returns the last revision.

@@ -33,6 +33,13 @@ pub(crate) struct FileArguments {
     pub(crate) encoding: Option<TextEncoding>,
 }
 
+/// A file that was read, or a folder.
+pub(crate) struct Source {
+    pub(crate) content: FileContent,
+    /// For reading the file again in another way.
+    pub(crate) file: Option<(SettingsFile, Vec<u8>)>,
+}
+
 impl FileArguments {
     /// Reads a file, and warns about what is left out or may be misread.
     pub(crate) fn read_and_warn(
@@ -41,7 +48,7 @@ impl FileArguments {
         prefix: &str,
         output: &Output,
     ) -> Result<FileContent, CommandError> {
-        let content = self.read(path, prefix, None)?;
+        let content = self.read(path, prefix, None)?.content;
         warn(output, &content);
         let entries = content.document.entries.iter();
         let values = entries.map(|entry| {
@@ -62,9 +69,13 @@ impl FileArguments {
         path: &Path,
         prefix: &str,
         root: Option<String>,
-    ) -> Result<FileContent, CommandError> {
+    ) -> Result<Source, CommandError> {
         if path.is_dir() {
-            return self.read_folder(path);
+            let content = self.read_folder(path)?;
+            return Ok(Source {
+                content,
+                file: None,
+            });
         }
         let bytes = match path.as_os_str() == "-" {
             true => read_up_to(io::stdin(), formats::limits::FILE_BYTES),
@@ -73,7 +84,12 @@ impl FileArguments {
         };
         let bytes = bytes.map_err(|error| unreadable(path, &error))?;
         let file = self.describe(path, &bytes, prefix, root)?;
-        file.read(&bytes).map_err(|invalid| refused(path, &invalid))
+        Ok(Source {
+            content: file
+                .read(&bytes)
+                .map_err(|invalid| refused(path, &invalid))?,
+            file: Some((file, bytes)),
+        })
     }
 
     /// The format is detected if none is given.
@@ -137,7 +153,7 @@ pub(crate) fn warn(output: &Output, content: &FileContent) {
     if !content.nulls.is_empty() {
         output.warn(format_args!(
             "left out, because they are null: {}; `kvctl import --null empty` imports them as empty text, `--null keep` \
-             as null",
+             as null, which `export --plain` writes again",
             content.nulls.join(", ")
         ));
     }
@@ -166,6 +182,9 @@ pub(crate) fn warn_about(output: &Output, warnings: &[FileWarning]) {
             }
             WarningReason::YamlVersions => {
                 "; add --dialect yaml-1.1 (PyYAML, Ansible, SnakeYAML) or --dialect yaml-1.2, or put them in quotes"
+            }
+            WarningReason::Spelling => {
+                "; put them in quotes if your program reads them as text, as .NET does"
             }
             WarningReason::Marker => "; --plain writes them without",
             WarningReason::Order => "; compare an export with your file before you use it",
@@ -239,7 +258,8 @@ mod tests {
         std::fs::write(at("tls/a@b"), b"\xff\0").unwrap();
         let content = FileArguments::default()
             .read(folder.path(), "", None)
-            .unwrap();
+            .unwrap()
+            .content;
         let found: Vec<_> = content
             .document
             .entries

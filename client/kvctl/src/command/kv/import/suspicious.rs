@@ -101,8 +101,16 @@ fn add_parts(json: &Json, above: &str, parts: &mut Vec<Part>) {
             .find(|(name, _)| names.contains(&&*name.to_lowercase()))
             .map(|(_, item)| item)
     };
-    if let (Some(Json::String(name)), Some(value)) = (field(["name", "key"]), field(["value"; 2])) {
+    if let (Some(Json::String(name)), Some(value)) =
+        (field(["name", "key"]), field(["value", "val"]))
+    {
         named.extend((!value.is_array() && !value.is_object()).then(|| (name.clone(), value)));
+    }
+    // A pair, as in `[[password, X]]`.
+    if let (false, Some([Json::String(name), value])) =
+        (above.is_empty(), json.as_array().map(Vec::as_slice))
+    {
+        named.extend((value.is_string() || value.is_number()).then(|| (name.clone(), value)));
     }
     // The argument behind an option, as in `[redis-server, --requirepass, X]`.
     for pair in json
@@ -230,7 +238,11 @@ fn has_password(text: &str) -> bool {
             && (names_secret_number(name) || letters(name) == "accountkey");
         is_name && is_value(after.split([';', '&']).next().unwrap_or_default())
     });
-    in_address || in_pair
+    let is_mysql = text.contains("mysql") || text.contains("mariadb");
+    let mut options = text
+        .split_whitespace()
+        .filter_map(|word| word.strip_prefix("-p"));
+    in_address || in_pair || (is_mysql && options.any(is_value))
 }
 
 /// All texts in these are secrets.
@@ -314,6 +326,7 @@ mod tests {
             "Server=db;User Id=app;Password = s3;",
             "Server=db;PWD=1234",
             "host=db password=s3",
+            "mysqladmin ping -uroot -ps3",
             "user: a\npassword: s3\n",
             r#"{"password": "s3"}"#,
             "AccountName=a;AccountKey=czM=",
@@ -343,6 +356,8 @@ mod tests {
         assert!(has_secret(json(r#"[{"name":"DB_PASSWORD","value":"s3"}]"#)));
         assert!(has_secret(json(r#"["redis-server","--requirepass","s3"]"#)));
         assert!(has_secret(json(r#"["password: s3"]"#)));
+        assert!(has_secret(json(r#"[{"key":"password","val":"s3"}]"#)));
+        assert!(has_secret(json(r#"[["password","s3"]]"#)));
         assert!(has_secret(json(r#"[{"tokens":["s3"]}]"#)));
         assert!(has_secret(Value::List(vec!["DB_PASSWORD=s3".to_owned()])));
         assert!(has_secret(Value::List(vec!["amqp://app:s3@a".to_owned()])));

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use holdfast_client::{
     Client, KeyRange, RangeOptions,
-    formats::{self, Dialect, FileContent, FileFormat, import_prefix},
+    formats::{self, Dialect, FileContent, FileFormat, SettingsFile, import_prefix},
 };
 use maud::{Markup, html};
 
@@ -56,8 +56,10 @@ pub(in crate::console::pages) fn form(request: &Request) -> Reply {
 pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Request) -> Outcome {
     let client = &console.client;
     let prefix = import_prefix(&request.required::<String>("prefix")?);
-    let mut content = read(request, &prefix)?;
+    let (file, mut content) = read(request, &prefix)?;
     let output = Output::collecting();
+    check_size(client, &prefix).await?;
+    origin::follow(client, &file, &request.file, &mut content, &output).await?;
     source::warn(&output, &content);
     let patterns: Vec<String> = request
         .text("secrets")
@@ -66,9 +68,11 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
         .collect();
     let mut document = std::mem::take(&mut content.document);
     let secrets = Secrets::take(&mut document, &prefix, &patterns, &output)?;
-    check_size(client, &prefix).await?;
+    let kept = secrets
+        .spare(client, &prefix, &mut document, &output)
+        .await?;
     let mut plan = formats::compare(client, &prefix, document, false).await?;
-    plan.keep(&secrets.keys.iter().cloned().collect());
+    plan.keep(&kept);
     import::warn(&output, client, &prefix, &plan).await;
     import::warn_about_refused(&output, client, &plan).await;
     let note = origin::note(request.text("name"), &prefix, &content);
@@ -121,7 +125,7 @@ pub(in crate::console::pages) async fn apply(console: &Console, request: &Reques
     ))
 }
 
-fn read(request: &Request, prefix: &str) -> Result<FileContent, CommandError> {
+fn read(request: &Request, prefix: &str) -> Result<(SettingsFile, FileContent), CommandError> {
     let name = request.text("name");
     let arguments = FileArguments {
         format: request.optional("format")?,
@@ -134,8 +138,10 @@ fn read(request: &Request, prefix: &str) -> Result<FileContent, CommandError> {
         prefix,
         request.optional("root")?,
     )?;
-    file.read(&request.file)
-        .map_err(|invalid| CommandError::usage(format!("{name}: nothing was imported: {invalid}")))
+    let content = file.read(&request.file).map_err(|invalid| {
+        CommandError::usage(format!("{name}: nothing was imported: {invalid}"))
+    })?;
+    Ok((file, content))
 }
 
 /// A dry run reads every key with the prefix.
