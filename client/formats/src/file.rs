@@ -169,6 +169,16 @@ impl SettingsFile {
         }
     }
 
+    /// What a key means to the program. It is the same for keys that are two spellings of one setting, such as
+    /// `max_connections` and `max-connections` for MySQL.
+    pub fn setting(&self, key: &str) -> String {
+        match self.format {
+            FileFormat::Typed(Format::Reg) | FileFormat::Dotnet => key.to_lowercase(),
+            FileFormat::Ini => ini::setting(key, self.own_dialect()),
+            _ => key.to_owned(),
+        }
+    }
+
     /// Dialects of other formats have no effect.
     fn own_dialect(&self) -> Option<Dialect> {
         self.dialect

@@ -45,6 +45,22 @@ pub(super) fn read(text: &str, dialect: Option<Dialect>, path: &Path, found: &mu
     collect::collect(scan, found);
 }
 
+/// See [`crate::SettingsFile::setting`].
+pub(super) fn setting(key: &str, dialect: Option<Dialect>) -> String {
+    let (section, name) = key.rsplit_once('/').unwrap_or(("", key));
+    match dialect {
+        // The sections of php.ini are only for its readers.
+        Some(Dialect::Php) if section.is_empty() || PHP_SECTIONS.contains(&section) => {
+            format!("/{name}")
+        }
+        Some(Dialect::Php) => key.to_owned(),
+        Some(Dialect::Mysql) => format!("{section}/{}", mysql::setting(name)),
+        Some(Dialect::Samba) => format!("{section}/{}", samba::setting(name)),
+        Some(_) => format!("{section}/{}", name.to_lowercase()),
+        None => key.to_lowercase(),
+    }
+}
+
 /// Reads a file without recognising its dialect.
 pub(super) fn read_as(text: &str, dialect: Option<Dialect>, found: &mut Findings) {
     collect::collect(Scan::of(text, dialect, found), found);
@@ -84,3 +100,13 @@ fn compare_dialects(mut generic: Scan, text: &str, found: &mut Findings) -> Scan
     }
     generic
 }
+
+/// Those of a stock php.ini that files in `conf.d` often override.
+const PHP_SECTIONS: [&str; 6] = [
+    "PHP",
+    "Date",
+    "Session",
+    "MySQLi",
+    "mail function",
+    "opcache",
+];

@@ -36,6 +36,8 @@ pub enum WarningReason {
     Repeated,
     /// The position of the line matters, and is not stored.
     Order,
+    /// Several keys are spellings of one setting.
+    SameSetting,
     /// The line has no effect.
     Ignored,
     /// The file contains something that is no parameter.
@@ -105,6 +107,7 @@ impl fmt::Display for WarningReason {
             Self::Shell => "a shell reads these differently, because of a ~, \\, quote or command in them",
             Self::Repeated => "PHP reads only the last item of these lists, since their names do not end with []",
             Self::Order => "the position of these matters, but an export sorts the lines",
+            Self::SameSetting => "the program may take these for one setting, and then use only one value or refuse the file",
             Self::Ignored => "left out, because the program ignores them or a later line replaces them",
             Self::LeftOut => "left out",
             Self::RegistryType => "an export keeps the values of these, but not their types in the registry",

@@ -116,6 +116,9 @@ async fn a_registry_file_with_a_part_of_the_parameters_changes_only_these() {
         dry.stderr.contains("relative to HKEY_USERS\\App\\Jit"),
         "{dry:?}"
     );
+    let changed = file("[HKEY_USERS\\App\\jit]\r\n\"b\"=\"3\"\r\n");
+    let unclear = import(&cluster, "changed.reg", &changed, &["--sync", "--yes"]).await;
+    unclear.fails(2, &["exist in f/jit/", "--root 'HKEY_USERS\\App'"]);
     let root = ["--root", "HKEY_USERS\\App"];
     import(&cluster, "reset.reg", &reset, &root).await.success();
     let keys = async || {
@@ -131,6 +134,24 @@ async fn a_registry_file_with_a_part_of_the_parameters_changes_only_these() {
     assert_eq!(keys().await, ["f/A", "f/Jit/B", "f/Jit/D"]);
     import(&cluster, "reset.reg", &reset, &[]).await.success();
     assert_eq!(keys().await, ["f/A", "f/Jit/B"]);
+    import(&cluster, "changed.reg", &changed, &[])
+        .await
+        .success();
+    assert_eq!(keys().await, ["f/A", "f/Jit/B"]);
+    let path = cluster.folder().join("part.reg");
+    let propose = [
+        "change",
+        "propose",
+        "--prefix",
+        "f",
+        "--file",
+        path.to_str().unwrap(),
+    ];
+    let proposal = kvctl(&context, &propose).await.success();
+    let shown = kvctl(&context, &["change", "show", proposal.trim()])
+        .await
+        .success();
+    assert!(shown.contains("f/Jit/D"), "{shown}");
     let other = file("[HKEY_USERS\\Other]\r\n\"E\"=\"2\"\r\n");
     let other = import(&cluster, "other.reg", &other, &["--dry-run"]).await;
     assert!(

@@ -16,13 +16,15 @@ pub(super) fn write<'a>(
     format: formats::FileFormat,
     settings: &FileSettings,
 ) -> Result<(Zeroizing<Vec<u8>>, Vec<String>), RenderError> {
-    let mut entries = Entries(Vec::new());
+    let (mut entries, is_registry) = (Entries(Vec::new()), format == formats::Format::Reg.into());
     for (name, value) in reader.under(prefix)? {
         let value = match value {
             ReadValue::Plaintext(value) => value.clone(),
             ReadValue::Redacted(placeholder) => Value::Text(placeholder),
             // As `import --secret` stores a binary value of the registry.
-            ReadValue::Secret(secret) if secret.text().is_err() => {
+            ReadValue::Secret(secret)
+                if secret.text().is_err() || (is_registry && secret.expose().contains(&0)) =>
+            {
                 Value::Bytes(secret.expose().to_vec().into())
             }
             ReadValue::Secret(secret) => {
@@ -84,6 +86,7 @@ fn typed(text: &str) -> Option<Value> {
             serde_json::from_str(text).map_or_else(|_| Value::Json(text.to_owned()), Value::List)
         }
         Err(_) if text.starts_with(['[', '{']) => return None,
+        Err(_) if !text.contains('\n') => Value::Text(text.to_owned()),
         Err(_) => Value::List(text.lines().map(str::to_owned).collect()),
     })
 }

@@ -46,6 +46,17 @@ impl SettingsFile {
         let mut warnings = Vec::new();
         let entries = file.prepare(entries, &mut warnings);
         let bytes = file.encode(&entries, &mut warnings)?;
+        for (key, other) in file.rivals(&entries) {
+            // An import would keep only one of them.
+            if file.format == FileFormat::Dotnet || file.dialect == Some(Dialect::Samba) {
+                return Err(RenderError::unreadable(
+                    key,
+                    format!("{other} is the same setting; delete one of them"),
+                ));
+            }
+            warnings
+                .extend([other, key].map(|key| FileWarning::new(key, WarningReason::SameSetting)));
+        }
         match (self.plain, self.is_nested()) {
             // These formats can quote every text.
             (true, true) => {}
@@ -98,6 +109,21 @@ impl SettingsFile {
             }
         }
         entries
+    }
+
+    /// The keys that are the same setting as an earlier one, with that one.
+    fn rivals<'a>(&self, entries: &'a [Entry]) -> Vec<(&'a str, &'a str)> {
+        if !matches!(self.format, FileFormat::Ini | FileFormat::Dotnet) {
+            return Vec::new();
+        }
+        let mut seen = HashMap::new();
+        let values = entries
+            .iter()
+            .filter(|(_, value)| !document::is_empty_table(value));
+        let rival = |(key, _): &'a Entry| {
+            Some((key.as_str(), seen.insert(self.setting(key), key.as_str())?))
+        };
+        values.filter_map(rival).collect()
     }
 
     fn is_nested(&self) -> bool {

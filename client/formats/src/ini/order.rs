@@ -23,7 +23,7 @@ impl<'a> Place<'a> {
             (None, Some(Dialect::Mysql)) => 3,
             (None, _) => 0,
             (Some(section), Some(Dialect::Php)) if php::is_conditional(section) => 3,
-            (Some(section), Some(_))
+            (Some(section), _)
                 if samba::is_global(section) || matches!(section, "PHP" | "DEFAULT") =>
             {
                 1

@@ -190,10 +190,14 @@ impl Writer {
             Some(_) => {}
             None => {
                 let section = statement.section.as_deref().or(Some("top"));
-                if !self
-                    .readers
-                    .iter()
-                    .all(|reader| statement.is_read_by(*reader, section))
+                let is_switch =
+                    |text: &str| PHP_WORDS.iter().any(|word| word.eq_ignore_ascii_case(text));
+                if (self.readers.contains(&Dialect::Php)
+                    && matches!(value, Value::Text(text) if is_switch(text)))
+                    || !self
+                        .readers
+                        .iter()
+                        .all(|reader| statement.is_read_by(*reader, section))
                 {
                     warnings.push(FileWarning::new(key, WarningReason::Dialects));
                 }
@@ -224,3 +228,6 @@ impl Statement {
                 .all(|(read, reading)| read.name == self.name && read.reading.agrees_with(reading))
     }
 }
+
+/// Without quotes, PHP reads these as `1` or as empty text. Other programs need them without.
+const PHP_WORDS: [&str; 6] = ["on", "off", "yes", "no", "none", "null"];

@@ -185,7 +185,7 @@ fn lines_on_which_dialects_disagree_are_named() {
     );
     assert_eq!(
         warned(&written.warnings, WarningReason::Dialects),
-        ["a/d", "a/f"]
+        ["a/d", "a/e", "a/f"]
     );
     // PHP cannot read this file, so its export needs no quotes.
     assert_eq!(
@@ -254,4 +254,36 @@ fn yaml_versions_decide_or_are_named() {
             "{dialect:?}"
         );
     }
+}
+
+#[test]
+fn an_export_names_what_its_program_would_take_for_something_else() {
+    let write = |dialect, keys: [&str; 2]| {
+        let mut file = SettingsFile::new(FileFormat::Ini);
+        file.dialect = dialect;
+        file.write(&keys.map(|key| (key.to_owned(), super::text("Off"))))
+    };
+    for (dialect, keys) in [
+        (
+            Dialect::Mysql,
+            ["mysqld/max-connections", "mysqld/max_connections"],
+        ),
+        (Dialect::Php, ["PHP/memory_limit", "memory_limit"]),
+        (Dialect::Python, ["a/Key", "a/key"]),
+    ] {
+        let warnings = write(Some(dialect), keys).unwrap().warnings;
+        assert_eq!(super::warned(&warnings, WarningReason::SameSetting), keys);
+    }
+    let refused = write(Some(Dialect::Samba), ["a/read only", "a/writable"]).unwrap_err();
+    assert!(
+        refused
+            .to_string()
+            .contains("a/read only is the same setting"),
+        "{refused}"
+    );
+    let unknown = write(None, ["a/b", "a/c"]).unwrap().warnings;
+    assert_eq!(
+        super::warned(&unknown, WarningReason::Dialects),
+        ["a/b", "a/c"]
+    );
 }

@@ -30,6 +30,10 @@ async fn an_export_has_the_dialect_and_the_root_of_the_import() {
     // A later import follows the note.
     let later = import(&cluster, "a.conf", file, &[]).await;
     assert!(!later.stderr.contains("warning"), "{later:?}");
+    let other = import(&cluster, "b.conf", "[a]\nB = 2\n[mysqld]\n", &["--dry-run"]).await;
+    for warning in ["is read for python", "a/b (as a/B)"] {
+        assert!(other.stderr.contains(warning), "{other:?}");
+    }
     operator.ok("put f/a/c x;z").await;
     assert_eq!(
         operator.ok("export f --format ini").await,

@@ -1,5 +1,6 @@
 //! `import`: writes the parameters of a file under a prefix, or copies the keys of etcd.
 
+pub(crate) mod earlier;
 pub(crate) mod origin;
 pub(crate) mod report;
 pub(crate) mod secrets;
@@ -118,7 +119,7 @@ impl Import {
         let client = session.connect_to_write(self.force).await?;
         let origins = match read {
             Some((file, bytes)) => {
-                origin::follow(&client, &file, &bytes, &mut content, output).await?
+                earlier::follow(&client, &file, &bytes, &mut content, output).await?
             }
             None => Origins::default(),
         };

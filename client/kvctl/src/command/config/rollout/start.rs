@@ -48,9 +48,10 @@ pub(super) struct Start {
 impl Start {
     pub(super) async fn run(self, session: &Session, client: &Client) -> Result<(), CommandError> {
         let name = self.file.display();
-        let content =
-            self.reading
-                .read_and_warn(&self.file, self.prefix.as_str(), &session.output)?;
+        let content = self
+            .reading
+            .read_and_warn(client, &self.file, self.prefix.as_str(), &session.output)
+            .await?;
         let prefix = import_prefix(self.prefix.as_str());
         let mut values = Vec::new();
         for parameter in content.document.entries {

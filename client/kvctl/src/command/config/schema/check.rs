@@ -29,11 +29,12 @@ pub(crate) struct Check {
 
 impl Check {
     pub(super) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
+        let client = session.connect().await?;
         let content = self
             .reading
-            .read_and_warn(&self.file, &self.prefix, &session.output)?;
+            .read_and_warn(&client, &self.file, &self.prefix, &session.output)
+            .await?;
         let prefix = import_prefix(&self.prefix);
-        let client = session.connect().await?;
         let range = KeyRange::prefix(prefix.clone());
         let present = client.range_all(range, RangeOptions::default()).await?;
         let present = present.entries.into_iter();

@@ -84,7 +84,10 @@ impl Propose {
             }
             (None, Some(file)) => {
                 let prefix = import_prefix(self.prefix.as_deref().unwrap_or_default());
-                let content = self.reading.read_and_warn(file, &prefix, &session.output)?;
+                let content = self
+                    .reading
+                    .read_and_warn(&client, file, &prefix, &session.output)
+                    .await?;
                 for parameter in content.document.entries {
                     let key = Key::try_from(format!("{prefix}{}", parameter.key));
                     let key = key.map_err(|error| CommandError::failed(error.to_string()))?;

@@ -7,16 +7,18 @@
 use std::fmt::Display;
 
 use holdfast_client::{
-    Client, Condition, Entry, Key, KeyRange, Operation, RangeOptions, Relation, Revision, Target,
-    Transaction,
+    Client, Condition, Entry, Key, KeyRange, Operation, Relation, Revision, Target, Transaction,
     formats::{Dialect, FileContent, FileFormat, Format, SettingsFile, names},
 };
 
-use crate::{error::CommandError, output::Output};
+use crate::error::CommandError;
 
 /// The default note of an import.
 pub(crate) fn note(name: impl Display, prefix: &str, content: &FileContent) -> String {
     let origin = origin_of(content);
+    // The end of a long path says more.
+    let name = name.to_string();
+    let name = &name[name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES))..];
     let note = format!("import of {name} ({prefix}: {origin})");
     match origin.is_empty() || note.len() > holdfast_client::limits::NOTE_BYTES {
         true => format!("import of {name}"),
@@ -24,7 +26,7 @@ pub(crate) fn note(name: impl Display, prefix: &str, content: &FileContent) -> S
     }
 }
 
-fn origin_of(content: &FileContent) -> String {
+pub(super) fn origin_of(content: &FileContent) -> String {
     let ruled_out = content
         .ruled_out
         .iter()
@@ -35,44 +37,6 @@ fn origin_of(content: &FileContent) -> String {
         (None, Some(dialect)) => dialect.to_string(),
         (None, None) => ruled_out.collect::<Vec<_>>().join(", "),
     }
-}
-
-/// Reads a file as the earlier imports to its prefix did, unless an option or the file itself decides.
-///
-/// A registry file with a part of the parameters would otherwise move the root of all others.
-pub(crate) async fn follow(
-    client: &Client,
-    file: &SettingsFile,
-    bytes: &[u8],
-    content: &mut FileContent,
-    output: &Output,
-) -> Result<Origins, CommandError> {
-    let is_registry = file.format == Format::Reg.into();
-    if !is_registry && file.format != FileFormat::Ini {
-        return Ok(Origins::default());
-    }
-    let origins = Origins::read(client, &file.prefix).await?;
-    let mut again = file.clone();
-    origins.apply_to(&mut again);
-    let known = match (&again.registry_root, again.dialect) {
-        (Some(root), _) if file.registry_root.is_none() => root.clone(),
-        (_, Some(dialect)) if content.dialect.is_none() => dialect.to_string(),
-        _ => return Ok(origins),
-    };
-    if !known.eq_ignore_ascii_case(&origin_of(content)) {
-        let prefix = &file.prefix;
-        match again.read(bytes) {
-            Ok(read) => {
-                *content = read;
-                output.info(format_args!("{prefix} stands for {known}, as in the last import"));
-            }
-            Err(_) => output.warn(format_args!(
-                "{prefix} stood for {known}, but this file does not fit that; exports will follow this file, so \
-                 import it to another prefix if both are needed"
-            )),
-        }
-    }
-    Ok(origins)
 }
 
 /// For an import that changes no value: the key to write again, if the notes do not name its origin yet.
@@ -125,24 +89,6 @@ pub(crate) struct Origins {
 }
 
 impl Origins {
-    async fn read(client: &Client, prefix: &str) -> Result<Self, CommandError> {
-        let options = RangeOptions {
-            keys_only: true,
-            ..RangeOptions::default()
-        };
-        let (mut origins, mut range) = (Self::default(), KeyRange::prefix(prefix.to_owned()));
-        loop {
-            let page = client.range(range.clone(), options.clone()).await?;
-            for entry in &page.entries {
-                origins.add(prefix, entry);
-            }
-            match page.next {
-                Some(next) if page.more => range = range.continue_from(next.to_bytes()),
-                _ => return Ok(origins),
-            }
-        }
-    }
-
     pub(crate) fn add(&mut self, prefix: &str, entry: &Entry) {
         let Some(note) = entry.note.strip_suffix(')') else {
             return;
@@ -192,3 +138,4 @@ impl Origins {
 /// The root of a file with several hives, as regedit calls it.
 const ABOVE_HIVES: &str = "Computer";
 const NOT: &str = "not ";
+const MAX_NAME_BYTES: usize = 512;

@@ -62,6 +62,13 @@ impl Secrets {
                 continue;
             }
             let bytes = match value {
+                // The agent could not tell them from text.
+                Value::Bytes(bytes)
+                    if str::from_utf8(bytes).is_ok_and(|text| !text.contains('\0')) =>
+                {
+                    retyped.push(key.clone());
+                    bytes.to_vec()
+                }
                 Value::Text(_) | Value::Bytes(_) => value.to_canonical().to_vec(),
                 _ => {
                     retyped.push(key.clone());
@@ -85,8 +92,8 @@ impl Secrets {
         }
         if !retyped.is_empty() {
             output.warn(format_args!(
-                "secrets are text, so these lose their type, and numbers their spelling (1.10 is 1.1): {}; put them in \
-                 quotes, or name them in typed_secrets of kvagent",
+                "secrets are text, so these lose their type, and numbers their spelling (1.10 is 1.1): {}; put numbers \
+                 in quotes, or name numbers and lists in typed_secrets of kvagent",
                 retyped.join(", ")
             ));
         }
@@ -165,13 +172,13 @@ impl Secrets {
     }
 }
 
-/// A list has one item per line, unless the agent could not tell that from JSON or from other items.
+/// A list has one item per line, unless the agent could not tell that from JSON, from text or from other items.
 fn text_of(value: &Value) -> String {
     let text = plain_text(value);
     let is_json =
         || text.starts_with(['[', '{']) || serde_json::from_str::<serde_json::Value>(&text).is_ok();
     match value {
-        Value::List(items) if is_json() || !text.lines().eq(items) => {
+        Value::List(items) if items.len() < 2 || is_json() || !text.lines().eq(items) => {
             serde_json::Value::from(items.clone()).to_string()
         }
         _ => text,
@@ -202,7 +209,7 @@ mod tests {
     fn lists_that_lines_would_change_are_json() {
         for (items, expected) in [
             (&["a", "b"][..], "a\nb"),
-            (&["1"], r#"["1"]"#),
+            (&["a"], r#"["a"]"#),
             (&["a\nb"], r#"["a\nb"]"#),
             (&[""], r#"[""]"#),
         ] {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use holdfast_client::{
+    Client,
     formats::{
         self, Dialect, FileContent, FileFormat, FileWarning, InvalidFile, SettingsFile,
         TextEncoding, WarningReason, import_prefix,
@@ -42,13 +43,20 @@ pub(crate) struct Source {
 
 impl FileArguments {
     /// Reads a file, and warns about what is left out or may be misread.
-    pub(crate) fn read_and_warn(
+    pub(crate) async fn read_and_warn(
         &self,
+        client: &Client,
         path: &Path,
         prefix: &str,
         output: &Output,
     ) -> Result<FileContent, CommandError> {
-        let content = self.read(path, prefix, None)?.content;
+        let Source { mut content, file } = self.read(path, prefix, None)?;
+        if let Some((file, bytes)) = file {
+            super::earlier::follow(client, &file, &bytes, &mut content, output).await?;
+        }
+        if !content.document.deletions.is_empty() {
+            output.warn("the deletions in the file are left out; `kvctl import` applies them");
+        }
         warn(output, &content);
         let entries = content.document.entries.iter();
         let values = entries.map(|entry| {
@@ -186,6 +194,7 @@ pub(crate) fn warn_about(output: &Output, warnings: &[FileWarning]) {
             WarningReason::Spelling => {
                 "; put them in quotes if your program reads them as text, as .NET does"
             }
+            WarningReason::SameSetting => "; delete all but one",
             WarningReason::Marker => "; --plain writes them without",
             WarningReason::Order => "; compare an export with your file before you use it",
             WarningReason::TooLarge => "; export longer prefixes to import them again",

@@ -30,6 +30,10 @@ pub(super) fn warn<'a>(
         let is_secret = match value {
             Value::Integer(_) | Value::Float(_) => names_secret_number(name),
             Value::List(items) => !items.is_empty() && names_secret(name),
+            Value::Json(text) if text.starts_with('[') => text != "[]" && names_secret_number(name),
+            Value::Bytes(bytes) if value.printable().is_none() => {
+                !bytes.is_empty() && names_secret(name)
+            }
             value => value.printable().is_some_and(is_value) && (names_secret(name) || is_in_table),
         };
         if is_secret {
@@ -242,7 +246,10 @@ fn has_password(text: &str) -> bool {
     let mut options = text
         .split_whitespace()
         .filter_map(|word| word.strip_prefix("-p"));
-    in_address || in_pair || (is_mysql && options.any(is_value))
+    text.contains("PRIVATE KEY-----")
+        || in_address
+        || in_pair
+        || (is_mysql && options.any(is_value))
 }
 
 /// All texts in these are secrets.
@@ -326,6 +333,7 @@ mod tests {
             "Server=db;User Id=app;Password = s3;",
             "Server=db;PWD=1234",
             "host=db password=s3",
+            "-----BEGIN PRIVATE KEY-----",
             "mysqladmin ping -uroot -ps3",
             "user: a\npassword: s3\n",
             r#"{"password": "s3"}"#,

@@ -59,7 +59,7 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
     let (file, mut content) = read(request, &prefix)?;
     let output = Output::collecting();
     check_size(client, &prefix).await?;
-    origin::follow(client, &file, &request.file, &mut content, &output).await?;
+    import::earlier::follow(client, &file, &request.file, &mut content, &output).await?;
     source::warn(&output, &content);
     let patterns: Vec<String> = request
         .text("secrets")
