@@ -17,7 +17,7 @@
 //! * **Other writes are not reviewed and carry no guard.** Like a revoked right, the first schema of a prefix
 //!   takes effect at a node when that node applies it.
 //!
-//! The end of a lease deletes keys without a review, so no record may have a lease.
+//! The end of a lease deletes keys without a review, so only the records of services may have one, which mean just that.
 
 mod audited;
 mod change;

@@ -67,6 +67,7 @@ mod escrow;
 mod etcd;
 mod health;
 mod keyring;
+mod services;
 mod tasks;
 
 pub use api::observe;

@@ -87,6 +87,8 @@ pub mod identity;
 mod kv;
 mod options;
 mod reason;
+#[doc(hidden)]
+pub mod services;
 mod transport;
 pub mod units;
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use holdfast_core::access::{Capability, Decision, Rights, Target};
+use holdfast_model::service::ServiceName;
 use holdfast_proto::{Key, KeyRange, limits};
 use tonic::Status;
 
@@ -89,6 +90,16 @@ impl Denied {
             format!(
                 "{author} may not replace {}: its rules allow only new keys; nothing was changed, use another key",
                 DisplayKey(key)
+            ),
+        )
+    }
+
+    /// Creates the error for ending the lease under which a service runs.
+    pub(super) fn holding(service: &ServiceName) -> Self {
+        Self::new(
+            service.holder_key().as_bytes(),
+            format!(
+                "the service {service} runs under this lease; nothing was changed, use `kvctl service move {service}`"
             ),
         )
     }

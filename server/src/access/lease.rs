@@ -8,6 +8,7 @@ use holdfast_core::{
     State,
     access::{Capability, Target},
 };
+use holdfast_model::service::Part;
 use holdfast_proto::{Key, KeyRange, LeaseId};
 
 use super::{Denied, Permit};
@@ -18,9 +19,17 @@ impl Permit {
         self.each_key(state, lease, Capability::Write)
     }
 
-    /// Checks ending a lease, which deletes its keys.
+    /// Checks ending a lease, which deletes its keys. A service would start on another node while it still runs.
     pub(crate) fn end_lease(&self, state: &State, lease: u64) -> Result<(), Denied> {
-        self.each_key(state, lease, Capability::Delete)
+        self.each_key(state, lease, Capability::Delete)?;
+        let lease = LeaseId::new(lease).and_then(|id| state.lease(id));
+        let mut parts = lease
+            .iter()
+            .flat_map(|lease| lease.keys.iter().filter_map(Part::of));
+        match parts.find(|(_, part)| *part == Part::Holder) {
+            Some((service, _)) => Err(Denied::holding(&service)),
+            None => Ok(()),
+        }
     }
 
     /// Checks listing the keys of a lease.

@@ -1,8 +1,8 @@
-//! Records the writes of clients that change a secret or the receivers of alerts, whichever request they come from.
+//! Records the writes of clients that change a secret, a service or the receivers of alerts, whichever request they come from.
 
 use futures::future::join_all;
 use holdfast_core::{Reply, ReplyBody, State};
-use holdfast_model::record::ALERTS;
+use holdfast_model::{record::ALERTS, service};
 use holdfast_proto::{KeyRange, ValueKind};
 
 use super::{Actor, Change, Failure, Write, change::Step};
@@ -45,6 +45,12 @@ impl<'a> Audited<'a> {
             match step {
                 Step::Put(put) if put.key.starts_with(ALERTS.as_bytes()) => {
                     add(ALERT_PUT, &put.key)
+                }
+                Step::Put(put)
+                    if put.key.starts_with(service::FOLDER.as_bytes())
+                        && put.key.ends_with(b"/state") =>
+                {
+                    add("holdfast.v1.Services/Change", &put.key)
                 }
                 Step::Put(put) if put.seal.is_some() => add("holdfast.v1.Secrets/Put", &put.key),
                 Step::Put(put) if put.replace_secret => {

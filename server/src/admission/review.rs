@@ -57,7 +57,8 @@ impl<'a> Review<'a> {
                 .after
                 .get(key.as_bytes())
                 .is_some_and(|entry| entry.meta.lease.is_some());
-            let is_record = || records::kind(self.after, key).is_some();
+            let is_record =
+                || records::kind(self.after, key).is_some_and(|kind| kind != Record::Service);
             require(!is_leased || !is_record(), || {
                 "a record cannot have a lease".to_owned()
             })
@@ -67,6 +68,7 @@ impl<'a> Review<'a> {
         rollouts::review(self)?;
         schemas::review_records(self)?;
         certificates::rules::review(self)?;
+        crate::services::review(self)?;
         alerts::rules::review(self)
     }
 }

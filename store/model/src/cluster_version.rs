@@ -14,3 +14,5 @@ pub const CERTIFICATE_OPTIONS: u32 = 2;
 pub const STANDBYS: u32 = 2;
 /// Enrolment, renewal and revocation of single certificates, and `create` and `{identity}` in rules.
 pub const MACHINES: u32 = 2;
+/// Services that fail over. Older nodes would let anyone delete the key of their holder.
+pub const SERVICES: u32 = 2;

@@ -92,4 +92,9 @@ pub const IDS: &[&str] = &[
     "record-invalid",
     "rollout-reverted",
     "emergency-change",
+    "service-down",
+    "service-unprotected",
+    "service-failed",
+    "service-paused",
+    "service-moved",
 ];

@@ -10,6 +10,7 @@
 //! | [`proposal`] | `changes/PREFIX/ID` |
 //! | [`certificate`] | `certificates/NAME/PART` |
 //! | [`escrow`] | `escrow/MACHINE/NAME/ID`, which are ordinary secrets, and their markers |
+//! | [`service`] | `holdfast/services/NAME/PART` |
 //! | [`record`] | tells records from a user's own keys. Alerts and all later kinds are below `holdfast/` |
 //!
 //! Invariants:
@@ -32,6 +33,7 @@ pub mod record;
 pub mod renewal;
 pub mod rollout;
 pub mod schema;
+pub mod service;
 pub mod token;
 pub mod transaction;
 

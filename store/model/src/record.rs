@@ -25,6 +25,8 @@ pub enum Record {
     Certificate,
     /// A receiver of alerts, or its rule, silence or ledger.
     Alert,
+    /// A part of a [`Service`](crate::service::Service).
+    Service,
 }
 
 /// Why a record is invalid, or a change of it is not allowed. May quote a field of the record, which is never a secret.
@@ -34,10 +36,11 @@ pub struct Violation(pub String);
 
 impl Record {
     /// The folders that contain records. Staged values are beside the keys that they replace.
-    pub const FOLDERS: [(Self, &str); 5] = [
+    pub const FOLDERS: [(Self, &str); 6] = [
         (Self::Certificate, CertificateName::PREFIX),
         (Self::Proposal, ProposedChange::PREFIX),
         (Self::Alert, ALERTS),
+        (Self::Service, crate::service::FOLDER),
         (Self::Rollout, Rollout::PREFIX),
         (Self::Schema, ConfigSchema::PREFIX),
     ];
@@ -55,7 +58,7 @@ impl Record {
     pub fn of(key: &Key, value_of: impl Fn(&Key) -> Option<Value>) -> Option<Self> {
         let kind = Self::possible_at(key.as_bytes())?;
         let is_record = match kind {
-            Self::Staged | Self::Alert => true,
+            Self::Staged | Self::Alert | Self::Service => true,
             Self::Schema => resembles::<ConfigSchema>(value_of(key)),
             Self::Rollout => resembles::<Rollout>(value_of(key)),
             Self::Proposal => resembles::<ProposedChange>(value_of(key)),

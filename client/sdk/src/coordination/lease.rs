@@ -96,6 +96,18 @@ impl Client {
         Ok(Lease::start(self, id, ttl, sent_at))
     }
 
+    /// Renews a lease of `ttl` once, for programs that keep their own time. It is then valid for the returned time from the
+    /// start of this call; `None`: it no longer exists. Gives up after a third of `ttl`.
+    #[doc(hidden)]
+    pub async fn renew_lease(
+        &self,
+        id: LeaseId,
+        ttl: Duration,
+    ) -> Result<Option<Duration>, WriteError> {
+        let granted = self.renew(id, (ttl / 3).min(self.timeout()), ttl).await?;
+        Ok((!granted.is_zero()).then_some(granted))
+    }
+
     /// Revokes a lease and deletes its keys. Returns the number of deleted keys.
     pub async fn revoke_lease(&self, id: LeaseId) -> Result<u64, WriteError> {
         let write = self.begin_write();

@@ -1,0 +1,169 @@
+//! The server's part of [services that fail over](holdfast_model::service): it enforces their rules, and reports findings.
+
+use std::collections::BTreeSet;
+
+use holdfast_core::State;
+use holdfast_model::{
+    finding::Severity,
+    record::{Record, Violation, require},
+    service::{self, FOLDER, Part, Phase, Service, ServiceName, Stored},
+};
+use holdfast_proto::{KeyRange, Timestamp};
+
+use crate::{
+    admission::{
+        Failure,
+        review::{Review, broken},
+    },
+    changes::invalid_record,
+    context::findings::{Finding, Visibility},
+};
+
+pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
+    let mut names = BTreeSet::new();
+    for key in review.records(Record::Service) {
+        let part = Part::of(key);
+        if let Some(entry) = review.after.get(key.as_bytes()) {
+            let needs_lease = part
+                .as_ref()
+                .map(|(_, part)| matches!(part, Part::Holder | Part::Agent(_)));
+            require(needs_lease == Some(entry.meta.lease.is_some()), || {
+                "only agents and `kvctl service` write the keys of services".to_owned()
+            })
+            .map_err(broken(key))?;
+        }
+        names.extend(part.map(|(name, _)| name));
+    }
+    for name in names {
+        let key = name.state_key();
+        review.rely_on(KeyRange::single(&key));
+        review.rely_on(KeyRange::single(&name.holder_key()));
+        let after = read(review.after, &name).map_err(broken(&key))?;
+        // What an earlier release has stored there can be deleted.
+        if let Ok(before) = read(review.before, &name) {
+            service::check(&before, &after).map_err(broken(&key))?;
+        }
+    }
+    Ok(())
+}
+
+/// Services that do not run, could not fail over, or have moved.
+pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
+    let all = KeyRange::prefix(FOLDER);
+    let parts = state.range(&all).filter_map(|(key, _)| Part::of(key));
+    let names: BTreeSet<ServiceName> = parts.map(|(name, _)| name).collect();
+    let of = |name: &ServiceName| match read(state, name) {
+        Ok(service) => findings_of(&service, now),
+        Err(why) => vec![invalid_record(&name.state_key(), &why)],
+    };
+    names.iter().flat_map(of).collect()
+}
+
+fn findings_of(service: &Service, now: Timestamp) -> Vec<Finding> {
+    let (name, state) = (&service.name, &service.state);
+    let mut findings = Vec::new();
+    let mut add = |id, severity, description: String, command: &str| {
+        let solution = format!("kvctl service {command} {name}");
+        let finding = Finding::new(
+            id,
+            severity,
+            name.as_str(),
+            format!("the service {name} {description}"),
+            solution,
+        );
+        findings.push(finding.visible_to(Visibility::Prefix(name.prefix().into())));
+    };
+    let obstacles = service
+        .nodes
+        .keys()
+        .filter(|node| Some(node.as_str()) != service.active());
+    let obstacles =
+        obstacles.filter_map(|node| Some(format!("; {node}: {}", service.obstacle(node)?)));
+    let obstacles: String = obstacles.collect();
+    let is_stranded = service.successors().is_empty();
+    // Moves and restarts take a moment, and starts as long as the agent allows.
+    let age_ms = now.millis_since(service.changed_at);
+    let is_released = state.phase == Phase::Stopped;
+    match (service.active(), &state.problem) {
+        _ if state.is_paused => {
+            let description = "is paused, so nothing restarts or moves it".to_owned();
+            add("service-paused", Severity::Warning, description, "resume");
+        }
+        (None, _) if is_stranded || (is_released && state.serial > 0 && age_ms > SETTLE_MS) => {
+            add(
+                "service-down",
+                Severity::Critical,
+                format!("runs on no node{obstacles}"),
+                "status",
+            );
+        }
+        (Some(node), Some(why)) if age_ms > SETTLE_MS || state.failed.contains_key(node) => {
+            add(
+                "service-down",
+                Severity::Critical,
+                format!("fails on {node}: {why}"),
+                "status",
+            );
+        }
+        (Some(node), _) if is_stranded => {
+            let description =
+                format!("runs on {node}, and no other node could take over{obstacles}");
+            add(
+                "service-unprotected",
+                Severity::Warning,
+                description,
+                "status",
+            );
+        }
+        _ => {}
+    }
+    let failures = state
+        .failed
+        .iter()
+        .map(|(node, why)| format!("on {node}: {why}"));
+    let failures: Vec<String> = failures.collect();
+    let hook = service
+        .active()
+        .and_then(|node| service.readiness(node)?.hook_failure.as_ref());
+    if let Some(why) = hook {
+        add(
+            "service-failed",
+            Severity::Warning,
+            format!("runs, but its hook fails: {why}"),
+            "status",
+        );
+    } else if !failures.is_empty() && !state.is_paused {
+        let description = format!("has failed {}", failures.join("; "));
+        add("service-failed", Severity::Warning, description, "resume");
+    }
+    if let (Some(holder), Some(previous)) = (&service.holder, &state.previous)
+        && now.millis_since(holder.since) < MOVED_MS
+    {
+        let severity = if state.is_planned {
+            Severity::Notice
+        } else {
+            Severity::Warning
+        };
+        let description = format!(
+            "has moved from {previous} to {}: {}",
+            holder.node, state.reason
+        );
+        add("service-moved", severity, description, "status");
+    }
+    findings
+}
+
+fn read(state: &State, name: &ServiceName) -> Result<Service, Violation> {
+    let range = name.range();
+    let keys = state.range(&range).map(|(key, entry)| Stored {
+        key,
+        text: entry.value.as_str().unwrap_or_default(),
+        lease: entry.meta.lease,
+        revision: entry.meta.revision.get(),
+        at: entry.meta.at,
+    });
+    Service::read(name.clone(), keys)
+}
+
+const SETTLE_MS: u64 = 10_000;
+const MOVED_MS: u64 = 60 * 60 * 1_000;

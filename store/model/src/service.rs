@@ -1,0 +1,299 @@
+//! Services that run on one node at a time. Agents decide among themselves, with transactions on these keys:
+//!
+//! | key below `holdfast/services/NAME/` | lease | value |
+//! |---|---|---|
+//! | `state` | | [`ServiceState`]. Each version has a note that describes its [`Event`] |
+//! | `holder` | of the agent that runs the service | its node. The revision of this key is the fencing token |
+//! | `agents/NODE` | of that node's agent | [`Readiness`] |
+//! | `nodes/NODE` | | none; it lists a candidate also while it is down |
+//!
+//! Invariants:
+//!
+//! 1. **`holder` ends only with its lease, or with an event of its agent**, which has stopped the service before.
+//! 2. **A node on which the service has failed gets it again only if no other can run it**, so it never moves in a circle.
+
+mod event;
+mod name;
+mod rules;
+
+use std::collections::BTreeMap;
+
+use holdfast_proto::{Key, LeaseId, Timestamp};
+use serde::{Deserialize, Serialize};
+
+pub use self::{
+    event::{Change, Event, Release, Step},
+    name::{Part, ServiceName},
+    rules::check,
+};
+use crate::{
+    format,
+    record::{Violation, require},
+};
+
+/// Contains a folder for each service.
+pub const FOLDER: &str = "holdfast/services/";
+
+/// All keys of a service at one revision.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Service {
+    /// Its name.
+    pub name: ServiceName,
+    /// What outlasts its holder.
+    pub state: ServiceState,
+    /// When the state was written.
+    pub changed_at: Timestamp,
+    /// The agent that may run it.
+    pub holder: Option<Holder>,
+    /// The candidates, each with its agent if that is up.
+    pub nodes: BTreeMap<String, Option<Agent>>,
+    /// 0 if there is no state yet.
+    state_revision: u64,
+}
+
+/// The value of `state`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceState {
+    /// Counts the events, so that no older state can be written again.
+    pub serial: u64,
+    /// The node that holds the service, or held it last.
+    pub node: Option<String>,
+    /// Another node that held it right before.
+    pub previous: Option<String>,
+    /// What that node has reported last.
+    pub phase: Phase,
+    /// Why the service has come to this node; when it is stopped, why it has left.
+    pub reason: String,
+    /// Whether that was no failure.
+    pub is_planned: bool,
+    /// What is wrong while it is [`Phase::Failing`].
+    pub problem: Option<String>,
+    /// Whether agents leave the service as it is.
+    pub is_paused: bool,
+    /// Lasts until the service is healthy on the target.
+    pub moving: Option<Move>,
+    /// The nodes that have given up, with their reasons.
+    pub failed: BTreeMap<String, String>,
+}
+
+/// What the service does on its node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Phase {
+    /// The node has released it.
+    #[default]
+    Stopped,
+    /// It is not healthy yet.
+    Starting,
+    /// It is healthy.
+    Running,
+    /// It has ended or is unhealthy, and the node tries again.
+    Failing,
+}
+
+/// A move in progress.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Move {
+    /// The node to which the service returns if it does not become healthy.
+    pub from: Option<String>,
+    /// The target.
+    pub to: String,
+    /// For people.
+    pub reason: String,
+    /// Whether the reason is no failure.
+    pub is_planned: bool,
+}
+
+/// The key `holder`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Holder {
+    /// Its node.
+    pub node: String,
+    /// The lease of its agent.
+    pub lease: LeaseId,
+    /// Increases with each holder.
+    pub token: u64,
+    /// When it took over.
+    pub since: Timestamp,
+}
+
+/// The key `agents/NODE`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Agent {
+    /// Its lease.
+    pub lease: LeaseId,
+    /// Its value.
+    pub readiness: Readiness,
+}
+
+/// What an agent says about its node.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Readiness {
+    /// Why it could not take over.
+    pub problem: Option<String>,
+    /// Its place among the preferred nodes, from 0.
+    pub preference: Option<usize>,
+    /// Why its hook has failed.
+    pub hook_failure: Option<String>,
+}
+
+/// A key with its value, as a client or a node has it.
+#[derive(Clone, Copy, Debug)]
+pub struct Stored<'a> {
+    /// The key.
+    pub key: &'a Key,
+    /// Empty if the value has none.
+    pub text: &'a str,
+    /// Its lease.
+    pub lease: Option<LeaseId>,
+    /// The revision of this version.
+    pub revision: u64,
+    /// Its time.
+    pub at: Timestamp,
+}
+
+impl Service {
+    /// Reads the keys of one service. Keys that this version does not know are left out.
+    pub fn read<'a>(
+        name: ServiceName,
+        keys: impl Iterator<Item = Stored<'a>>,
+    ) -> Result<Self, Violation> {
+        let mut service = Self {
+            name,
+            state: ServiceState::default(),
+            changed_at: Timestamp::from_millis(0),
+            holder: None,
+            nodes: BTreeMap::new(),
+            state_revision: 0,
+        };
+        for stored in keys {
+            let invalid = |why| Violation(format!("{} is not valid: {why}", stored.key));
+            match (Part::of(stored.key).map(|(_, part)| part), stored.lease) {
+                (Some(Part::State), _) => {
+                    service.state = format::read(stored.text).map_err(invalid)?;
+                    (service.state_revision, service.changed_at) = (stored.revision, stored.at);
+                }
+                (Some(Part::Holder), Some(lease)) => {
+                    service.holder = Some(Holder {
+                        node: stored.text.to_owned(),
+                        lease,
+                        token: stored.revision,
+                        since: stored.at,
+                    });
+                }
+                (Some(Part::Agent(node)), Some(lease)) => {
+                    let readiness = format::read(stored.text).map_err(invalid)?;
+                    service
+                        .nodes
+                        .insert(node.to_owned(), Some(Agent { lease, readiness }));
+                }
+                (Some(Part::Node(node)), _) => {
+                    service.nodes.entry(node.to_owned()).or_default();
+                }
+                _ => {}
+            }
+        }
+        Ok(service)
+    }
+
+    /// Reads the keys of all services.
+    pub fn all<'a>(keys: impl Iterator<Item = Stored<'a>>) -> Vec<Result<Self, Violation>> {
+        let mut services = BTreeMap::<_, Vec<_>>::new();
+        for stored in keys {
+            if let Some((name, _)) = Part::of(stored.key) {
+                services.entry(name).or_default().push(stored);
+            }
+        }
+        let read = |(name, keys): (_, Vec<_>)| Self::read(name, keys.into_iter());
+        services.into_iter().map(read).collect()
+    }
+
+    /// Fails unless an agent has or had it in its settings.
+    pub fn require_existence(&self) -> Result<(), Violation> {
+        require(self.state_revision > 0 || !self.nodes.is_empty(), || {
+            format!(
+                "there is no service {}; `kvctl service list` shows those that agents have in their settings",
+                self.name
+            )
+        })
+    }
+
+    /// The node of its holder.
+    pub fn active(&self) -> Option<&str> {
+        self.holder.as_ref().map(|holder| holder.node.as_str())
+    }
+
+    /// Whether it is healthy on its holder.
+    pub fn is_running(&self) -> bool {
+        self.holder.is_some() && self.state.phase == Phase::Running
+    }
+
+    /// What the agent of a node says, if it is up.
+    pub fn readiness(&self, node: &str) -> Option<&Readiness> {
+        Some(&self.nodes.get(node)?.as_ref()?.readiness)
+    }
+
+    /// Why a node could not take over now.
+    pub fn obstacle(&self, node: &str) -> Option<&str> {
+        match self.readiness(node) {
+            Some(readiness) => readiness.problem.as_deref(),
+            None => Some("its agent is down or cut off"),
+        }
+    }
+
+    /// The nodes that could take over, in the order in which they try.
+    pub fn successors(&self) -> Vec<&str> {
+        let (state, moving) = (&self.state, self.state.moving.as_ref());
+        let nodes = self.nodes.keys().map(String::as_str);
+        let mut nodes: Vec<&str> = nodes
+            .filter(|node| Some(*node) != self.active() && self.obstacle(node).is_none())
+            .collect();
+        nodes.sort_by_key(|&node| {
+            (
+                moving.is_none_or(|moving| moving.to != node),
+                moving.is_none_or(|moving| moving.from.as_deref() != Some(node)),
+                state.failed.contains_key(node),
+                self.preference(node),
+                state.node.as_deref() != Some(node),
+            )
+        });
+        nodes
+    }
+
+    /// The node to which a holder hands the service over: the first on which it has not failed.
+    pub fn heir(&self) -> Option<&str> {
+        let mut successors = self.successors().into_iter();
+        successors.find(|node| !self.state.failed.contains_key(*node))
+    }
+
+    /// The place of a node among the preferred ones; the others come last.
+    pub fn preference(&self, node: &str) -> usize {
+        let preference = self
+            .readiness(node)
+            .and_then(|readiness| readiness.preference);
+        preference.unwrap_or(usize::MAX)
+    }
+
+    /// One word: `paused`, `moving`, `down`, `starting`, `running` or `failing`.
+    pub fn condition(&self) -> &'static str {
+        let moving = self.state.moving.as_ref();
+        match self.state.phase {
+            _ if self.state.is_paused => "paused",
+            _ if moving.is_some_and(|moving| self.obstacle(&moving.to).is_none()) => "moving",
+            _ if self.holder.is_none() => "down",
+            Phase::Stopped | Phase::Starting => "starting",
+            Phase::Running => "running",
+            Phase::Failing => "failing",
+        }
+    }
+}
+
+impl Readiness {
+    /// The text to store.
+    pub fn to_json(&self) -> String {
+        format::write(self)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,270 @@
+//! What can happen to a service, and the transaction for it.
+
+use holdfast_proto::{LeaseId, Value, limits};
+
+use super::{Move, Phase, Service, ServiceState};
+use crate::{
+    format,
+    record::{Violation, require},
+    transaction::{Condition, Operation, Transaction},
+};
+
+/// A change of the state.
+#[derive(Clone, Debug)]
+pub enum Event {
+    /// Asks the holder to hand over. Without a target, to the [heir](Service::heir).
+    Move {
+        /// The target.
+        to: Option<String>,
+        /// For people; may be empty.
+        reason: String,
+    },
+    /// Agents leave the service as it is, for this reason, which may be empty.
+    Pause(String),
+    /// Ends a pause, and lets nodes that have failed try again.
+    Resume,
+    /// An agent becomes the holder.
+    TakeOver {
+        /// Its node.
+        node: String,
+        /// Its lease.
+        lease: LeaseId,
+    },
+    /// The holder with this token reports.
+    Holder(u64, Step),
+}
+
+/// What a holder reports.
+#[derive(Clone, Debug)]
+pub enum Step {
+    /// The service is healthy.
+    Running,
+    /// It has failed for this reason, and stays here.
+    Failing(String),
+    /// It has failed too often, and stays here only because there is no heir.
+    GivingUp(String),
+    /// It has been healthy for so long that the failures of nodes no longer count.
+    Stable,
+    /// The target of the move cannot take over any more.
+    Staying,
+    /// It is stopped, with all its processes.
+    Released(Release),
+}
+
+/// Why a holder has stopped the service.
+#[derive(Clone, Debug)]
+pub enum Release {
+    /// For the move in progress.
+    Move,
+    /// It has failed for this reason, and moves to the heir.
+    Failure(String),
+    /// Its lease was not renewed in time.
+    Deadline,
+    /// The machine shuts down.
+    Shutdown,
+}
+
+/// An event, ready to be written.
+#[derive(Clone, Debug)]
+pub struct Change {
+    /// Does not succeed if the state or the holder has changed since they were read.
+    pub transaction: Transaction,
+    /// For the history and the audit log.
+    pub note: String,
+    /// The new state.
+    pub state: ServiceState,
+}
+
+impl Service {
+    /// `None` if the event changes nothing.
+    pub fn change(&self, event: &Event) -> Result<Option<Change>, Violation> {
+        let (name, mut state) = (&self.name, self.state.clone());
+        self.require_existence()?;
+        let note = match event {
+            Event::Move { to, reason } => self.request_move(&mut state, to.as_deref(), reason)?,
+            Event::Pause(reason) => {
+                require(self.condition() != "moving", || {
+                    format!("{name} is moving; pause it when that has ended")
+                })?;
+                (state.is_paused, state.moving) = (true, None);
+                with_reason("paused".to_owned(), reason)
+            }
+            Event::Resume => {
+                state.is_paused = false;
+                state.failed.clear();
+                "resumed".to_owned()
+            }
+            Event::TakeOver { node, .. } => self.take_over(&mut state, node)?,
+            Event::Holder(token, step) => {
+                let holder = self.holder.as_ref().filter(|holder| holder.token == *token);
+                let holder =
+                    holder.ok_or_else(|| Violation(format!("{name} has another holder")))?;
+                self.step(&mut state, &holder.node, step)
+            }
+        };
+        if state == self.state && !matches!(event, Event::TakeOver { .. }) {
+            return Ok(None);
+        }
+        state.serial += 1;
+        let (key, holder) = (name.state_key(), name.holder_key());
+        let token = self.holder.as_ref().map_or(0, |holder| holder.token);
+        let transaction = Transaction::new()
+            .when(Condition::unchanged(&key, self.state_revision))
+            .when(Condition::unchanged(&holder, token))
+            .then(Operation::put(&key, Value::Json(format::write(&state))));
+        let transaction = match event {
+            Event::TakeOver { node, lease } => {
+                transaction.then(Operation::put_under(&holder, node.as_str(), Some(*lease)))
+            }
+            Event::Holder(_, Step::Released(_)) => transaction.then(Operation::delete(&holder)),
+            _ => transaction,
+        };
+        let note = note[..note.floor_char_boundary(limits::NOTE_BYTES)].to_owned();
+        Ok(Some(Change {
+            transaction,
+            note,
+            state,
+        }))
+    }
+
+    fn request_move(
+        &self,
+        state: &mut ServiceState,
+        to: Option<&str>,
+        reason: &str,
+    ) -> Result<String, Violation> {
+        let name = &self.name;
+        require(!state.is_paused, || {
+            format!("{name} is paused; `kvctl service resume {name}` ends that")
+        })?;
+        if let Some(moving) = state
+            .moving
+            .as_ref()
+            .filter(|_| self.condition() == "moving")
+        {
+            require(to.is_none_or(|to| to == moving.to), || {
+                format!(
+                    "{name} is moving to {}; try again when that has ended",
+                    moving.to
+                )
+            })?;
+            return Ok(String::new());
+        }
+        let to = to.or(self.heir()).ok_or_else(|| {
+            Violation(format!(
+                "no other node is ready for {name}, or it has failed there; `kvctl service status {name}` says why, and \
+                 --to names a node that has failed"
+            ))
+        })?;
+        if self.active() == Some(to) {
+            return Ok(String::new());
+        }
+        require(self.nodes.contains_key(to), || {
+            let nodes = Vec::from_iter(self.nodes.keys().map(String::as_str));
+            format!(
+                "{to} is no candidate for {name}; use one of {}",
+                nodes.join(", ")
+            )
+        })?;
+        if let Some(obstacle) = self.obstacle(to) {
+            return Err(Violation(format!(
+                "{to} cannot take over {name}: {obstacle}"
+            )));
+        }
+        state.failed.remove(to);
+        state.moving = Some(Move {
+            from: self.active().map(str::to_owned),
+            to: to.to_owned(),
+            reason: with_reason("on request".to_owned(), reason),
+            is_planned: true,
+        });
+        Ok(with_reason(format!("move to {to} requested"), reason))
+    }
+
+    fn take_over(&self, state: &mut ServiceState, node: &str) -> Result<String, Violation> {
+        require(self.holder.is_none() && !state.is_paused, || {
+            format!("{} is held or paused", self.name)
+        })?;
+        let last = state.node.replace(node.to_owned());
+        (state.reason, state.is_planned) = match (&state.moving, &last) {
+            (Some(moving), _) if moving.to == node => (moving.reason.clone(), moving.is_planned),
+            (_, Some(last)) if state.phase != Phase::Stopped => {
+                (format!("the lease of {last} has expired"), false)
+            }
+            (Some(moving), _) => (format!("{} did not take over", moving.to), false),
+            (None, Some(_)) => (state.reason.clone(), state.is_planned),
+            (None, None) => ("first start".to_owned(), true),
+        };
+        state.moving.take_if(|moving| moving.to != node);
+        state.previous = last.filter(|last| last != node);
+        (state.phase, state.problem) = (Phase::Starting, None);
+        Ok(match &state.previous {
+            Some(previous) => format!("moved from {previous} to {node}: {}", state.reason),
+            None => format!("starts on {node}: {}", state.reason),
+        })
+    }
+
+    fn step(&self, state: &mut ServiceState, node: &str, step: &Step) -> String {
+        if !matches!(step, Step::Stable | Step::Staying | Step::Released(_)) {
+            state.moving.take_if(|moving| moving.to == node);
+        }
+        match step {
+            Step::Running => {
+                (state.phase, state.problem) = (Phase::Running, None);
+                format!("healthy on {node}")
+            }
+            Step::Failing(why) | Step::GivingUp(why) => {
+                (state.phase, state.problem) = (Phase::Failing, Some(shorten(why)));
+                if matches!(step, Step::GivingUp(_)) {
+                    state.failed.insert(node.to_owned(), shorten(why));
+                }
+                format!("failed on {node}: {why}")
+            }
+            Step::Stable => {
+                state.failed.clear();
+                format!("stable on {node}; earlier failures no longer count")
+            }
+            Step::Staying => {
+                let moving = state
+                    .moving
+                    .take_if(|moving| moving.to != node && self.obstacle(&moving.to).is_some());
+                let to = moving.map(|moving| moving.to).unwrap_or_default();
+                format!("stays on {node}: {to} is no longer ready")
+            }
+            Step::Released(release) => {
+                (state.phase, state.problem) = (Phase::Stopped, None);
+                (state.reason, state.is_planned) = match release {
+                    Release::Move => ("for a move".to_owned(), true),
+                    Release::Failure(why) => {
+                        (format!("it failed on {node}: {}", shorten(why)), false)
+                    }
+                    Release::Deadline => (format!("{node} did not renew its lease in time"), false),
+                    Release::Shutdown => (format!("{node} shuts down"), true),
+                };
+                if let Release::Failure(why) = release {
+                    state.failed.insert(node.to_owned(), shorten(why));
+                    state.moving = self.heir().map(|heir| Move {
+                        from: None,
+                        to: heir.to_owned(),
+                        reason: state.reason.clone(),
+                        is_planned: false,
+                    });
+                }
+                format!("stopped on {node}: {}", state.reason)
+            }
+        }
+    }
+}
+
+fn with_reason(what: String, reason: &str) -> String {
+    match reason {
+        "" => what,
+        reason => format!("{what} ({})", shorten(reason)),
+    }
+}
+
+fn shorten(text: &str) -> String {
+    text[..text.floor_char_boundary(MAX_REASON_BYTES)].replace(char::is_control, " ")
+}
+
+const MAX_REASON_BYTES: usize = 300;

@@ -1,0 +1,142 @@
+use super::*;
+
+/// Nodes `a`, `b` and `c` are ready.
+fn service() -> Service {
+    let mut service = Service::read("web".parse().unwrap(), std::iter::empty()).unwrap();
+    for node in ["a", "b", "c"] {
+        let agent = Agent {
+            lease: lease(),
+            readiness: Readiness::default(),
+        };
+        service.nodes.insert(node.to_owned(), Some(agent));
+    }
+    service
+}
+
+fn lease() -> LeaseId {
+    LeaseId::new(1).unwrap()
+}
+
+impl Service {
+    /// Applies an event as the store would, and returns its note.
+    fn apply(&mut self, event: &Event) -> String {
+        let (before, change) = (self.clone(), self.change(event).unwrap().unwrap());
+        self.state = change.state;
+        self.state_revision += 1;
+        match event {
+            Event::TakeOver { node, lease } => {
+                self.holder = Some(Holder {
+                    node: node.clone(),
+                    lease: *lease,
+                    token: self.state_revision,
+                    since: self.changed_at,
+                });
+            }
+            Event::Holder(_, Step::Released(_)) => self.holder = None,
+            _ => {}
+        }
+        check(&before, self).unwrap();
+        change.note
+    }
+
+    fn first_takes_over(&mut self) -> String {
+        let node = self.successors()[0].to_owned();
+        self.apply(&Event::TakeOver {
+            node,
+            lease: lease(),
+        })
+    }
+
+    fn report(&mut self, step: Step) -> String {
+        self.apply(&Event::Holder(self.holder.as_ref().unwrap().token, step))
+    }
+
+    fn agent(&mut self, node: &str) -> &mut Readiness {
+        &mut self
+            .nodes
+            .get_mut(node)
+            .unwrap()
+            .as_mut()
+            .unwrap()
+            .readiness
+    }
+}
+
+fn move_to(node: &str) -> Event {
+    Event::Move {
+        to: Some(node.to_owned()),
+        reason: String::new(),
+    }
+}
+
+fn failure() -> Step {
+    Step::Released(Release::Failure("broken".to_owned()))
+}
+
+#[test]
+fn a_failing_service_visits_each_node_once() {
+    let mut service = service();
+    service.agent("c").preference = Some(0);
+    let mut visited = Vec::new();
+    loop {
+        service.first_takes_over();
+        visited.push(service.active().unwrap().to_owned());
+        if service.heir().is_none() {
+            break;
+        }
+        service.report(failure());
+    }
+    assert_eq!(visited, ["c", "a", "b"]);
+    // A node that has failed is still better than none.
+    (service.holder, *service.nodes.get_mut("b").unwrap()) = (None, None);
+    assert_eq!(
+        service.first_takes_over(),
+        "moved from b to c: the lease of b has expired"
+    );
+    service.report(Step::Stable);
+    assert_eq!(service.heir(), Some("a"));
+}
+
+#[test]
+fn a_move_returns_to_its_origin_and_not_to_the_preferred_node() {
+    let mut service = service();
+    service.first_takes_over();
+    service.agent("c").preference = Some(0);
+    service.apply(&move_to("b"));
+    service.report(Step::Released(Release::Move));
+    assert_eq!(service.successors(), ["b", "a", "c"]);
+    assert_eq!(service.first_takes_over(), "moved from a to b: on request");
+    service.report(failure());
+    assert_eq!(
+        service.first_takes_over(),
+        "moved from b to a: it failed on b: broken"
+    );
+    service.report(Step::Running);
+    assert_eq!(
+        (service.condition(), service.heir()),
+        ("running", Some("c"))
+    );
+}
+
+#[test]
+fn requests_that_cannot_work_are_refused_and_repeated_ones_change_nothing() {
+    let mut service = service();
+    service.first_takes_over();
+    service.agent("c").problem = Some("app is not installed".to_owned());
+    let refusal = |service: &Service, event| service.change(&event).unwrap_err().0;
+    assert!(refusal(&service, move_to("c")).contains("app is not installed"));
+    assert!(refusal(&service, move_to("d")).contains("one of a, b, c"));
+    assert!(service.change(&move_to("a")).unwrap().is_none());
+    service.apply(&move_to("b"));
+    assert!(service.change(&move_to("b")).unwrap().is_none());
+    assert!(refusal(&service, move_to("a")).contains("is moving to b"));
+    assert!(refusal(&service, Event::Pause(String::new())).contains("is moving"));
+    service.nodes.insert("b".to_owned(), None);
+    assert_eq!(
+        service.report(Step::Staying),
+        "stays on a: b is no longer ready"
+    );
+    service.apply(&Event::Pause(String::new()));
+    assert!(refusal(&service, move_to("b")).contains("is paused"));
+    assert!(refusal(&service, Event::Holder(99, Step::Running)).contains("another holder"));
+}
