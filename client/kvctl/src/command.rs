@@ -5,6 +5,7 @@
 //! * `escrow`: secrets that machines have deposited.
 //! * `certificate`: certificates of services.
 //! * `config`: layered configuration, its schemas, emergency overrides, rollouts, and which services use which revision.
+//! * `service`: services that fail over between nodes.
 //! * `access`: identities, roles and grants.
 //! * `cluster`: members, CA, keyring, backups, audit log, status and alerts.
 
@@ -16,8 +17,9 @@ pub(crate) mod config;
 mod context;
 pub(crate) mod escrow;
 pub(crate) mod kv;
-mod lock;
+pub(crate) mod lock;
 pub(crate) mod secret;
+pub(crate) mod service;
 
 use std::process::ExitCode;
 
@@ -57,6 +59,7 @@ pub(crate) enum Command {
     Keyring(keyring::Keyring),
     Audit(audit::Audit),
     Backup(backup::Backup),
+    Service(service::ServiceCommand),
     Lock(lock::Lock),
     Member(member::Member),
     Ca(ca::Ca),
@@ -111,6 +114,7 @@ async fn dispatch(command: Command, session: &Session) -> Result<ExitCode, Comma
         Command::Keyring(command) => command.run(session).await?,
         Command::Audit(command) => return command.run(session).await,
         Command::Backup(command) => command.run(session).await?,
+        Command::Service(command) => command.run(session).await?,
         Command::Lock(command) => return command.run(session).await,
         Command::Member(command) => command.run(session).await?,
         Command::Ca(command) => command.run(session).await?,

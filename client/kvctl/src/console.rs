@@ -30,7 +30,7 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use self::{auth::Auth, state::Console};
-use crate::{child_process::StopSignals, error::CommandError, session::Session};
+use crate::{error::CommandError, session::Session, signals::StopSignals};
 
 /// Open the web console in a browser
 ///

@@ -6,6 +6,7 @@ use holdfast_client::{
     ConnectError, ContextError, LockError, OverrideError, ReadError, WatchError, WriteError,
     formats::{FormatError, ImportError, RenderError},
     identity::EnrolmentError,
+    services::ServiceError,
 };
 
 use crate::convert::text::escape_lines;
@@ -163,6 +164,16 @@ impl From<LockError> for CommandError {
             _ => Exit::Failed,
         };
         Self::from_error(exit, &error)
+    }
+}
+
+impl From<ServiceError> for CommandError {
+    fn from(error: ServiceError) -> Self {
+        match error {
+            ServiceError::Read(error) => error.into(),
+            ServiceError::Write(error) => error.into(),
+            ServiceError::Refused(why) => Self::failed(why.0),
+        }
     }
 }
 

@@ -24,8 +24,8 @@ use self::{
     writer::Writer,
 };
 use crate::{
-    child_process::StopSignals, command::kv::import::Import, convert::prefix::Prefix,
-    error::CommandError, session::Session,
+    command::kv::import::Import, convert::prefix::Prefix, error::CommandError, session::Session,
+    signals::StopSignals,
 };
 
 pub(super) async fn run(import: &Import, session: &Session) -> Result<(), CommandError> {

@@ -14,7 +14,7 @@
 //! * `convert`: values, entries, times and durations as text and JSON. The JSON structure is stable and
 //!   documented in `docs/kvctl.md`.
 //! * `error`: messages and exit codes.
-//! * `child_process`: signals, and stopping the command that `lock` runs.
+//! * `signals`: those that ask this process to stop.
 //!
 //! Secrets never appear in errors, argument lists, the environment or temporary files.
 //!
@@ -22,7 +22,6 @@
 //! 4 no server responded, or there is no quorum. `lock` exits with the code of its command.
 
 mod arguments;
-mod child_process;
 mod command;
 mod console;
 mod convert;
@@ -38,11 +37,12 @@ mod report;
 mod schemas;
 mod selection;
 mod session;
+mod signals;
 
 use std::process::ExitCode;
 
 pub use arguments::Arguments;
-pub use command::completion::complete_for_shell;
+pub use command::{completion::complete_for_shell, lock::run_if_guard};
 
 /// Runs the command, prints its error if it fails, and returns the exit code.
 pub async fn run(arguments: Arguments) -> ExitCode {

@@ -10,6 +10,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     // First, since completion loads the context's private key, too.
     holdfast_client::forbid_core_dumps();
+    if let Some(code) = kvctl::run_if_guard() {
+        return code;
+    }
     kvctl::complete_for_shell();
     let arguments = kvctl::Arguments::parse();
     let runtime = tokio::runtime::Builder::new_current_thread()

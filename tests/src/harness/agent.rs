@@ -13,6 +13,7 @@ use super::{Cluster, Process, binaries, program::ProgramOutput};
 #[derive(Debug)]
 pub struct Agent {
     folder: PathBuf,
+    node: String,
     process: Option<Process>,
 }
 
@@ -20,12 +21,23 @@ impl Agent {
     /// Creates the folder `name` in that of the cluster. In `settings`, relative paths are relative to it,
     /// and `@DIR@` is replaced by its path.
     pub fn new(cluster: &Cluster, name: &str, settings: &str) -> anyhow::Result<Self> {
+        Self::on_node(cluster, name, "n1", settings)
+    }
+
+    /// As [`Agent::new`], with another name of its node than `n1`.
+    pub fn on_node(
+        cluster: &Cluster,
+        name: &str,
+        node: &str,
+        settings: &str,
+    ) -> anyhow::Result<Self> {
         let folder = cluster.folder().join(name);
         fs::create_dir(&folder)?;
         // The agent follows no symbolic links, and the folder of temporary files may be one.
         let folder = folder.canonicalize()?;
         let this = Self {
             folder,
+            node: node.to_owned(),
             process: None,
         };
         this.set(&cluster.context_file(), settings)?;
@@ -34,8 +46,10 @@ impl Agent {
 
     /// Replaces its settings, from its next start on.
     pub fn set(&self, context: &Path, settings: &str) -> anyhow::Result<()> {
-        let head =
-            format!("context = {context:?}\nstate = \"state\"\nnode = \"n1\"\nroles = [\"web\"]\n");
+        let head = format!(
+            "context = {context:?}\nstate = \"state\"\nnode = {:?}\nroles = [\"web\"]\n",
+            self.node
+        );
         let text = settings.replace("@DIR@", &self.folder.to_string_lossy());
         fs::write(self.config(), head + &text)?;
         Ok(())
@@ -94,8 +108,16 @@ impl Agent {
         program: &Path,
         environment: &[(&str, &str)],
     ) -> anyhow::Result<&mut Process> {
+        self.start_command(Command::new(program), environment)
+    }
+
+    /// As [`Agent::start_with`], with a command that ends with the program.
+    pub fn start_command(
+        &mut self,
+        mut command: Command,
+        environment: &[(&str, &str)],
+    ) -> anyhow::Result<&mut Process> {
         self.kill();
-        let mut command = Command::new(program);
         command
             .arg("run")
             .arg("--config")

@@ -2,7 +2,8 @@
 //!
 //! [`Cluster`] runs `kvd` processes, with SIGKILL, SIGSTOP and restart. Their network is plain loopback, a
 //! [`Fabric`] of proxies that can be cut, delayed and degraded without root, or network
-//! [namespaces](netns), which need root. [`Etcd`] runs etcd, to compare with, and [`Agent`] runs `kvagent`.
+//! [namespaces](netns), which need root. [`Etcd`] runs etcd, to compare with, and [`Agent`] runs `kvagent`,
+//! with which [`failover`] runs a service.
 //! [`Syncs`] makes disks slow, and [`vm`] pauses and reverts nodes. A cluster must report each [`outage`].
 //! The [`reaper`] kills all processes of a test that ends, and a [`Folder`] stays when its test fails.
 
@@ -12,6 +13,7 @@ pub mod clock;
 pub mod cluster;
 pub mod etcd;
 pub mod fabric;
+pub mod failover;
 pub mod folder;
 pub mod http;
 pub mod netns;

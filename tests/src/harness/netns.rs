@@ -4,7 +4,7 @@
 //! for an unused address: packets are sent and never arrive, and no kernel module is needed.
 
 use std::{
-    path::Path,
+    path::{Path, PathBuf},
     process::Command,
     sync::atomic::{AtomicU32, Ordering},
 };
@@ -46,7 +46,10 @@ impl Namespaces {
             "dev",
             &bridge,
         ])?;
-        ip(&["link", "set", &bridge, "up"])?;
+        let outside = format!("{}/64", namespaces.address_v6(OUTSIDE));
+        let _ = ip(&["addr", "add", &outside, "dev", &bridge, "nodad"]);
+        // A bridge without an address of its own changes it when a port goes.
+        ip(&["link", "set", &bridge, "address", "02:00:00:00:00:fe", "up"])?;
         for node in 0..nodes {
             let (name, inner, outer) = (
                 namespaces.name(node),
@@ -60,6 +63,9 @@ impl Namespaces {
             ip(&["link", "set", &outer, "master", &bridge, "up"])?;
             let address = format!("{}/24", namespaces.address(node));
             ip(&["-n", &name, "addr", "add", &address, "dev", inner])?;
+            let address = format!("{}/64", namespaces.address_v6(node));
+            // Without IPv6, only the tests that use it fail.
+            let _ = ip(&["-n", &name, "addr", "add", &address, "dev", inner, "nodad"]);
             ip(&["-n", &name, "link", "set", inner, "up"])?;
             ip(&["-n", &name, "link", "set", "lo", "up"])?;
         }
@@ -80,6 +86,37 @@ impl Namespaces {
         format!("10.213.{}.{}", self.network, node + 1)
     }
 
+    /// The IPv6 address of a node.
+    pub fn address_v6(&self, node: usize) -> String {
+        format!("fd00:213:{:x}::{:x}", self.network, node + 1)
+    }
+
+    /// The file of a node's namespace.
+    pub fn file(&self, node: usize) -> PathBuf {
+        Path::new("/run/netns").join(self.name(node))
+    }
+
+    /// Connects a node to the bridge, or disconnects it. Its own link stays up, as if a switch further away had failed.
+    pub fn connect(&self, node: usize, is_connected: bool) -> anyhow::Result<()> {
+        let (port, bridge) = (format!("hf{}v{node}", self.tag), self.bridge());
+        match is_connected {
+            true => ip(&["link", "set", &port, "master", &bridge]),
+            false => ip(&["link", "set", &port, "nomaster"]),
+        }
+    }
+
+    /// Whether a node has an address now.
+    pub fn has_address(&self, node: usize, address: &str) -> anyhow::Result<bool> {
+        let shown =
+            super::cluster::succeed(Command::new("ip").args(["-n", &self.name(node), "addr"]))?;
+        Ok(shown.contains(&format!(" {address}/")))
+    }
+
+    /// Sends SIGKILL to all processes in the namespace of a node at once.
+    pub fn kill_all(&self, node: usize) -> anyhow::Result<()> {
+        run("sh", &["-c", &self.killing(node)])
+    }
+
     /// Drops everything that `from` sends to `to`.
     pub fn cut(&self, from: usize, to: usize) -> anyhow::Result<()> {
         let nowhere = [
@@ -98,6 +135,7 @@ impl Namespaces {
     /// Removes all cuts.
     pub fn heal(&self) -> anyhow::Result<()> {
         for node in 0..self.nodes {
+            self.connect(node, true)?;
             ip(&[
                 "-n",
                 &self.name(node),
@@ -134,10 +172,17 @@ impl Namespaces {
         format!("hf{}b", self.tag)
     }
 
+    fn killing(&self, node: usize) -> String {
+        let name = self.name(node);
+        format!(
+            "while pids=$(ip netns pids {name}) && [ -n \"$pids\" ]; do kill -9 $pids; sleep 0.01; done"
+        )
+    }
+
     fn removal(&self) -> String {
         let mut commands = format!("ip link del {}", self.bridge());
         for node in 0..self.nodes {
-            commands += &format!("; ip netns del {}", self.name(node));
+            commands += &format!("; {}; ip netns del {}", self.killing(node), self.name(node));
         }
         commands
     }

@@ -14,6 +14,7 @@ mod kvctl_conventions;
 mod kvctl_json;
 mod kvctl_safety;
 mod kvctl_secrets;
+mod lock;
 mod monitoring;
 mod operator_certificates;
 mod other_users;

@@ -1,26 +1,22 @@
 //! `lock`: runs a command while holding a lock.
 
-use std::{
-    ffi::OsString,
-    process::{ExitCode, ExitStatus},
-    time::Duration,
-};
+use std::{ffi::OsString, path::PathBuf, process::ExitCode, time::Duration};
 
-use holdfast_client::{LockError, LockGuard, LockOptions, limits};
-use tokio::process::{Child, Command};
+use holdfast_client::{Client, LockError, LockGuard, LockOptions, limits};
+use holdfast_guard::{BootTime, Cause, Deadline, Ending, Guarded, Program, ProgramPlan};
 
 use crate::{
-    child_process::{self, StopSignals},
     convert::duration,
     error::{CommandError, Exit},
     session::Session,
+    signals::StopSignals,
 };
 
 /// Run a command while holding a lock
 ///
-/// The command gets the lock's fencing token in $HOLDFAST_LOCK_TOKEN. If the lock is lost, the command
-/// receives SIGTERM, and SIGKILL 5 s later. kvctl exits with the command's exit code, or with 1 if the lock
-/// was lost. If kvctl itself is killed, the lock is released after --ttl.
+/// The command gets the lock's fencing token in $HOLDFAST_LOCK_TOKEN. If the lock cannot be renewed, or kvctl is killed or
+/// paused, the command and its children receive SIGTERM, and SIGKILL before another client can get the lock. kvctl exits
+/// with the command's exit code, or with 1 if the lock was lost.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Lock {
     /// Name of the lock
@@ -61,69 +57,119 @@ impl Lock {
             self.name,
             guard.token()
         ));
-        let child = match self.start(&guard) {
-            Ok(child) => child,
-            Err(failure) => {
+        let ending = match self.start(&client, &guard).await {
+            Ok(command) => self.hold(&client, &guard, &command, signals).await,
+            Err(error) => Err(CommandError::failed(format!(
+                "could not start the guard of the command: {error}"
+            ))),
+        };
+        let code = match ending {
+            Ok(Ending::Exited(code)) => code,
+            // As in a shell.
+            Ok(Ending::Signalled(signal)) => 128 + signal,
+            Ok(Ending::NotStarted(why) | Ending::Other(why)) => {
                 // The error of the start matters more; the lease ends the lock in any case.
                 let _ = release(guard).await;
-                return Err(failure);
+                return Err(CommandError::usage(format!("{why}; the lock was released")));
+            }
+            Err(error) => {
+                // Without a quorum, this would wait in vain.
+                let _ = tokio::time::timeout(RELEASE_TIMEOUT, release(guard)).await;
+                return Err(error);
             }
         };
-        self.hold(child, guard, signals).await
-    }
-
-    fn start(&self, guard: &LockGuard) -> Result<Child, CommandError> {
-        let [program, arguments @ ..] = &self.command[..] else {
-            return Err(CommandError::usage("give the command after --"));
-        };
-        let mut command = Command::new(program);
-        command
-            .args(arguments)
-            .env("HOLDFAST_LOCK_TOKEN", guard.token().to_string())
-            .env("HOLDFAST_LOCK_NAME", &self.name)
-            .kill_on_drop(true);
-        child_process::configure(&mut command);
-        command.spawn().map_err(|error| {
-            CommandError::usage(format!(
-                "could not start {}: {error}; the lock was released",
-                program.display()
-            ))
-        })
-    }
-
-    /// Waits for the command to end, and stops it if the lock is lost.
-    async fn hold(
-        &self,
-        mut child: Child,
-        guard: LockGuard,
-        mut signals: StopSignals,
-    ) -> Result<ExitCode, CommandError> {
-        let status = loop {
-            tokio::select! {
-                status = child.wait() => break status,
-                () = guard.lost() => {
-                    child_process::stop(&mut child, GRACE).await;
-                    return Err(CommandError::failed(format!(
-                        "the lock {} was lost and the command was stopped; another client may hold the lock now",
-                        self.name
-                    )));
-                }
-                () = signals.next() => child_process::request_stop(&child),
-            }
-        };
-        let status = status.map_err(|error| {
-            CommandError::failed(format!("could not wait for the command: {error}"))
-        })?;
         if let Err(error) = release(guard).await {
             CommandError::from(error)
                 .context("the command ended, but releasing its lock failed")
                 .print();
-            if status.success() {
+            if code == 0 {
                 return Ok(Exit::Failed.into());
             }
         }
-        Ok(exit_code(status))
+        Ok(u8::try_from(code).map_or(ExitCode::FAILURE, ExitCode::from))
     }
+
+    async fn start(&self, client: &Client, lock: &LockGuard) -> std::io::Result<Guarded> {
+        let socket = PathBuf::from(format!(
+            "@holdfast-guard-{:x}",
+            getrandom::u64().map_err(std::io::Error::other)?
+        ));
+        Guarded::command(&socket).spawn()?;
+        let plan = ProgramPlan {
+            command: self.command.clone(),
+            variables: vec![
+                ("HOLDFAST_LOCK_TOKEN".to_owned(), lock.token().to_string()),
+                ("HOLDFAST_LOCK_NAME".to_owned(), self.name.clone()),
+            ],
+            group: ProgramPlan::group_at_terminal(),
+            leaves_background: true,
+        };
+        let (now, left) = (BootTime::now(), lock.lease().remaining());
+        // After a failover of the cluster, too little may be left to start.
+        let is_renewed = left < self.ttl / 2
+            && matches!(
+                client.renew_lease(lock.lease().id(), self.ttl).await,
+                Ok(Some(_))
+            );
+        let renewed_at = if is_renewed {
+            now
+        } else {
+            now + left - self.ttl
+        };
+        Guarded::start(&socket, &plan, || self.deadline(renewed_at), true).await
+    }
+
+    /// Renews the lock until the command has ended, or was stopped because the lock is lost.
+    async fn hold(
+        &self,
+        client: &Client,
+        lock: &LockGuard,
+        command: &Guarded,
+        mut signals: StopSignals,
+    ) -> Result<Ending, CommandError> {
+        // More often than the lease does by itself, because the command needs a part of the time to stop.
+        let renewing = async {
+            loop {
+                let sent_at = BootTime::now();
+                if let Ok(Some(_)) = client.renew_lease(lock.lease().id(), self.ttl).await {
+                    command.extend(self.deadline(sent_at));
+                }
+                (sent_at + self.ttl / 10).reached().await;
+            }
+        };
+        let running = async {
+            loop {
+                tokio::select! {
+                    _ = command.until(|report| report.ending.is_some() || report.cause.is_some()) => break,
+                    () = lock.lost() => break,
+                    () = signals.next() => command.interrupt(),
+                }
+            }
+            command.stop(GRACE).await
+        };
+        let report = tokio::select! {
+            never = renewing => never,
+            report = running => report,
+        };
+        report.ending.ok_or_else(|| {
+            CommandError::failed(match report.cause {
+                Some(Cause::Signal) => "the guard of the command was killed or hung, so the command was stopped".to_owned(),
+                _ => format!(
+                    "the lock {} was lost and the command was stopped; another client may hold the lock now",
+                    self.name
+                ),
+            })
+        })
+    }
+
+    fn deadline(&self, renewed_at: BootTime) -> Deadline {
+        Deadline::new(renewed_at, self.ttl, (self.ttl / 5).min(GRACE))
+    }
+}
+
+/// If this process was started as the guard of a command: runs it, and returns the exit code.
+pub fn run_if_guard() -> Option<ExitCode> {
+    holdfast_guard::main(async |guard, plan| guard.supervise(&mut Program::new(plan)).await)
 }
 
 /// Releases the lock and revokes its lease before the process exits, which would stop a revocation in the
@@ -134,15 +180,6 @@ async fn release(guard: LockGuard) -> Result<(), LockError> {
     // If this fails, the lease expires.
     let _ = lease.revoke().await;
     Ok(())
-}
-
-/// The command's exit code, or 128 plus the number of the signal that ended it, as in a shell.
-fn exit_code(status: ExitStatus) -> ExitCode {
-    let code = status
-        .code()
-        .or_else(|| child_process::exit_signal(status).map(|signal| 128 + signal));
-    let code = code.and_then(|code| u8::try_from(code).ok());
-    code.map_or(ExitCode::FAILURE, ExitCode::from)
 }
 
 fn parse_name(name: &str) -> Result<String, String> {
@@ -160,5 +197,6 @@ fn parse_ttl(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Time between SIGTERM and SIGKILL.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The longest time between SIGTERM and SIGKILL.
 const GRACE: Duration = Duration::from_secs(5);

@@ -11,6 +11,7 @@ mod fleet;
 mod overview;
 mod parameters;
 mod secrets;
+mod services;
 
 use axum::{
     extract,
@@ -137,6 +138,9 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
         ("GET", "escrow-download") => escrow::download(console, request).await,
         ("GET", "certificates") => certificates::list(console, request).await,
         ("GET", "certificates-show") => certificates::show(console, request).await,
+        ("GET", "services") => services::list(console).await,
+        ("GET", "services-show") => services::show(console, request).await,
+        ("POST", "services-show") => services::control(console, request).await,
         ("GET", "fleet") => fleet::show(console, request).await,
         ("GET", "access") => access::show(console, request).await,
         ("GET", "access-check") => access::check(console, request).await,

@@ -14,7 +14,7 @@ use super::{
     summary::Summary,
     writer::Writer,
 };
-use crate::{child_process::StopSignals, convert::text::count, progress, prompt, session::Session};
+use crate::{convert::text::count, progress, prompt, session::Session, signals::StopSignals};
 
 pub(super) struct Migration<'a> {
     pub(super) session: &'a Session,

@@ -16,7 +16,6 @@ use super::{
     member::{member_json, role_name},
 };
 use crate::{
-    child_process::StopSignals,
     convert::{
         duration,
         text::{count, hex, size},
@@ -25,6 +24,7 @@ use crate::{
     error::{CommandError, Exit},
     output::{FAINT, Output, STRONG},
     session::Session,
+    signals::StopSignals,
 };
 
 /// Show the state of the cluster, its nodes and limits, and any problems

@@ -13,7 +13,6 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     arguments::Format,
-    child_process::StopSignals,
     convert::{
         arguments::parse_revision,
         duration, entry,
@@ -25,6 +24,7 @@ use crate::{
     output::{BAD, FAINT, GOOD, Output, STRONG},
     selection::Selection,
     session::Session,
+    signals::StopSignals,
 };
 
 /// Show changes as they happen, until Ctrl-C

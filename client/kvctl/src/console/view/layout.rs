@@ -82,13 +82,14 @@ fn document(title: &str, head: Markup, body: Markup) -> Html<String> {
     Html(document.into_string())
 }
 
-const SECTIONS: [(&str, &str, Option<Capability>); 10] = [
+const SECTIONS: [(&str, &str, Option<Capability>); 11] = [
     ("overview", "Overview", None),
     ("parameters", "Parameters", None),
     ("changes", "Changes", None),
     ("secrets", "Secrets", None),
     ("escrow", "Escrow", None),
     ("certificates", "Certificates", None),
+    ("services", "Services", None),
     ("fleet", "Fleet", None),
     ("access", "Access", None),
     ("audit", "Audit", Some(Capability::AdminAudit)),

@@ -8,9 +8,8 @@ use holdfast_client::{
 };
 
 use crate::{
-    arguments::Format, child_process::StopSignals,
-    command::cluster::find_member::resolve_for_removal, convert::time, error::CommandError,
-    output::Output, session::Session,
+    arguments::Format, command::cluster::find_member::resolve_for_removal, convert::time,
+    error::CommandError, output::Output, session::Session, signals::StopSignals,
 };
 
 /// Show the audit log, by default the last 20 records of each member

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::{Client, KeyringStatus, ReadError};
 
 use crate::{
-    child_process::StopSignals, convert::text::count, error::CommandError, progress,
-    session::Session,
+    convert::text::count, error::CommandError, progress, session::Session, signals::StopSignals,
 };
 
 /// Why following a rotation ended.

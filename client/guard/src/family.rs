@@ -1,0 +1,150 @@
+//! Processes with all their descendants.
+
+use std::{collections::BTreeSet, fs, time::Duration};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde::{Deserialize, Serialize};
+
+/// Processes that belong to a service. A member stays one when its parent ends.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Family {
+    /// Start times count from the boot with this id.
+    boot: String,
+    members: BTreeSet<Member>,
+}
+
+/// The start time tells it from a later process with the same id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+struct Member {
+    pid: i32,
+    started: u64,
+}
+
+/// Fields of `/proc/PID/stat`.
+pub(crate) struct Stat {
+    is_alive: bool,
+    parent: i32,
+    pub(crate) group: i32,
+    started: u64,
+}
+
+impl Family {
+    /// The descendants of a process, without itself.
+    pub(crate) fn below(pid: i32) -> Self {
+        let mut family = Self {
+            boot: boot_id(),
+            members: BTreeSet::new(),
+        };
+        family.adopt(children(pid));
+        family
+    }
+
+    /// A process and its descendants.
+    pub(crate) fn of(pid: i32) -> Self {
+        let mut family = Self::below(pid);
+        family.adopt(vec![pid]);
+        family
+    }
+
+    /// Adds the members of another family, and forgets those that have ended.
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.members.retain(Member::is_alive);
+        self.members.extend(other.members);
+        self.boot = other.boot;
+    }
+
+    /// Whether none of them runs.
+    pub fn is_gone(&self) -> bool {
+        self.boot != boot_id() || !self.members.iter().any(Member::is_alive)
+    }
+
+    pub(crate) fn signal(&self, signal: Signal) {
+        let alive = self.members.iter().filter(|member| member.is_alive());
+        for pid in alive.filter_map(|member| Pid::from_raw(member.pid)) {
+            // Fails if it has just ended, or belongs to another user. It then stays a member.
+            let _ = kill_process(pid, signal);
+        }
+    }
+
+    /// Sends SIGKILL to all. They are stopped first, so that none starts a child that would be missed.
+    pub(crate) fn kill(&mut self) {
+        for _ in 0..MAX_GENERATIONS {
+            self.signal(Signal::STOP);
+            let known = self.members.len();
+            let alive = self.members.iter().filter(|member| member.is_alive());
+            let found = alive.flat_map(|member| children(member.pid)).collect();
+            self.adopt(found);
+            if self.members.len() == known {
+                break;
+            }
+        }
+        self.signal(Signal::KILL);
+    }
+
+    /// Kills all, and waits for their end.
+    pub async fn end(&mut self) {
+        while !self.is_gone() {
+            self.kill();
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    fn adopt(&mut self, mut pids: Vec<i32>) {
+        while let Some(pid) = pids.pop() {
+            if let Some(Stat { started, .. }) = Stat::of(pid)
+                && self.members.insert(Member { pid, started })
+            {
+                pids.extend(children(pid));
+            }
+        }
+    }
+}
+
+impl Member {
+    fn is_alive(&self) -> bool {
+        Stat::of(self.pid).is_some_and(|stat| stat.is_alive && stat.started == self.started)
+    }
+}
+
+impl Stat {
+    pub(crate) fn of(pid: i32) -> Option<Self> {
+        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
+        // The fields follow the name, which is in parentheses and may contain any byte.
+        let stat = String::from_utf8_lossy(&stat);
+        let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
+        // A process whose first thread has ended looks like a zombie.
+        let has_threads = fields.get(17)?.parse::<u32>().ok()? > 1;
+        Some(Self {
+            is_alive: !matches!(*fields.first()?, "Z" | "X") || has_threads,
+            parent: fields.get(1)?.parse().ok()?,
+            group: fields.get(2)?.parse().ok()?,
+            started: fields.get(19)?.parse().ok()?,
+        })
+    }
+}
+
+fn children(pid: i32) -> Vec<i32> {
+    let numbers = |folder: &str| {
+        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok())
+    };
+    // Some kernels are built without the lists of children.
+    if !fs::exists("/proc/thread-self/children").unwrap_or(false) {
+        let is_child = |other: &i32| Stat::of(*other).is_some_and(|stat| stat.parent == pid);
+        return numbers("/proc").filter(is_child).collect();
+    }
+    let list = |thread| fs::read_to_string(format!("/proc/{pid}/task/{thread}/children")).ok();
+    let lists: Vec<String> = numbers(&format!("/proc/{pid}/task"))
+        .filter_map(list)
+        .collect();
+    let pids = lists.iter().flat_map(|list| list.split_whitespace());
+    pids.filter_map(|pid| pid.parse().ok()).collect()
+}
+
+fn boot_id() -> String {
+    fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default()
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Processes of another user cannot be stopped, and may go on starting children.
+const MAX_GENERATIONS: usize = 16;
