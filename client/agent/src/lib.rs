@@ -25,7 +25,8 @@
 //! Modules: `settings` is the configuration file; `values` are the keys at one revision; `render` builds file
 //! contents from them; `install` writes sets to disk; `reconcile` keeps each set up to date and runs its hook;
 //! `monitor` reports the status to the cluster, systemd and monitoring systems; `exec` runs a command with keys
-//! as environment variables; `enroll` gets the agent's identity; `escrow` deposits secrets of this machine.
+//! as environment variables; `enroll` gets the agent's identity; `escrow` deposits secrets of this machine;
+//! `service` runs a service on one node of several.
 //!
 //! Templates cannot run commands or read the time: a file must depend on the keys only.
 
@@ -43,13 +44,14 @@ mod logging;
 mod monitor;
 mod reconcile;
 mod render;
+mod service;
 mod settings;
 mod socket;
 mod values;
 
 use std::process::ExitCode;
 
-pub use arguments::Arguments;
+pub use self::{arguments::Arguments, service::run_if_guard};
 
 /// Runs the command, prints its error if it fails, and returns the exit code.
 pub async fn run(arguments: Arguments) -> ExitCode {

@@ -8,6 +8,9 @@ use clap::Parser as _;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    if let Some(code) = kvagent::run_if_guard() {
+        return code;
+    }
     let arguments = kvagent::Arguments::parse();
     holdfast_client::forbid_core_dumps();
     let runtime = tokio::runtime::Builder::new_multi_thread()

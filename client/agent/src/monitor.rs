@@ -13,6 +13,9 @@ pub(crate) use self::{
     fleet::{report_to_fleet, rollout_item},
     health::Health,
     http::HttpServer,
-    status::{CertificateStatus, FileStatus, HookStatus, ServiceHealth, SetStatus, Sets, Statuses},
+    status::{
+        CertificateStatus, FileStatus, HookStatus, Progress, ServiceHealth, SetStatus, Sets,
+        Statuses,
+    },
     systemd::Notifier,
 };

@@ -11,7 +11,7 @@ mod reconciler;
 mod rollback;
 mod rollout;
 mod schedule;
-mod service_health;
+pub(crate) mod service_health;
 mod supervisor;
 
 pub(crate) use self::{error::ReconcileError, reconciler::Reconciler, supervisor::Supervisor};

@@ -46,6 +46,7 @@ mod http;
 mod mode;
 mod node;
 mod probe;
+mod service;
 mod set;
 mod socket;
 
@@ -71,6 +72,7 @@ pub(crate) use self::{
     mode::FileMode,
     node::{check_name, host_name},
     probe::ProbeSettings,
+    service::{ServiceSettings, WithoutQuorum},
     set::{SetName, SetSettings, Target},
     socket::{AllowEntry, SocketSettings},
 };
@@ -104,6 +106,9 @@ pub(crate) struct Settings {
     /// Secrets of this machine that the agent deposits.
     #[serde(default)]
     pub(crate) escrow: Vec<EscrowSettings>,
+    /// Services that run on one node of several.
+    #[serde(default, rename = "service")]
+    pub(crate) services: Vec<ServiceSettings>,
     /// The socket for services of this node; disabled by default.
     pub(crate) socket: Option<SocketSettings>,
 }
@@ -254,6 +259,10 @@ impl Settings {
                     return Err(InvalidField::new(table, why));
                 }
             }
+        }
+        for (place, service) in self.services.iter().enumerate() {
+            let checked = service.check(&self.node, &self.sets, &self.services[..place]);
+            checked.map_err(|invalid| invalid.within(&service.table()))?;
         }
         Ok(())
     }

@@ -28,6 +28,15 @@ pub(crate) struct Values {
     keys: BTreeMap<String, Item>,
     /// Keys that are no names, and that no file contains.
     invalid: Vec<InvalidKey>,
+    pub(crate) extents: Vec<Extent>,
+}
+
+/// The keys of a prefix that were seen. They are still current if none is newer, and none is missing.
+#[derive(Clone, Debug)]
+pub(crate) struct Extent {
+    pub(crate) prefix: String,
+    pub(crate) revision: u64,
+    pub(crate) keys: u64,
 }
 
 /// The value of a key.
@@ -134,6 +143,7 @@ impl Values {
             prefixes: Vec::new(),
             keys: BTreeMap::new(),
             invalid: Vec::new(),
+            extents: Vec::new(),
         }
     }
 

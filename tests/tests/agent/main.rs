@@ -8,6 +8,7 @@ mod crash;
 mod escrow;
 mod examples;
 mod exec;
+mod failover;
 mod formats;
 mod health;
 mod hooks;

@@ -8,6 +8,7 @@ mod http;
 mod overview;
 mod parameters;
 mod scale;
+mod services;
 mod sign_in;
 
 use std::{fs, path::Path, process::Command, time::Duration};

@@ -25,6 +25,14 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
             .iter()
             .filter_map(crate::escrow::check_program),
     );
+    for service in &settings.services {
+        let found = crate::service::check(service, &settings.state).await;
+        problems.extend(
+            found
+                .iter()
+                .map(|why| format!("{}: {why}", service.table())),
+        );
+    }
     if check.online && problems.is_empty() {
         crate::enroll::require_done(&settings)?;
         let mut settings = Settings::load(&check.config)?;
@@ -43,8 +51,12 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
     }
     let is_certificate = |set: &&SetSettings| set.certificate.is_some();
     let certificates = settings.sets.iter().filter(is_certificate).count();
+    let services = match settings.services.len() {
+        0 => String::new(),
+        services => format!(", {services} service(s)"),
+    };
     anstream::println!(
-        "{} is valid: {} set(s) of files, {certificates} certificate(s)",
+        "{} is valid: {} set(s) of files, {certificates} certificate(s){services}",
         check.config.display(),
         settings.sets.len() - certificates
     );

@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     agent::Agent, arguments::Run, error::CommandError, escrow::Escrow, monitor::HttpServer,
-    settings::Settings, socket::Socket,
+    service::Services, settings::Settings, socket::Socket,
 };
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
@@ -15,6 +15,8 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
     let agent = Agent::new(&settings, false)?;
     let sets = std::mem::take(&mut settings.sets);
     let sets: Vec<_> = sets.into_iter().map(Arc::new).collect();
+    // Before the sets, whose hooks depend on where the services run.
+    let services = Services::start(&agent, &mut settings).await;
     let socket = match settings.socket.take() {
         Some(socket) => {
             let mirrors = &agent.supervisor.mirrors;
@@ -25,7 +27,10 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
     let _http_server = match &settings.http {
         Some(http) => {
             let mirrors = Arc::clone(&agent.supervisor.mirrors);
-            Some(HttpServer::start(http, agent.health(&sets), mirrors).await?)
+            Some(
+                HttpServer::start(http, agent.health(&sets), mirrors, services.activities())
+                    .await?,
+            )
         }
         None => None,
     };
@@ -35,6 +40,7 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
     }
     agent.run_until_stopped(sets).await;
     escrow.shutdown().await;
+    services.stop().await;
     if let Some(socket) = socket {
         socket.close();
     }

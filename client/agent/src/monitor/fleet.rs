@@ -66,7 +66,8 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
         report.items.insert(0, certificate_item(installed));
         if let Some(newest) = installed.decrypts.last() {
             // A service may read its keys only when the hook tells it to.
-            let is_loaded = matches!(status.hook, HookStatus::None | HookStatus::Succeeded);
+            let is_loaded = status.is_standby
+                || matches!(status.hook, HookStatus::None | HookStatus::Succeeded);
             let item = ReportItem {
                 name: DECRYPTS_ITEM.to_owned(),
                 digest: hex::decode(newest)
@@ -78,8 +79,8 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
             report.items.insert(0, item);
         }
     }
-    if let Some((address, served)) = certificate.and_then(|certificate| certificate.served.as_ref())
-    {
+    let used = certificate.filter(|_| !status.is_standby);
+    if let Some((address, served)) = used.and_then(|certificate| certificate.served.as_ref()) {
         let mut item = certificate_item(served);
         item.name = "served".to_owned();
         item.result = format!("{address}: {}", item.result);
@@ -87,7 +88,7 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     }
     // First in the list, because a long list of files is truncated.
     report.items.insert(0, rollout_item());
-    if let Some(health) = &status.health {
+    if let Some(health) = status.health.as_ref().filter(|_| !status.is_standby) {
         if matches!(health, ServiceHealth::WasUnhealthy(_)) {
             report
                 .items
@@ -97,6 +98,7 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     }
     let (result, failed) = match &status.hook {
         HookStatus::None => return report,
+        _ if status.is_standby => (HookStatus::STANDBY.to_owned(), false),
         HookStatus::Pending => ("not run yet".to_owned(), false),
         HookStatus::Succeeded => (HookStatus::SUCCEEDED.to_owned(), false),
         HookStatus::Failed {

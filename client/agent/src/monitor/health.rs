@@ -118,10 +118,10 @@ impl State {
     pub(crate) fn of(status: &SetStatus) -> Self {
         match &status.hook {
             _ if status.files.is_empty() => Self::NotInstalled,
-            HookStatus::Failed { .. } => Self::HookFailing,
+            HookStatus::Failed { .. } if !status.is_standby => Self::HookFailing,
             _ if status.problem.is_some() => Self::Outdated,
             HookStatus::Pending => Self::HookPending,
-            HookStatus::None | HookStatus::Succeeded => Self::UpToDate,
+            _ => Self::UpToDate,
         }
     }
 

@@ -5,6 +5,7 @@
 //! | `/metrics` | metrics of the sets in the Prometheus text format |
 //! | `/healthz` | 200 while the process responds, and a line for each certificate |
 //! | `/readyz` | 200 if all sets are installed and no hook fails; otherwise 503 with a line for each problem |
+//! | `/services/NAME` | 200 if this node holds the service and it is healthy; otherwise 503 |
 //!
 //! Plain HTTP without authentication, as in `kvd`. Responses contain no keys and values,
 //! apart from the public part and the problems of certificates.
@@ -13,12 +14,17 @@ mod metrics;
 
 use std::{io, sync::Arc, time::SystemTime};
 
-use axum::{Router, extract::State, http::StatusCode, routing::get};
+use axum::{
+    Router,
+    extract::{Path, State},
+    http::StatusCode,
+    routing::get,
+};
 use tokio::{net::TcpListener, sync::oneshot};
 
 use self::metrics::Metrics;
 use super::Health;
-use crate::{error::CommandError, settings::HttpSettings, values::MirrorPool};
+use crate::{error::CommandError, service::Activities, settings::HttpSettings, values::MirrorPool};
 
 /// The running HTTP server. Dropping it stops it.
 pub(crate) struct HttpServer {
@@ -39,6 +45,7 @@ impl HttpServer {
         settings: &HttpSettings,
         health: Health,
         mirrors: Arc<MirrorPool>,
+        services: Activities,
     ) -> Result<Self, HttpError> {
         let failed = |source| HttpError {
             address: settings.listen.clone(),
@@ -47,7 +54,7 @@ impl HttpServer {
         let listener = TcpListener::bind(&settings.listen).await.map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
         let (stop, stopped) = oneshot::channel();
-        let router = router(health, mirrors);
+        let router = router(health, mirrors, services);
         tokio::spawn(async move {
             let server = axum::serve(listener, router).with_graceful_shutdown(async {
                 // Returns an error if the sender was dropped, which also stops the server.
@@ -75,7 +82,7 @@ struct Shared {
     metrics: Arc<Metrics>,
 }
 
-fn router(health: Health, mirrors: Arc<MirrorPool>) -> Router {
+fn router(health: Health, mirrors: Arc<MirrorPool>, services: Activities) -> Router {
     let metrics = Arc::new(Metrics::new(health.clone()));
     Router::new()
         .route(
@@ -94,6 +101,16 @@ fn router(health: Health, mirrors: Arc<MirrorPool>) -> Router {
         .route(
             "/readyz",
             get(async |State(shared): State<Shared>| readiness(&shared.health.not_ready())),
+        )
+        .route(
+            "/services/{name}",
+            get(
+                async move |Path(name): Path<String>| match services.is_serving(&name) {
+                    Some(true) => (StatusCode::OK, "active\n"),
+                    Some(false) => (StatusCode::SERVICE_UNAVAILABLE, "not active\n"),
+                    None => (StatusCode::NOT_FOUND, "this agent has no such service\n"),
+                },
+            ),
         )
         .with_state(Shared {
             health,

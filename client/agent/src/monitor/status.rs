@@ -2,16 +2,31 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::certificate::CertificateSummary;
+use crate::{certificate::CertificateSummary, values::Extent};
 
 /// The status of all sets, by name.
 pub(crate) type Sets = BTreeMap<String, SetStatus>;
 
 /// Distributes the status of sets to everything that reports it.
 #[derive(Clone, Debug)]
-pub(crate) struct Statuses(Arc<watch::Sender<Sets>>);
+pub(crate) struct Statuses {
+    sets: Arc<watch::Sender<Sets>>,
+    /// For each set that services need: whether each of them runs here.
+    users: Arc<watch::Sender<BTreeMap<String, BTreeMap<String, bool>>>>,
+    progress: Arc<Mutex<BTreeMap<String, Progress>>>,
+}
+
+/// How far a set follows the cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Progress {
+    /// The keys that it was last built from; `None` until then. Its status says whether that has worked.
+    pub(crate) extents: Option<Vec<Extent>>,
+    /// Set while it is being built, checked and installed.
+    pub(crate) busy_since: Option<Instant>,
+}
 
 /// The status of a set.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,6 +60,8 @@ pub(crate) struct SetStatus {
     pub(crate) last_drift: Option<String>,
     /// `None`: the set has no check.
     pub(crate) health: Option<ServiceHealth>,
+    /// Whether it is for services that do not run on this node now. Its hook, probe and health check then do not run.
+    pub(crate) is_standby: bool,
 }
 
 /// Whether the service of a set works.
@@ -71,7 +88,10 @@ impl ServiceHealth {
 impl SetStatus {
     /// What the service runs with. A check counts only if this is the same at its start and its end.
     pub(crate) fn generation(&self) -> (String, bool) {
-        (self.digest.clone(), self.hook == HookStatus::Pending)
+        (
+            self.digest.clone(),
+            self.hook == HookStatus::Pending || self.is_standby,
+        )
     }
 }
 
@@ -110,16 +130,65 @@ pub(crate) enum HookStatus {
 impl HookStatus {
     /// How a success is reported to the fleet.
     pub(crate) const SUCCEEDED: &str = "succeeded";
+    /// What a standby reports instead.
+    pub(crate) const STANDBY: &str = "not needed: the service does not run here";
 }
 
 impl Statuses {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(watch::Sender::new(Sets::new())))
+        Self {
+            sets: Arc::default(),
+            users: Arc::default(),
+            progress: Arc::default(),
+        }
+    }
+
+    /// Notes whether a service that needs these sets runs on this node.
+    pub(crate) fn publish_use(&self, service: &str, needs: &[String], runs_here: bool) {
+        for set in needs {
+            self.users.send_modify(|users| {
+                users
+                    .entry(set.clone())
+                    .or_default()
+                    .insert(service.to_owned(), runs_here);
+            });
+            self.sets.send_modify(|sets| {
+                if let Some(status) = sets
+                    .get_mut(set)
+                    .filter(|status| status.is_standby != self.is_standby(set))
+                {
+                    status.is_standby = !status.is_standby;
+                    status.health = status.health.as_ref().map(|_| ServiceHealth::Unchecked);
+                }
+            });
+        }
+    }
+
+    /// See [`SetStatus::is_standby`].
+    pub(crate) fn is_standby(&self, set: &str) -> bool {
+        let users = self.users.borrow();
+        users
+            .get(set)
+            .is_some_and(|users| !users.values().any(|runs_here| *runs_here))
+    }
+
+    /// Waits until a set is a standby, or is none.
+    pub(crate) async fn standby(&self, set: &str, is_so: bool) {
+        let mut users = self.users.subscribe();
+        while self.is_standby(set) != is_so && users.changed().await.is_ok() {}
+    }
+
+    pub(crate) fn publish_progress(&self, set: &str, change: impl FnOnce(&mut Progress)) {
+        change(self.progress.lock().entry(set.to_owned()).or_default());
+    }
+
+    pub(crate) fn progress(&self, set: &str) -> Progress {
+        self.progress.lock().get(set).cloned().unwrap_or_default()
     }
 
     /// Receives the status of all sets when it changes.
     pub(crate) fn subscribe(&self) -> watch::Receiver<Sets> {
-        self.0.subscribe()
+        self.sets.subscribe()
     }
 
     /// Updates the health of a set's service, and notifies subscribers if it has changed.
@@ -129,7 +198,7 @@ impl Statuses {
         health: ServiceHealth,
         checked: &(String, bool),
     ) {
-        self.0.send_if_modified(|sets| {
+        self.sets.send_if_modified(|sets| {
             // Without a status there is nothing to report yet.
             let Some(status) = sets.get_mut(set) else {
                 return false;
@@ -148,7 +217,8 @@ impl Statuses {
 
     /// Updates the status of a set except for its health, and notifies subscribers if it has changed.
     pub(crate) fn publish(&self, set: &str, mut status: SetStatus) {
-        self.0.send_if_modified(|sets| {
+        self.sets.send_if_modified(|sets| {
+            status.is_standby = self.is_standby(set);
             status.health =
                 sets.get(set)
                     .and_then(|known| match known.generation() == status.generation() {

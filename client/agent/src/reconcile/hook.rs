@@ -8,17 +8,25 @@ pub(crate) mod program;
 
 use std::{path::PathBuf, time::Duration};
 
-use crate::settings::{Action, CheckSettings, HookSettings};
+use crate::settings::{Action, CheckSettings, HookSettings, SetName};
 
-/// Information for the program, passed as environment variables.
+/// Information for the program.
 #[derive(Clone, Debug)]
 pub(crate) struct HookContext {
-    /// `HOLDFAST_SET`.
-    pub(crate) set: String,
+    /// Its additional environment variables.
+    pub(crate) variables: Vec<(String, String)>,
     /// `HOLDFAST_FOLDER`: the folder with the files; not set for single files.
     pub(crate) folder: Option<PathBuf>,
-    /// `HOLDFAST_REVISION`.
-    pub(crate) revision: u64,
+}
+
+impl HookContext {
+    pub(crate) fn of_set(set: &SetName, folder: Option<PathBuf>, revision: u64) -> Self {
+        let variables = vec![
+            ("HOLDFAST_SET".to_owned(), set.to_string()),
+            ("HOLDFAST_REVISION".to_owned(), revision.to_string()),
+        ];
+        Self { variables, folder }
+    }
 }
 
 /// Why a hook failed.

@@ -82,6 +82,10 @@ impl Reconciler {
         stop: &mut watch::Receiver<bool>,
     ) -> Option<Attempt> {
         let mut attempt = Attempt::default();
+        // The service reads the files when it starts. A reload would fail here, and a restart would start it.
+        if self.is_standby() {
+            return Some(attempt);
+        }
         if let Some(hook) = &self.settings.hook {
             let folder = install::current_folder(&self.settings);
             let context = self.hook_context(folder, installed.revision);
@@ -97,6 +101,7 @@ impl Reconciler {
             let probed = tokio::select! {
                 probed = probe::until_served(probe, certificate) => probed,
                 () = stopped(stop) => return None,
+                () = self.statuses.standby(self.settings.name.as_str(), true) => return Some(attempt),
             };
             match probed {
                 Ok(served) => attempt.served = Some(served),
@@ -113,16 +118,16 @@ impl Reconciler {
         Some(attempt)
     }
 
+    pub(super) fn is_standby(&self) -> bool {
+        self.statuses.is_standby(self.settings.name.as_str())
+    }
+
     pub(super) fn is_hook_pending(&self) -> bool {
         self.settings.hook.is_some() && self.record.is_hook_pending()
     }
 
     pub(super) fn hook_context(&self, folder: Option<PathBuf>, revision: u64) -> HookContext {
-        HookContext {
-            set: self.settings.name.to_string(),
-            folder,
-            revision,
-        }
+        HookContext::of_set(&self.settings.name, folder, revision)
     }
 
     pub(super) fn hook_status(&self) -> HookStatus {

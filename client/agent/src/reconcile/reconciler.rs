@@ -24,7 +24,7 @@ use crate::{
     certificate::ExpiryNotice,
     error::chain,
     install::{DesiredSet, Installed, Record, RecordFile},
-    monitor::{FileStatus, SetStatus, Statuses},
+    monitor::{FileStatus, Progress, SetStatus, Statuses},
     settings::SetSettings,
     values::{Feed, MirrorPool, Values},
 };
@@ -53,7 +53,7 @@ pub(crate) struct Reconciler {
     pub(super) is_missing_undeleted: bool,
     /// Set while the cluster has lost the history of the values. It explains every other problem.
     reverted: Option<String>,
-    statuses: Statuses,
+    pub(super) statuses: Statuses,
     pub(super) status: SetStatus,
 }
 
@@ -103,7 +103,9 @@ impl Reconciler {
         self.takes_turns = true;
         let mut schedule = Schedule::new(&self.settings);
         loop {
+            self.publish_progress(|progress| progress.busy_since = Some(Instant::now()));
             self.reconcile(&mut feed).await;
+            self.publish_progress(|progress| progress.busy_since = None);
             if *stop.borrow() {
                 return;
             }
@@ -121,7 +123,10 @@ impl Reconciler {
                     if !changed {
                         return;
                     }
-                    feed.until_quiet(self.settings.settle.get()).await;
+                    tokio::select! {
+                        () = feed.until_quiet(self.settings.settle.get()) => {}
+                        () = stopped(&mut stop) => return,
+                    }
                 }
                 () = schedule::until(Some(schedule.next_inspection())) => {
                     schedule.inspected();
@@ -218,6 +223,7 @@ impl Reconciler {
             self.report_problem(0, problem);
         }
         self.notice_expiry();
+        self.publish_progress(|progress| progress.extents = Some(values.extents.clone()));
     }
 
     /// After an accepted revert, the installed revision would hide that the set is behind, and outrank the cache.
@@ -308,6 +314,11 @@ impl Reconciler {
         self.status.problem = Some(why);
         self.status.offered = offered;
         self.publish();
+    }
+
+    fn publish_progress(&self, change: impl FnOnce(&mut Progress)) {
+        self.statuses
+            .publish_progress(self.settings.name.as_str(), change);
     }
 
     pub(super) fn publish(&mut self) {

@@ -2,7 +2,8 @@
 //!
 //! A node with a probe notices when its service does not use a new certificate. The other nodes wait for its success. No
 //! node coordinates this: each computes the same order from the reports of all agents. After [`TURN`] without a success,
-//! the next one tries too, so a fault of one node delays the others but does not stop them.
+//! the next one tries too, so a fault of one node delays the others but does not stop them. A node
+//! on which the service does not run cannot try, so it waits for the others.
 
 use std::time::{Duration, SystemTime};
 
@@ -48,7 +49,7 @@ impl Reconciler {
         });
         let others: Vec<Other> = others.map(|entry| Other::of(entry, next)).collect();
         let own = default_instance(self.place.node_name());
-        awaited(&others, &own, offer.since.elapsed())
+        awaited(&others, (self.is_standby(), &own), offer.since.elapsed())
     }
 }
 
@@ -58,6 +59,7 @@ struct Other {
     instance: String,
     /// Whether its service uses the new certificate.
     has_succeeded: bool,
+    is_standby: bool,
 }
 
 impl Other {
@@ -71,18 +73,22 @@ impl Other {
             .any(|item| item.name == "hook" && item.result == HookStatus::SUCCEEDED);
         Self {
             instance: entry.instance.clone(),
+            is_standby: items
+                .iter()
+                .any(|item| item.name == "hook" && item.result == HookStatus::STANDBY),
             has_succeeded: is_installed && is_served && entry.report.state == ReportState::Applied,
         }
     }
 }
 
-/// The node to wait for, `waited` after the certificate was offered.
-fn awaited(others: &[Other], own: &str, waited: Duration) -> Option<String> {
+/// The node to wait for, `waited` after the certificate was offered. `own` says whether this one is a standby, and names it.
+fn awaited(others: &[Other], own: (bool, &str), waited: Duration) -> Option<String> {
     if others.iter().any(|other| other.has_succeeded) {
         return None;
     }
-    let mut before: Vec<&str> = others.iter().map(|other| other.instance.as_str()).collect();
-    before.retain(|instance| *instance < own);
+    let active = others.iter().filter(|other| !other.is_standby);
+    let mut before: Vec<&str> = active.map(|other| other.instance.as_str()).collect();
+    before.retain(|instance| (false, *instance) < own && *instance != own.1);
     before.sort_unstable();
     before.dedup();
     let turn = waited.as_secs() / TURN.as_secs();
@@ -103,6 +109,7 @@ mod tests {
         let other = |(name, has_succeeded): &(&str, bool)| Other {
             instance: (*name).to_owned(),
             has_succeeded: *has_succeeded,
+            is_standby: name.starts_with("a-standby"),
         };
         names.iter().map(other).collect()
     }
@@ -111,13 +118,19 @@ mod tests {
     fn nodes_take_turns_until_one_succeeds() {
         let all = [("n1", false), ("n2", false), ("n3", false)];
         let minutes = |minutes: u64| Duration::from_secs(60 * minutes);
-        let ask = |own, waited| awaited(&others(&all), own, waited);
+        let ask = |own, waited| awaited(&others(&all), (false, own), waited);
         assert_eq!(ask("n1", minutes(0)), None);
         assert_eq!(ask("n3", minutes(0)).as_deref(), Some("n1"));
         assert_eq!(ask("n2", minutes(6)), None);
         assert_eq!(ask("n3", minutes(6)).as_deref(), Some("n2"));
         assert_eq!(ask("n3", minutes(11)), None);
         let one = others(&[("n1", true), ("n2", false)]);
-        assert_eq!(awaited(&one, "n2", minutes(0)), None);
+        assert_eq!(awaited(&one, (false, "n2"), minutes(0)), None);
+        let pair = others(&[("a-standby", false), ("n2", false)]);
+        assert_eq!(awaited(&pair, (false, "n2"), minutes(0)), None);
+        assert_eq!(
+            awaited(&pair, (true, "a-standby"), minutes(0)).as_deref(),
+            Some("n2")
+        );
     }
 }

@@ -12,7 +12,7 @@ use super::hook::{self, HookContext};
 use crate::{
     error::chain,
     monitor::{ServiceHealth, Sets, Statuses},
-    settings::{HealthCheck, SetSettings},
+    settings::{DurationSetting, HealthCheck, SetSettings},
 };
 
 /// Checks the service until the task is aborted.
@@ -23,7 +23,10 @@ pub(super) async fn watch(set: &SetSettings, statuses: &Statuses) {
     let Some((settings, check)) = configured else {
         return std::future::pending().await;
     };
-    let (name, interval) = (set.name.as_str(), settings.interval.get());
+    let (name, interval) = (
+        set.name.as_str(),
+        settings.interval.map_or(INTERVAL, DurationSetting::get),
+    );
     let mut sets = statuses.subscribe();
     let generation = |sets: &Sets| Some(sets.get(name)?.generation());
     let Ok(Some(first)) = sets
@@ -34,12 +37,17 @@ pub(super) async fn watch(set: &SetSettings, statuses: &Statuses) {
         return std::future::pending().await;
     };
     statuses.publish_health(name, ServiceHealth::Unchecked, &first);
+    let context = HookContext::of_set(&set.name, None, 0);
     loop {
+        while statuses.is_standby(name) {
+            statuses.standby(name, false).await;
+            tokio::time::sleep(START_TIME).await;
+        }
         let (began, checked) = (
             Instant::now(),
             generation(&sets.borrow()).unwrap_or_default(),
         );
-        let result = run(&check, set, settings.timeout.get()).await;
+        let result = run(&check, &context, settings.timeout.get()).await;
         let health = result.map_or_else(ServiceHealth::Unhealthy, |()| ServiceHealth::Healthy);
         statuses.publish_health(name, health, &checked);
         let after_change = async {
@@ -53,15 +61,15 @@ pub(super) async fn watch(set: &SetSettings, statuses: &Statuses) {
     }
 }
 
-async fn run(check: &HealthCheck, set: &SetSettings, limit: Duration) -> Result<(), String> {
+/// Checks once.
+pub(crate) async fn run(
+    check: &HealthCheck,
+    context: &HookContext,
+    limit: Duration,
+) -> Result<(), String> {
     match check {
         HealthCheck::Exec(exec) => {
-            let context = HookContext {
-                set: set.name.to_string(),
-                folder: None,
-                revision: 0,
-            };
-            let result = hook::run_program(exec, &context, limit).await;
+            let result = hook::run_program(exec, context, limit).await;
             result.map_err(|error| chain(&error))
         }
         HealthCheck::Url(url) => match tokio::time::timeout(limit, ask(url)).await {
@@ -100,6 +108,7 @@ async fn ask(url: &Uri) -> Result<(), String> {
     }
 }
 
+const INTERVAL: Duration = Duration::from_secs(10);
 /// A rollout need not wait for a long interval. A service that has just been restarted would fail an immediate check.
 const START_TIME: Duration = Duration::from_secs(10);
 

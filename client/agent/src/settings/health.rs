@@ -15,9 +15,8 @@ pub(crate) struct HealthSettings {
     exec: Option<Vec<String>>,
     /// Address such as `http://127.0.0.1:8080/health`. The service is healthy if the answer has a status from 200 to 299.
     url: Option<String>,
-    /// Pause between two checks. Default: 10s.
-    #[serde(default = "default_interval")]
-    pub(crate) interval: DurationSetting,
+    /// Pause between two checks. Default: 10s for a set, 2s for a service.
+    pub(crate) interval: Option<DurationSetting>,
     /// Time limit of a check. Default: 5s.
     #[serde(default = "default_timeout")]
     pub(crate) timeout: DurationSetting,
@@ -54,10 +53,6 @@ impl HealthSettings {
             )),
         }
     }
-}
-
-fn default_interval() -> DurationSetting {
-    DurationSetting::of(Duration::from_secs(10))
 }
 
 fn default_timeout() -> DurationSetting {

@@ -157,7 +157,7 @@ pub(super) fn check_exec(exec: &[String]) -> Result<(), InvalidField> {
 }
 
 /// Rejects names that `systemctl` would interpret as options.
-fn is_unit(name: &str) -> bool {
+pub(super) fn is_unit(name: &str) -> bool {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b":-_.@\\".contains(&byte);
     name.contains('.') && !name.starts_with(['-', '.']) && name.bytes().all(is_allowed)
 }

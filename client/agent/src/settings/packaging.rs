@@ -77,7 +77,8 @@ fn units_create_the_folders_of_the_examples() {
 fn unit_timeouts_exceed_those_of_the_agent() {
     let agent = unit("kvagent.service");
     assert!(seconds(&agent, "TimeoutStartSec") > crate::monitor::STARTUP_TIMEOUT.as_secs());
-    assert!(seconds(&agent, "TimeoutStopSec") > crate::agent::SHUTDOWN_TIMEOUT.as_secs());
+    let stop_time = crate::agent::SHUTDOWN_TIMEOUT + crate::service::STOP_TIMEOUT;
+    assert!(seconds(&agent, "TimeoutStopSec") > stop_time.as_secs());
     let example = unit("exec-example.service");
     let arguments::Command::Exec(exec) = exec_start(&example).command else {
         panic!("the unit does not run a command");
@@ -100,7 +101,11 @@ fn systemd_accepts_the_units_and_rates_them_as_secure() {
     };
     let folder = tempfile::tempdir().unwrap();
     let program = std::env::current_exe().unwrap();
-    for name in ["kvagent.service", "exec-example.service"] {
+    for name in [
+        "kvagent.service",
+        "kvagent-guard@.service",
+        "exec-example.service",
+    ] {
         // The program must exist.
         let text = unit(name).replace("/usr/bin/kvagent", program.to_str().unwrap());
         let file = folder.path().join(name);

@@ -8,7 +8,7 @@ use holdfast_client::{
     certificates::{CertificateName, CertificatePart},
 };
 
-use super::{Item, MirrorPool, Values, mirrors::SERVER_TIMEOUT};
+use super::{Extent, Item, MirrorPool, Values, mirrors::SERVER_TIMEOUT};
 use crate::certificate::{OTHER_VERSIONS, is_for_encryption};
 
 /// The mirrors of a set's prefixes.
@@ -224,6 +224,11 @@ impl Feed {
             })?;
             values.invalid.extend(invalid);
             values.prefixes.push(prefix.clone());
+            values.extents.push(Extent {
+                prefix: prefix.clone(),
+                revision: view.revision(),
+                keys: view.len() as u64,
+            });
         }
         Ok(values)
     }

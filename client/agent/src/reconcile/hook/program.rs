@@ -23,8 +23,7 @@ pub(super) async fn run(
     let mut command = Command::new(program);
     command
         .args(arguments)
-        .env("HOLDFAST_SET", &context.set)
-        .env("HOLDFAST_REVISION", context.revision.to_string())
+        .envs(context.variables.clone())
         .stdin(Stdio::null());
     if let Some(folder) = &context.folder {
         command.env("HOLDFAST_FOLDER", folder);

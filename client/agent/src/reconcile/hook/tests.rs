@@ -9,11 +9,8 @@ fn hook(toml: &str) -> HookSettings {
 }
 
 fn context() -> HookContext {
-    HookContext {
-        set: "s".to_owned(),
-        folder: Some("/f".into()),
-        revision: 7,
-    }
+    let name = toml::Value::from("s").try_into().unwrap();
+    HookContext::of_set(&name, Some("/f".into()), 7)
 }
 
 async fn run_hook(toml: &str) -> Result<(), String> {

@@ -1,0 +1,137 @@
+//! Starts the guard of a service, or finds the one that an earlier agent has started.
+//!
+//! Under systemd, a guard is a unit of its own: a restart of the agent would end its children, and systemd ends the service
+//! if the guard fails.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+    process::Stdio,
+};
+
+use holdfast_guard::{Deadline, Family, Guarded, Workload as _};
+use holdfast_model::service::ServiceName;
+use tokio::fs;
+
+use super::{guard::Plan, unit::Unit};
+use crate::settings::ServiceSettings;
+
+/// The place of a service's guard.
+pub(super) struct Launcher {
+    folder: PathBuf,
+    /// Names its files and its unit.
+    instance: String,
+    is_unit: bool,
+}
+
+impl Launcher {
+    pub(super) fn new(service: &ServiceSettings, state: &Path) -> Self {
+        let stem = service
+            .unit
+            .as_ref()
+            .and_then(|unit| unit.strip_suffix(".service"));
+        let is_unit = stem.is_some()
+            || std::env::var_os("HOLDFAST_GUARDS").is_some_and(|kind| kind == "systemd");
+        Self {
+            folder: if is_unit {
+                UNIT_FOLDER.into()
+            } else {
+                state.join("guards")
+            },
+            instance: stem.map_or_else(|| format!("exec:{}", service.name), str::to_owned),
+            is_unit,
+        }
+    }
+
+    /// The guard's unit, unless it is a child of the agent.
+    pub(super) fn unit(&self) -> Option<Unit> {
+        self.is_unit.then(|| Unit::guard(&self.instance))
+    }
+
+    /// Whether a guard runs, or was killed.
+    pub(super) fn has_guard(&self) -> bool {
+        self.file("sock").exists()
+    }
+
+    /// Returns the guard that runs. If it was killed together with the agent, ends what it has left.
+    pub(super) async fn adopt(&self, service: &ServiceName) -> Option<(Guarded, Plan)> {
+        let adopted = Guarded::adopt::<Plan>(&self.file("sock")).await;
+        if adopted.is_none()
+            && let Ok(text) = fs::read(self.file("processes")).await
+            && let Ok(mut left) = serde_json::from_slice::<Family>(&text)
+        {
+            left.end().await;
+        }
+        // After a change of the name, the old service runs out.
+        adopted.filter(|(_, plan)| plan.service == *service)
+    }
+
+    pub(super) async fn launch(
+        &self,
+        plan: &Plan,
+        deadline: impl FnOnce() -> Deadline,
+    ) -> Result<Guarded, String> {
+        let failed = |error: io::Error| {
+            format!(
+                "could not start its guard in {}: {error}",
+                self.folder.display()
+            )
+        };
+        let socket = self.file("sock");
+        fs::DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(&self.folder)
+            .await
+            .map_err(failed)?;
+        match self.unit() {
+            Some(unit) => {
+                let lines = plan
+                    .program
+                    .variables
+                    .iter()
+                    .map(|(name, value)| format!("{name}={value}\n"));
+                fs::write(self.file("env"), lines.collect::<String>())
+                    .await
+                    .map_err(failed)?;
+                unit.start(false).await?;
+            }
+            None => {
+                let mut command = Guarded::command(&socket);
+                for name in ["NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC"] {
+                    command.env_remove(name);
+                }
+                command.stdin(Stdio::null()).spawn().map_err(failed)?;
+            }
+        }
+        Guarded::start(&socket, plan, deadline, false)
+            .await
+            .map_err(failed)
+    }
+
+    /// Notes the processes of a service that has started, for the next agent.
+    pub(super) async fn remember(&self, guard: &Guarded) {
+        if !self.is_unit
+            && let Ok(text) = serde_json::to_vec(&guard.processes())
+            && let Err(error) = fs::write(self.file("processes"), text).await
+        {
+            tracing::warn!(%error, "could not note the processes of a service");
+        }
+    }
+
+    /// After the guard is done: waits for a unit, which systemd may still be killing.
+    pub(super) async fn settle(&self, plan: &Plan) {
+        if let Some(mut unit) = plan.unit.clone().map(Unit)
+            && !unit.is_gone().await
+        {
+            unit.kill().await;
+        }
+    }
+
+    fn file(&self, extension: &str) -> PathBuf {
+        self.folder.join(format!("{}.{extension}", self.instance))
+    }
+}
+
+/// `kvagent-guard@.service` and `failover.conf` name it, too.
+const UNIT_FOLDER: &str = "/run/kvagent/guards";

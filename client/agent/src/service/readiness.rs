@@ -1,0 +1,135 @@
+//! Whether this node could take over a service.
+
+use std::{os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
+
+use holdfast_client::{Client, Condition, KeyRange, RangeOptions, ReadError, Relation, Target};
+use rustix::thread::{CapabilitySet, capabilities};
+
+use super::{launcher::Launcher, unit::Unit};
+use crate::{monitor::Statuses, settings::ServiceSettings};
+
+/// For `kvagent check`: what is wrong with this machine.
+pub(crate) async fn check(service: &ServiceSettings, state: &Path) -> Vec<String> {
+    let launcher = Launcher::new(service, state);
+    let mut problems = setup_problems(service, &launcher).await;
+    problems.extend(address_problem(service, launcher.has_guard()));
+    problems
+}
+
+/// What only an operator changes: units, programs and capabilities.
+pub(super) async fn setup_problems(service: &ServiceSettings, launcher: &Launcher) -> Vec<String> {
+    let mut problems = Vec::new();
+    // A guard's unit sees folders that the sandbox of the agent hides.
+    if launcher.unit().is_none()
+        && let Some(program) = service
+            .exec
+            .iter()
+            .flatten()
+            .next()
+            .filter(|program| !is_program(program))
+    {
+        problems.push(format!(
+            "there is no program {program}; install it, or correct exec"
+        ));
+    }
+    match launcher.unit() {
+        Some(guard) => {
+            if let Some(unit) = service.unit.clone() {
+                problems.extend(Unit(unit).problem(&guard).await);
+            }
+            problems.extend(guard.problem_as_guard(service.address.is_some()).await);
+            problems.dedup();
+        }
+        None if service.address.is_some() => {
+            let needed = CapabilitySet::NET_ADMIN | CapabilitySet::NET_RAW;
+            if !capabilities(None).is_ok_and(|sets| sets.effective.contains(needed)) {
+                problems.push(
+                    "the address needs CAP_NET_ADMIN and CAP_NET_RAW; run the agent with them"
+                        .to_owned(),
+                );
+            }
+        }
+        None => {}
+    }
+    problems
+}
+
+/// An address that the machine has by other means would get a lifetime, and be removed.
+pub(super) fn address_problem(service: &ServiceSettings, is_active: bool) -> Option<String> {
+    let address = service.address?;
+    match address.interface() {
+        Ok(interface) if interface.is_assigned && !is_active => Some(format!(
+            "this machine has the address {} without the service; remove it, or use a free one",
+            address.ip
+        )),
+        found => found.err(),
+    }
+}
+
+/// The first needed set that is missing or could not be brought up to date.
+pub(super) fn set_problem(service: &ServiceSettings, statuses: &Statuses) -> Option<String> {
+    let sets = statuses.subscribe().borrow().clone();
+    service.needs.iter().find_map(|name| {
+        let progress = statuses.progress(name);
+        let is_slow = progress
+            .busy_since
+            .is_some_and(|since| since.elapsed() > MAX_BUSY_TIME);
+        match sets.get(name) {
+            // The problem may name keys that a reader of the service may not list.
+            Some(set) if set.problem.is_some() => {
+                Some(format!("{name} is not up to date; `kvctl fleet` says why"))
+            }
+            Some(set) if !set.files.is_empty() && progress.extents.is_some() => {
+                is_slow.then(|| format!("a change of {name} is being installed"))
+            }
+            _ => Some(format!("{name} is not installed yet")),
+        }
+    })
+}
+
+/// The conditions under which the needed sets have every change up to `revision`; `None` if they do not.
+pub(super) async fn currency(
+    client: &Client,
+    service: &ServiceSettings,
+    statuses: &Statuses,
+    revision: u64,
+) -> Result<Option<Vec<Condition>>, ReadError> {
+    let extents = service
+        .needs
+        .iter()
+        .flat_map(|name| statuses.progress(name).extents.unwrap_or_default());
+    let extents: Vec<_> = extents
+        .filter(|extent| extent.revision < revision)
+        .collect();
+    // After the extents were read, so that it includes the result of building from them.
+    if set_problem(service, statuses).is_some() {
+        return Ok(None);
+    }
+    let checks = extents.into_iter().map(async |extent| {
+        let range = KeyRange::prefix(extent.prefix);
+        let options = RangeOptions {
+            count_only: true,
+            ..RangeOptions::default()
+        };
+        let is_complete = client.range(range.clone(), options).await?.count == extent.keys;
+        Ok(is_complete
+            .then(|| Condition::new(range, Relation::Less, Target::Modified(extent.revision + 1))))
+    });
+    let conditions: Result<Vec<_>, ReadError> = futures::future::try_join_all(checks).await;
+    Ok(conditions?.into_iter().collect())
+}
+
+fn is_program(name: &str) -> bool {
+    let is_executable = |path: &Path| {
+        path.metadata()
+            .is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+    };
+    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
+    match name.contains('/') {
+        true => is_executable(Path::new(name)),
+        false => std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(name))),
+    }
+}
+
+/// Shorter installations are not published, since each would be a write. The takeover waits for them.
+const MAX_BUSY_TIME: Duration = Duration::from_secs(1);

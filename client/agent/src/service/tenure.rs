@@ -1,0 +1,459 @@
+//! The time for which this node holds a service: runs it, restarts it, and decides when it leaves.
+
+use std::{convert::Infallible, future::pending, time::Duration};
+
+use holdfast_client::services::ServiceError;
+use holdfast_guard::{Cause, Guarded, ProgramPlan};
+use holdfast_model::service::{Event, Release, Service, Step};
+use holdfast_proto::Backoff;
+use tokio::{
+    sync::{mpsc, watch},
+    time::{Instant, sleep, timeout},
+};
+
+use super::{
+    Activity,
+    candidate::{Candidate, Complaint, RENEWAL_INTERVAL, RETRY_DELAY, Session},
+    guard::Plan,
+    health::Health,
+};
+use crate::{
+    error::chain,
+    reconcile::hook::{self, HookContext},
+};
+
+/// This node as the holder.
+pub(super) struct Tenure<'a> {
+    session: &'a Session<'a>,
+    candidate: &'a Candidate,
+    plan: Plan,
+    context: HookContext,
+    since: Instant,
+    /// Written in order, whenever the cluster accepts them.
+    events: mpsc::UnboundedSender<Event>,
+    /// Failures since the service was last stable.
+    failures: watch::Sender<u32>,
+    /// Whether it has been healthy in this tenure.
+    has_arrived: watch::Sender<bool>,
+}
+
+/// Why a guard is stopped.
+enum Outcome {
+    Failed(String),
+    /// A pause has ended, in which the service was stopped.
+    Resumed,
+    Leave(Release),
+    /// The cluster no longer knows this node as the holder.
+    Lost,
+}
+
+impl<'a> Tenure<'a> {
+    /// Returns when the service has ended here, and the cluster knows it or the lease has ended.
+    pub(super) async fn hold(
+        session: &'a Session<'a>,
+        token: u64,
+        adopted: Option<(Guarded, Plan)>,
+    ) {
+        let (candidate, (events, unwritten)) = (session.candidate, mpsc::unbounded_channel());
+        let plan = plan(session, token);
+        let tenure = Self {
+            session,
+            candidate,
+            context: HookContext {
+                variables: plan.program.variables.clone(),
+                folder: None,
+            },
+            plan,
+            since: Instant::now(),
+            events,
+            failures: watch::Sender::default(),
+            has_arrived: watch::Sender::default(),
+        };
+        let running = async move {
+            let release = tokio::select! {
+                release = tenure.run(adopted) => release,
+                never = tenure.run_hook() => match never {},
+            };
+            tracing::info!(?release, "the service has ended on this node");
+            candidate.activity.send_replace(Activity::default());
+            tenure.report(Step::Released(release));
+        };
+        let writing = async {
+            tokio::select! {
+                () = write(candidate, unwritten) => {}
+                () = session.ended() => {}
+            }
+        };
+        tokio::join!(running, writing);
+    }
+
+    async fn run(&self, mut adopted: Option<(Guarded, Plan)>) -> Release {
+        let settings = &self.candidate.settings;
+        loop {
+            let outcome = match adopted.take() {
+                Some((guard, plan)) => self.supervise(guard, &plan, true).await,
+                None => self.launch().await,
+            };
+            let why = match outcome {
+                Outcome::Leave(release) => return release,
+                Outcome::Lost => return Release::Deadline,
+                Outcome::Resumed => continue,
+                Outcome::Failed(_) if self.candidate.is_shutting_down().await => {
+                    return Release::Shutdown;
+                }
+                Outcome::Failed(why) => why,
+            };
+            self.failures.send_modify(|failures| *failures += 1);
+            let failures = *self.failures.borrow();
+            tracing::warn!(why, failures, "the service has failed");
+            // The target of a move gets one attempt.
+            let has_origin = |service: &Service| {
+                let origin = service
+                    .state
+                    .moving
+                    .as_ref()
+                    .and_then(|moving| moving.from.as_deref());
+                origin.is_some() && origin == service.heir() && !*self.has_arrived.borrow()
+            };
+            let gives_up = failures > settings.restarts;
+            let leaves = |service: &Service| {
+                !service.state.is_paused
+                    && service.heir().is_some()
+                    && (gives_up || has_origin(service))
+            };
+            if self
+                .current()
+                .await
+                .is_some_and(|(service, is_fresh)| is_fresh && leaves(&service))
+            {
+                return Release::Failure(why);
+            }
+            self.report(if gives_up {
+                Step::GivingUp(why.clone())
+            } else {
+                Step::Failing(why.clone())
+            });
+            let waiting = async {
+                sleep(if failures == 1 {
+                    Duration::ZERO
+                } else {
+                    BACKOFF.pause(failures.saturating_sub(settings.restarts))
+                })
+                .await;
+                self.unpaused().await;
+            };
+            tokio::select! {
+                biased;
+                outcome = self.departure() => return match outcome {
+                    Outcome::Leave(release) => release,
+                    _ => Release::Deadline,
+                },
+                () = self.session.until(Instant::now(), |view| leaves(&view.service).then_some(())) => {
+                    return Release::Failure(why);
+                }
+                () = waiting => {}
+            }
+        }
+    }
+
+    async fn launch(&self) -> Outcome {
+        let deadline = || self.session.permitted().unwrap_or_default();
+        if deadline().stop_at.has_passed() {
+            return Outcome::Leave(Release::Deadline);
+        }
+        match self.candidate.launcher.launch(&self.plan, deadline).await {
+            Ok(guard) => self.supervise(guard, &self.plan, false).await,
+            Err(why) => Outcome::Failed(why),
+        }
+    }
+
+    /// Returns when the guard is done.
+    async fn supervise(&self, guard: Guarded, plan: &Plan, is_adopted: bool) -> Outcome {
+        let Candidate {
+            settings,
+            launcher,
+            activity,
+            ..
+        } = self.candidate;
+        let extending = async {
+            let mut renewals = self.session.deadline.subscribe();
+            while let Some(deadline) = self.session.permitted() {
+                guard.extend(deadline);
+                let stop_at = deadline.stop_at.max(guard.report().deadline.stop_at);
+                activity.send_modify(|activity| activity.stop_at = stop_at);
+                let _ = timeout(RENEWAL_INTERVAL * 2, renewals.changed()).await;
+            }
+            pending().await
+        };
+        let remembering = async {
+            guard.until(|report| report.is_running).await;
+            launcher.remember(&guard).await;
+            pending().await
+        };
+        let running = async {
+            let outcome = tokio::select! {
+                biased;
+                report = guard.until(|report| report.cause.is_some() || report.is_done) => match report.cause {
+                    Some(Cause::Deadline) => Outcome::Leave(Release::Deadline),
+                    // The agent before this one has ordered it.
+                    Some(Cause::Ordered) => Outcome::Leave(Release::Move),
+                    _ => Outcome::Failed(report.ending.map_or_else(|| "its guard was ended or hung".to_owned(), |it| it.to_string())),
+                },
+                outcome = self.departure() => outcome,
+                outcome = self.monitor(&guard, is_adopted) => outcome,
+            };
+            activity.send_modify(|activity| activity.is_healthy = false);
+            let grace = if matches!(outcome, Outcome::Lost) {
+                settings.stop_timeout
+            } else {
+                settings.grace
+            };
+            guard.stop(grace.get()).await;
+            launcher.settle(plan).await;
+            outcome
+        };
+        tokio::select! {
+            outcome = running => outcome,
+            never = extending => never,
+            never = remembering => never,
+        }
+    }
+
+    /// Returns when the service has failed, unless it is paused.
+    async fn monitor(&self, guard: &Guarded, is_adopted: bool) -> Outcome {
+        let health = Health {
+            candidate: self.candidate,
+            guard,
+            context: &self.context,
+        };
+        let mut started = health.start(is_adopted).await;
+        loop {
+            let why = match started {
+                Err(why) => why,
+                Ok(()) => {
+                    tracing::info!("the service is healthy");
+                    self.candidate
+                        .activity
+                        .send_modify(|activity| activity.is_healthy = true);
+                    self.has_arrived.send_replace(true);
+                    self.report(Step::Running);
+                    tokio::select! {
+                        why = health.failure() => why,
+                        never = self.tend() => match never {},
+                    }
+                }
+            };
+            self.candidate
+                .activity
+                .send_modify(|activity| activity.is_healthy = false);
+            if !self
+                .current()
+                .await
+                .is_some_and(|(service, _)| service.state.is_paused)
+            {
+                return Outcome::Failed(why);
+            }
+            self.report(Step::Failing(why));
+            // An operator may start a unit again.
+            let recovered = async {
+                while health.start(false).await.is_err() {
+                    sleep(RETRY_DELAY).await;
+                }
+            };
+            started = tokio::select! {
+                () = recovered => Ok(()),
+                () = self.unpaused() => match guard.report().is_running {
+                    true => health.start(false).await,
+                    false => return Outcome::Resumed,
+                },
+            };
+        }
+    }
+
+    /// While the service is healthy: forgets failures, and moves it back to a preferred node.
+    async fn tend(&self) -> Infallible {
+        let Candidate { settings, node, .. } = self.candidate;
+        let forgetting = async {
+            sleep(STABLE_TIME).await;
+            self.failures.send_replace(0);
+            // A preferred node that keeps failing would otherwise get the service again and again.
+            if settings.move_back.is_none() {
+                self.report(Step::Stable);
+            }
+            pending().await
+        };
+        let returning = async {
+            let Some(delay) = settings.move_back else {
+                return pending().await;
+            };
+            loop {
+                let mut waiting: Option<(String, Instant)> = None;
+                let target = self.session.until(Instant::now(), |view| {
+                    let service = &view.service;
+                    let is_better =
+                        |heir: &&str| service.preference(heir) < service.preference(node);
+                    let better = service
+                        .heir()
+                        .filter(|_| service.condition() == "running")
+                        .filter(is_better);
+                    waiting.take_if(|(known, _)| Some(known.as_str()) != better);
+                    let (target, since) =
+                        waiting.get_or_insert((better?.to_owned(), Instant::now()));
+                    (since.elapsed() >= delay.get()).then(|| target.clone())
+                });
+                let (to, reason) = (Some(target.await), "back to a preferred node".to_owned());
+                self.send(Event::Move { to, reason });
+                sleep(RETRY_DELAY).await;
+            }
+        };
+        tokio::select! {
+            never = forgetting => never,
+            never = returning => never,
+        }
+    }
+
+    /// Waits until the service must leave this node.
+    async fn departure(&self) -> Outcome {
+        let mut refused = None;
+        let asked = self.session.until(self.since, |view| {
+            let service = &view.service;
+            if service
+                .holder
+                .as_ref()
+                .is_none_or(|holder| holder.token != self.plan.token)
+            {
+                return Some(Outcome::Lost);
+            }
+            let moving = service
+                .state
+                .moving
+                .as_ref()
+                .filter(|moving| moving.to != self.candidate.node)?;
+            if service.obstacle(&moving.to).is_none() {
+                return Some(Outcome::Leave(Release::Move));
+            }
+            if refused.replace(service.state.serial) != Some(service.state.serial) {
+                self.report(Step::Staying);
+            }
+            None
+        });
+        let shutdown = async {
+            self.candidate.stop.given().await;
+            if !self.candidate.is_shutting_down().await {
+                pending().await
+            }
+        };
+        tokio::select! {
+            outcome = asked => outcome,
+            () = self.session.ended() => Outcome::Lost,
+            () = shutdown => Outcome::Leave(Release::Shutdown),
+        }
+    }
+
+    /// Runs the hook until it succeeds, once the service is healthy.
+    async fn run_hook(&self) -> Infallible {
+        let Some(settings) = &self.candidate.settings.hook else {
+            return pending().await;
+        };
+        // The sender lives as long as `self`.
+        let _ = self
+            .has_arrived
+            .subscribe()
+            .wait_for(|has_arrived| *has_arrived)
+            .await;
+        let backoff = Backoff::new(settings.backoff.get(), settings.longest_backoff.get());
+        for attempt in 0..settings.attempts.unwrap_or(u32::MAX) {
+            let failure = hook::run(settings, &self.context)
+                .await
+                .err()
+                .map(|error| chain(&error));
+            self.candidate
+                .activity
+                .send_modify(|activity| activity.hook_failure.clone_from(&failure));
+            let Some(why) = failure else { break };
+            tracing::warn!(why, "the hook of the service has failed");
+            sleep(backoff.pause(attempt)).await;
+        }
+        pending().await
+    }
+
+    /// The service as it is now, or else as it was last seen, and which of the two.
+    async fn current(&self) -> Option<(Service, bool)> {
+        let fresh = self
+            .session
+            .until(Instant::now(), |view| Some((view.service.clone(), true)));
+        let fresh = timeout(self.candidate.settings.lease.get() / 2, fresh).await;
+        fresh
+            .ok()
+            .or_else(|| Some((self.session.last_known()?, false)))
+    }
+
+    async fn unpaused(&self) {
+        if self
+            .session
+            .last_known()
+            .is_some_and(|service| service.state.is_paused)
+        {
+            self.session
+                .until(self.since, |view| {
+                    (!view.service.state.is_paused).then_some(())
+                })
+                .await;
+        }
+    }
+
+    fn report(&self, step: Step) {
+        self.send(Event::Holder(self.plan.token, step));
+    }
+
+    fn send(&self, event: Event) {
+        // Fails only when the lease has ended.
+        let _ = self.events.send(event);
+    }
+}
+
+fn plan(session: &Session<'_>, token: u64) -> Plan {
+    let Candidate { settings, node, .. } = session.candidate;
+    let variables = [
+        ("HOLDFAST_SERVICE", Some(settings.name.to_string())),
+        ("HOLDFAST_NODE", Some(node.clone())),
+        ("HOLDFAST_FENCING_TOKEN", Some(token.to_string())),
+        (
+            "HOLDFAST_ADDRESS",
+            settings.address.map(|address| address.ip.to_string()),
+        ),
+    ];
+    let variables = variables
+        .into_iter()
+        .filter_map(|(name, value)| Some((name.to_owned(), value?)));
+    Plan {
+        service: settings.name.clone(),
+        lease: session.lease.get(),
+        token,
+        unit: settings.unit.clone(),
+        program: ProgramPlan {
+            command: settings.exec.iter().flatten().map(Into::into).collect(),
+            variables: variables.collect(),
+            ..ProgramPlan::default()
+        },
+        address: settings.address,
+    }
+}
+
+/// Writes events until the tenure has ended. Those that no longer fit are dropped.
+async fn write(candidate: &Candidate, mut events: mpsc::UnboundedReceiver<Event>) {
+    let (services, mut complaint) = (candidate.client.services(), Complaint::default());
+    while let Some(event) = events.recv().await {
+        while let Err(error @ (ServiceError::Read(_) | ServiceError::Write(_))) =
+            services.change(&candidate.settings.name, &event).await
+        {
+            complaint.log("could not record an event of the service", chain(&error));
+            sleep(RENEWAL_INTERVAL).await;
+        }
+    }
+}
+
+/// After this time without a failure, earlier ones no longer count.
+const STABLE_TIME: Duration = Duration::from_secs(10 * 60);
+/// Between restarts. It grows when no other node can take over.
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);

@@ -1,0 +1,175 @@
+//! A service that runs on one node of several.
+
+use std::time::Duration;
+
+use holdfast_model::service::ServiceName;
+use serde::Deserialize;
+
+use super::{
+    Action, DurationSetting, HealthSettings, HookSettings, InvalidField, SetSettings,
+    hook::{check_exec, is_unit},
+};
+use crate::service::FloatingAddress;
+
+/// A service for which this node is a candidate: exactly one of `unit` and `exec`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ServiceSettings {
+    /// The same on all its candidates.
+    pub(crate) name: ServiceName,
+    /// A service of systemd.
+    pub(crate) unit: Option<String>,
+    /// Program and arguments, without a shell. It must stay in the foreground.
+    pub(crate) exec: Option<Vec<String>>,
+    /// Sets and certificates (`certificate:NAME`) that must be up to date before this node takes over.
+    #[serde(default)]
+    pub(crate) needs: Vec<String>,
+    /// An address that moves with the service.
+    pub(crate) address: Option<FloatingAddress>,
+    /// Nodes in the order in which they take over. Default: by name.
+    #[serde(default)]
+    pub(crate) prefer: Vec<String>,
+    /// Time for which a more preferred node must be ready before the service moves there. Default: it stays.
+    pub(crate) move_back: Option<DurationSetting>,
+    /// Time after which another node takes over from a silent one. Default: 6s; at most 5m.
+    #[serde(default = "seconds::<6>")]
+    pub(crate) lease: DurationSetting,
+    /// Time between SIGTERM and SIGKILL when the lease runs out. It is a part of the lease. Default: 2s.
+    #[serde(default = "seconds::<2>")]
+    pub(crate) stop_timeout: DurationSetting,
+    /// The same for moves and restarts, during which the lease is renewed. Default: 30s.
+    #[serde(default = "seconds::<30>")]
+    pub(crate) grace: DurationSetting,
+    /// Time for the service to become healthy. Default: 60s.
+    #[serde(default = "seconds::<60>")]
+    pub(crate) start_timeout: DurationSetting,
+    /// Restarts on this node before the service moves. Default: 3.
+    #[serde(default = "default_restarts")]
+    pub(crate) restarts: u32,
+    /// Default: `stop`.
+    #[serde(default)]
+    pub(crate) without_quorum: WithoutQuorum,
+    /// How to find out whether the service works.
+    pub(crate) health: Option<HealthSettings>,
+    /// Runs when the service has become healthy on this node.
+    pub(crate) hook: Option<HookSettings>,
+}
+
+/// What the active node does while it cannot renew its lease.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum WithoutQuorum {
+    #[default]
+    Stop,
+    /// In a partition, two nodes can then run the service.
+    Continue,
+}
+
+impl ServiceSettings {
+    /// The name of its table in messages about the settings.
+    pub(crate) fn table(&self) -> String {
+        format!("service[{}]", self.name)
+    }
+
+    pub(super) fn check(
+        &self,
+        node: &str,
+        sets: &[SetSettings],
+        earlier: &[Self],
+    ) -> Result<(), InvalidField> {
+        let invalid = |field: &str, why: String| Err(InvalidField::new(field, why));
+        match (&self.unit, &self.exec) {
+            (Some(unit), None)
+                if is_unit(unit) && unit.ends_with(".service") && unit.len() <= MAX_UNIT_BYTES => {}
+            (Some(unit), None) => {
+                let why = format!(
+                    "{unit:?} is not a name such as \"nginx.service\" of at most {MAX_UNIT_BYTES} bytes"
+                );
+                return invalid("unit", why);
+            }
+            (None, Some(exec)) => check_exec(exec)?,
+            _ => {
+                return invalid(
+                    "unit",
+                    "a service needs exactly one of unit and exec".to_owned(),
+                );
+            }
+        }
+        for (field, node) in self
+            .prefer
+            .iter()
+            .map(|node| ("prefer", &**node))
+            .chain([("node", node)])
+        {
+            self.name
+                .node_keys(node)
+                .map_err(|why| InvalidField::new(field, why.0))?;
+        }
+        if self.move_back.is_some() && self.prefer.is_empty() {
+            return invalid(
+                "move_back",
+                "no node is preferred; add prefer = [\"NODE\"]".to_owned(),
+            );
+        }
+        if let Some(unknown) = self
+            .needs
+            .iter()
+            .find(|need| sets.iter().all(|set| set.name.as_str() != *need))
+        {
+            let why = format!(
+                "{unknown:?} is no [[set]] of this agent; name a certificate as \"certificate:NAME\""
+            );
+            return invalid("needs", why);
+        }
+        if self.lease.get() > MAX_LEASE {
+            return invalid("lease", "the longest is 5m".to_owned());
+        }
+        if self.stop_timeout.get() + MIN_RENEWAL_TIME > self.lease.get() {
+            let why = format!(
+                "{:?} does not fit into a lease of {:?}, which needs another {MIN_RENEWAL_TIME:?} to be renewed; shorten it, \
+                 or set a longer lease",
+                self.stop_timeout.get(),
+                self.lease.get()
+            );
+            return invalid("stop_timeout", why);
+        }
+        if let Some(health) = &self.health {
+            health.check().map_err(|invalid| invalid.within("health"))?;
+        }
+        if let Some(hook) = &self.hook {
+            hook.check().map_err(|invalid| invalid.within("hook"))?;
+            if !matches!(hook.action(), Action::Exec(_)) {
+                return invalid(
+                    "hook.exec",
+                    "the hook of a service is a program; use exec".to_owned(),
+                );
+            }
+        }
+        let ip = |service: &Self| service.address.map(|address| address.ip);
+        for other in earlier {
+            let shared = [
+                ("name", other.name == self.name),
+                ("unit", self.unit.is_some() && other.unit == self.unit),
+                ("address", ip(self).is_some() && ip(other) == ip(self)),
+            ];
+            if let Some((field, _)) = shared.into_iter().find(|(_, is_shared)| *is_shared) {
+                return invalid(field, format!("{} has the same; change one", other.table()));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn seconds<const SECONDS: u64>() -> DurationSetting {
+    DurationSetting::of(Duration::from_secs(SECONDS))
+}
+
+fn default_restarts() -> u32 {
+    3
+}
+
+/// For an election, or a restart of the agent.
+const MIN_RENEWAL_TIME: Duration = Duration::from_secs(3);
+const MAX_LEASE: Duration = Duration::from_secs(300);
+/// The address of its guard's socket contains it.
+const MAX_UNIT_BYTES: usize = 80;
