@@ -17,6 +17,7 @@ mod refusals;
 mod report;
 mod schemas;
 mod secrets;
+mod services;
 mod simulation;
 mod throughput;
 mod watching;
@@ -71,7 +72,9 @@ enum Bench {
     Refusals,
     /// Enrolment, escrow and reports with many machines.
     Machines,
-    /// Everything.
+    /// A client's gap when a service moves, beside keepalived. Needs root, nginx and keepalived.
+    Services,
+    /// Everything but `services`.
     All,
 }
 
@@ -132,6 +135,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(Bench::Machines) {
         machines::measure(machines).await?;
+    }
+    if what.contains(&Bench::Services) {
+        services::measure(rounds / 2).await?;
     }
     Ok(())
 }

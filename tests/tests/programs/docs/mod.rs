@@ -3,6 +3,6 @@
 mod commands;
 mod help;
 mod links;
-mod page;
+pub(crate) mod page;
 mod runbook;
 mod tour;

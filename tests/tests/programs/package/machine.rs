@@ -1,4 +1,4 @@
-//! A new Debian system in a temporary folder, booted with systemd and without a network.
+//! A new Debian system in a temporary folder, booted with systemd, without a network or in a namespace of the test.
 
 use std::{
     fs,
@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use holdfast_tests::harness::{Process, reaper, wait};
+use holdfast_tests::harness::{Process, failover::node_name, netns::Namespaces, reaper, wait};
 use tempfile::TempDir;
 use tokio::process::Command;
 
@@ -17,27 +17,58 @@ pub(super) struct Machine {
     /// The process id of its systemd.
     init: String,
     _cgroup: Cgroup,
-    _container: Process,
+    container: Process,
     folder: TempDir,
 }
 
 impl Machine {
     pub(super) async fn boot() -> Self {
         let folder = tempfile::tempdir().unwrap();
+        bootstrap(&folder.path().join("root"), "").await;
+        Self::start(folder, &[]).await
+    }
+
+    /// A machine with these further packages in each namespace, with the names `n1`, `n2` and so on.
+    pub(super) async fn boot_in(
+        namespaces: &Namespaces,
+        count: usize,
+        packages: &str,
+    ) -> Vec<Self> {
+        let original = tempfile::tempdir().unwrap();
+        bootstrap(&original.path().join("root"), packages).await;
+        let mut machines = Vec::new();
+        for node in 0..count {
+            let folder = tempfile::tempdir().unwrap();
+            let root = original.path().join("root");
+            fs::write(root.join("etc/hostname"), node_name(node)).unwrap();
+            run(Command::new("cp").arg("-a").arg(root).arg(folder.path()))
+                .await
+                .success();
+            machines.push(Self::start(folder, &[&namespaces.file(node)]).await);
+        }
+        machines
+    }
+
+    /// After it has shut down.
+    pub(super) async fn boot_again(mut self, network: &Path) -> Self {
+        self.container.wait(BOOT_TIMEOUT).unwrap();
+        Self::start(self.folder, &[network]).await
+    }
+
+    async fn start(folder: TempDir, network: &[&Path]) -> Self {
         let cgroup = Cgroup::create()
             .await
             .expect("a container needs root, namespaces and a writable cgroup v2");
         let (root, log) = (folder.path().join("root"), folder.path().join("boot.log"));
-        bootstrap(&root).await;
 
         let mut boot =
             std::process::Command::new(repository().join("tests/tests/programs/package/boot.sh"));
-        let container = Process::spawn(boot.arg(&root).arg(&cgroup.0), &log).unwrap();
+        let container = Process::spawn(boot.arg(&root).arg(&cgroup.0).args(network), &log).unwrap();
         let init = wait::until("systemd", BOOT_TIMEOUT, || async { cgroup.init() }).await;
         let machine = Self {
             init: init.unwrap_or_else(|error| panic!("{error}: {:?}", fs::read_to_string(log))),
             _cgroup: cgroup,
-            _container: container,
+            container,
             folder,
         };
         machine
@@ -63,11 +94,11 @@ impl Machine {
 }
 
 /// Installs the release that this machine runs, from this machine's apt sources.
-async fn bootstrap(root: &Path) {
+async fn bootstrap(root: &Path, packages: &str) {
     let script = r#"
         . /etc/os-release
         shopt -s nullglob
-        mmdebstrap --variant=apt --include=systemd,ca-certificates \
+        mmdebstrap --variant=apt --include="systemd ca-certificates $1" \
             --aptopt="$(apt-config dump Acquire::http Acquire::https Acquire::Check-Valid-Until)" \
             "$VERSION_CODENAME" "$0" /etc/apt/*.list /etc/apt/sources.list.d/*.{list,sources}
     "#;
@@ -81,7 +112,7 @@ async fn bootstrap(root: &Path) {
         "-c",
         script,
     ]);
-    run(command.arg(root)).await.success();
+    run(command.arg(root).arg(packages)).await.success();
 }
 
 /// A control group for the container, below that of the test.
@@ -95,7 +126,7 @@ impl Cgroup {
         let mount = mounts.lines().find(|line| line.contains(" cgroup2 "))?;
         let own = fs::read_to_string("/proc/self/cgroup").ok()?;
         let own = own.lines().find_map(|line| line.strip_prefix("0::/"))?;
-        let name = format!("holdfast-test-{}", std::process::id());
+        let name = format!("holdfast-test-{:08x}", rand::random::<u32>());
         let path = Path::new(mount.split(' ').nth(1)?).join(own).join(name);
         fs::create_dir(&path).ok()?;
         let cgroup = Self(path);

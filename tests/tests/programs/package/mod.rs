@@ -1,6 +1,7 @@
 //! The Debian package and the tarball, built from the debug programs.
 
 mod build;
+mod failover;
 mod lifecycle;
 mod machine;
 

@@ -1,0 +1,157 @@
+//! The guide for failover is run as written, on three new systems with the packaged units.
+
+use std::fs;
+
+use holdfast_tests::harness::netns::Namespaces;
+
+use super::{machine::Machine, pack};
+use crate::docs::page::{Page, blocks};
+
+#[tokio::test]
+#[ignore = "nightly: needs root, debhelper, mmdebstrap and systemd-nspawn"]
+async fn the_guide_leads_to_a_service_that_survives_its_node() {
+    let namespaces = Namespaces::create(3).unwrap();
+    let mut machines = Machine::boot_in(&namespaces, 3, "nginx-light curl iproute2 procps").await;
+    let package = pack(&machines[0].home(), &["--only", "deb"])
+        .await
+        .remove(0);
+    for machine in &machines[1..] {
+        fs::copy(&package, machine.home().join(package.file_name().unwrap())).unwrap();
+    }
+    let network = namespaces.address(0).trim_end_matches('1').to_owned();
+    let script = |text: &str| format!("{FUNCTIONS}{text}").replace("192.0.2.", &network);
+    let page = Page::read("docs/failover.md");
+    for block in blocks(page.section("From three empty machines"))
+        .iter()
+        .filter(|block| block.language == "sh")
+    {
+        let (copies, commands): (Vec<&str>, _) = block
+            .lines
+            .iter()
+            .partition(|line| line.starts_with("scp "));
+        for (node, machine) in machines.iter().enumerate() {
+            if block.lines[0].contains(&format!("n{}", node + 1)) {
+                machine.run(&script(&commands.join("\n"))).await;
+            }
+        }
+        for copy in copies {
+            let [_, files @ .., target] = &copy.split(' ').collect::<Vec<_>>()[..] else {
+                panic!("{copy}");
+            };
+            let target = &machines[target[1..2].parse::<usize>().unwrap() - 1];
+            for file in files {
+                fs::copy(machines[0].home().join(file), target.home().join(file)).unwrap();
+            }
+        }
+    }
+    for (node, step) in STEPS {
+        machines[node].run(&script(step)).await;
+    }
+    // A machine that shuts down hands the service over. The next one loses its power.
+    machines[1]
+        .run(&script("on n2; systemctl poweroff --no-block"))
+        .await;
+    machines[0]
+        .run(&script(
+            "eventually on n3; kvctl service status web | grep 'n2 shuts down'",
+        ))
+        .await;
+    let second = machines.remove(1).boot_again(&namespaces.file(1)).await;
+    second.run("fails pgrep nginx").await;
+    machines[0]
+        .run(&script(
+            "systemctl start kvagent; eventually ready n1; eventually ready n2",
+        ))
+        .await;
+    machines[0]
+        .run("kvctl status --wait healthy --timeout 1m")
+        .await;
+    namespaces.connect(2, false).unwrap();
+    drop(machines.pop());
+    machines[0]
+        .run(&script(
+            "eventually on n1; kvctl service status web | grep 'lease of n3 has expired'",
+        ))
+        .await;
+}
+
+const FUNCTIONS: &str = r#"
+    on() { curl -sf -m 1 --cacert ca.pem --resolve shop.example:443:192.0.2.50 https://shop.example/ | grep -q "from $1"; }
+    ready() { kvctl service status web | grep "^$1 *ready"; }
+    guard=kvagent-guard@nginx
+"#;
+
+/// With the index of their machine. The guide has left the service on n2.
+const STEPS: [(usize, &str); 9] = [
+    (0, STANDBY_CANNOT_START_IT),
+    (1, RESTARTS_OF_AGENT_AND_NODE_DO_NOT_INTERRUPT),
+    (1, FAILURES_OF_THE_GUARD_END_THE_SERVICE),
+    (0, "kvctl service pause web"),
+    (
+        1,
+        "systemctl stop nginx; fails on n2; systemctl start nginx; eventually on n2; systemctl stop nginx",
+    ),
+    (0, CHANGES_REACH_THE_SERVICE_AND_THE_STANDBYS),
+    (1, A_HANGING_MACHINE_ENDS_THE_SERVICE),
+    (
+        0,
+        "eventually on n1; eventually ready n2; kvctl service move web --to n2; kvctl service resume web",
+    ),
+    (
+        0,
+        "eventually ready n3; systemctl stop kvagent; eventually fails ready n1; kvctl service status web",
+    ),
+];
+
+const STANDBY_CANNOT_START_IT: &str = r#"
+    fails systemctl start nginx
+    fails pgrep nginx
+    sed 's/nginx.service/no-such.service/' /etc/holdfast/kvagent.toml >/etc/holdfast/other.toml
+    (! kvagent check --config /etc/holdfast/other.toml) 2>&1 | grep 'knows no unit no-such.service'
+    sed 's/nginx.service/systemd-journald.service/' /etc/holdfast/kvagent.toml >/etc/holdfast/other.toml
+    (! kvagent check --config /etc/holdfast/other.toml) 2>&1 | grep failover.conf
+    eventually ready n1
+"#;
+
+const RESTARTS_OF_AGENT_AND_NODE_DO_NOT_INTERRUPT: &str = r#"
+    kvagent check
+    nginx=$(pid_of nginx)
+    grep HOLDFAST_FENCING_TOKEN= /run/kvagent/guards/nginx.env
+    dpkg -i holdfast_*.deb
+    kill -KILL "$(pid_of kvagent)"
+    adopted() { test "$(journalctl -u kvagent | grep -c is_adopted=true)" = 2; }
+    eventually adopted
+    on n2
+    test "$(pid_of nginx)" = "$nginx"
+"#;
+
+const FAILURES_OF_THE_GUARD_END_THE_SERVICE: &str = r#"
+    for unit in $guard nginx; do
+        nginx=$(pid_of nginx)
+        kill -KILL "$(pid_of $unit)"
+        eventually test ! -e /proc/$nginx
+        eventually on n2
+        eventually systemctl is-active nginx
+    done
+"#;
+
+const CHANGES_REACH_THE_SERVICE_AND_THE_STANDBYS: &str = r#"
+    kvctl service resume web
+    eventually on n2
+    kvctl put web/greeting welcome
+    eventually sh -c 'curl -sk https://192.0.2.50/ | grep "welcome from n2"'
+    kvctl certificate renew web
+    eventually kvctl fleet --check
+    eventually ready n1
+    eventually ready n3
+    fails pgrep nginx
+"#;
+
+/// With agent and guard paused, only systemd is left.
+const A_HANGING_MACHINE_ENDS_THE_SERVICE: &str = r#"
+    agent=$(pid_of kvagent)
+    kill -STOP "$agent" "$(pid_of $guard)"
+    eventually on n1
+    fails pgrep nginx
+    kill -CONT "$agent"
+"#;
