@@ -18,6 +18,7 @@ mod guard;
 mod health;
 mod launcher;
 mod readiness;
+mod standing;
 mod tenure;
 mod unit;
 

@@ -100,7 +100,8 @@ impl Guard {
     }
 
     /// Runs the workload until the deadline, an order or SIGTERM. Returns when no process of it is left.
-    pub async fn supervise(&mut self, workload: &mut impl Workload) {
+    /// `grace` is the longest time between the request to stop and the kill.
+    pub async fn supervise(&mut self, workload: &mut impl Workload, grace: Duration) {
         let (report, interrupt) = (self.report.clone(), workload.interrupter());
         let running = async {
             workload.run(|ending| tell(&report, ending)).await;
@@ -119,9 +120,10 @@ impl Guard {
         // In this order, nothing starts after the deadline.
         let (cause, grace) = tokio::select! {
             biased;
-            () = passes(&report, |deadline| deadline.stop_at) => (Cause::Deadline, DEFAULT_GRACE),
-            grace = ordered => (Cause::Ordered, grace),
-            _ = self.terminate.recv() => (Cause::Signal, DEFAULT_GRACE),
+            // A renewal that comes now no longer delays the kill: the service is down, and others wait.
+            () = passes(&report, |deadline| deadline.stop_at) => (Cause::Deadline, report.borrow().deadline.kill_at.remaining()),
+            ordered = ordered => (Cause::Ordered, ordered.min(grace)),
+            _ = self.terminate.recv() => (Cause::Signal, grace),
             never = running => never,
         };
         report.send_modify(|report| report.cause = Some(cause));
@@ -230,8 +232,7 @@ impl Shared {
             () = obeying => {}
         }
         if ends_service {
-            let grace_ms = DEFAULT_GRACE.as_millis() as u64;
-            self.pass_on(Order::Stop { grace_ms });
+            self.pass_on(Order::Stop { grace_ms: u64::MAX });
         }
     }
 
@@ -267,8 +268,6 @@ pub(crate) async fn passes(report: &watch::Sender<Report>, time: impl Fn(&Deadli
     }
 }
 
-/// Between SIGTERM and SIGKILL if no order names a time, as far as the deadline allows.
-const DEFAULT_GRACE: Duration = Duration::from_secs(30);
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 const ACCEPT_DELAY: Duration = Duration::from_millis(10);

@@ -28,7 +28,7 @@ pub struct ProgramPlan {
     pub variables: Vec<(String, String)>,
     /// The process group that it joins; 0: one of its own.
     pub group: i32,
-    /// Whether its other processes stay if it ends by itself, without an interruption.
+    /// Whether its other processes stay if it exits by itself, without a signal or an interruption.
     pub leaves_background: bool,
 }
 
@@ -118,7 +118,8 @@ impl Workload for Program {
             let program = self.plan.command.first().cloned().unwrap_or_default();
             Ending::NotStarted(format!("could not start {}: {error}", program.display()))
         });
-        let is_released = self.plan.leaves_background && !self.state.is_interrupted.get();
+        let has_exited = matches!(ending, Ending::Exited(_)) && !self.state.is_interrupted.get();
+        let is_released = self.plan.leaves_background && has_exited;
         self.state.is_released.set(is_released);
         tell(Some(match ending {
             Ending::Exited(0) if !self.plan.leaves_background && !self.is_gone() => Ending::Other(

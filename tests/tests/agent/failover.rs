@@ -310,6 +310,20 @@ async fn a_service_outlasts_changes_of_the_leader_but_not_the_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_late_renewal_does_not_prolong_a_stop() {
+    let mut site = site(1, 1, &format!("grace = '5m'\n{HEALTH}")).await;
+    site.agents[0].write("stubborn", "").unwrap();
+    site.start_all().await.unwrap();
+    let first = site.settled().await.unwrap();
+    fs::remove_file(site.agents[0].join("stubborn")).unwrap();
+    site.agents[0].process().signal(Signal::STOP);
+    until("SIGTERM", || !is_running(first.pid)).await;
+    site.agents[0].process().signal(Signal::CONT);
+    assert_ne!(site.settled().await.unwrap(), first);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_service_moves_back_only_if_its_settings_say_so() {
     let mut site = site(1, 2, &format!("prefer = ['n2']\n{HEALTH}")).await;
     site.start_all().await.unwrap();

@@ -85,6 +85,10 @@ async fn a_command_ends_without_servers_and_may_leave_a_daemon_by_itself() {
     let daemon = started.success().trim().parse().unwrap();
     assert!(is_running(daemon));
     send(daemon, Signal::KILL);
+    let script = "sleep 1000 >&- 2>&- & echo $!; kill -KILL $$";
+    let killed = kvctl(&context, &["lock", "a", "--", "sh", "-c", script]).await;
+    assert_eq!(killed.code, Some(137));
+    assert!(!is_running(killed.stdout.trim().parse().unwrap()));
     let missing = kvctl(&context, &["lock", "a", "--", "no-such-program"]).await;
     missing.fails(2, &["could not start no-such-program", "released"]);
 

@@ -93,8 +93,9 @@ impl Interface {
             0
         };
         let mut message = self.message();
-        // The lease shows that it is no duplicate, and the network has its route.
-        let flags = AddressFlags::Nodad | AddressFlags::Noprefixroute;
+        // The lease shows that it is no duplicate, and the network has its route. In IPv4, only the primary address has one.
+        let mut flags = AddressFlags::Nodad;
+        flags.set(AddressFlags::Noprefixroute, self.address.ip.is_ipv6());
         message.attributes.extend([
             AddressAttribute::CacheInfo(lifetime),
             AddressAttribute::Flags(flags),

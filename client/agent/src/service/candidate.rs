@@ -3,13 +3,12 @@
 use std::{convert::Infallible, time::Duration};
 
 use holdfast_client::{
-    Client, Condition, LeaseId, Operation, Transaction, Value, WatchItem, WatchOptions, WriteError,
-    services::ServiceError,
+    Client, LeaseId, Transaction, WatchItem, WatchOptions, WriteError, services::ServiceError,
 };
 use holdfast_guard::{BootTime, Deadline, Guarded};
 use holdfast_model::{
     cluster_version,
-    service::{Event, Readiness, Service},
+    service::{Event, Service},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -44,11 +43,11 @@ pub(super) struct Session<'a> {
     pub(super) deadline: watch::Sender<Option<Deadline>>,
     view: watch::Sender<Option<View>>,
     /// Asks for a new view.
-    refresh: Notify,
+    pub(super) refresh: Notify,
     /// Why this node could not take over.
-    problem: watch::Sender<Option<String>>,
+    pub(super) problem: watch::Sender<Option<String>>,
     /// Whether this node holds the service.
-    is_active: watch::Sender<bool>,
+    pub(super) is_active: watch::Sender<bool>,
 }
 
 /// The service, as a linearizable read has returned it.
@@ -305,7 +304,9 @@ impl Session<'_> {
         let (true, Some(change)) = (is_renewed, service.change(&event)?) else {
             return Ok(None);
         };
-        let Some(conditions) = readiness::currency(client, settings, statuses, revision).await?
+        let Some(conditions) =
+            readiness::currency(client, settings, statuses, revision, self.is_last_resort())
+                .await?
         else {
             return Ok(None);
         };
@@ -379,104 +380,6 @@ impl Session<'_> {
             never = reading => never,
         }
     }
-
-    /// Keeps [`Self::problem`] up to date.
-    async fn inspect(&self) -> Infallible {
-        let Candidate {
-            settings,
-            launcher,
-            statuses,
-            ..
-        } = self.candidate;
-        let (mut setup, mut next_setup) = (None, Instant::now());
-        let mut sets = statuses.subscribe();
-        loop {
-            if Instant::now() >= next_setup {
-                setup = readiness::setup_problems(settings, launcher)
-                    .await
-                    .into_iter()
-                    .next();
-                if self.candidate.is_shutting_down().await {
-                    setup = Some("the machine shuts down".to_owned());
-                }
-                next_setup = Instant::now()
-                    + if setup.is_some() {
-                        RETRY_DELAY
-                    } else {
-                        SETUP_INTERVAL
-                    };
-            }
-            let problem = setup
-                .clone()
-                .or_else(|| readiness::address_problem(settings, *self.is_active.borrow()));
-            let problem = problem.or_else(|| readiness::set_problem(settings, statuses));
-            if self.problem.send_replace(problem.clone()) != problem {
-                tracing::info!(
-                    problem,
-                    is_ready = problem.is_none(),
-                    "the readiness of this node has changed"
-                );
-                self.refresh.notify_one();
-            }
-            let _ = timeout(POLL_INTERVAL, sets.changed()).await;
-        }
-    }
-
-    /// Writes the readiness whenever the cluster has another.
-    async fn publish(&self) -> Infallible {
-        let Candidate {
-            client,
-            settings,
-            node,
-            activity,
-            ..
-        } = self.candidate;
-        let (agent_key, node_key) = settings
-            .name
-            .node_keys(node)
-            .expect("the settings were checked");
-        let (mut has_written, mut complaint) = (false, Complaint::default());
-        loop {
-            let readiness = self.until(Instant::now(), |view| {
-                let readiness = Readiness {
-                    problem: self.problem.borrow().clone(),
-                    preference: settings.prefer.iter().position(|other| other == node),
-                    hook_failure: activity.borrow().hook_failure.clone(),
-                };
-                match view.service.nodes.get(node).and_then(Option::as_ref) {
-                    Some(agent) if agent.lease == self.lease => {
-                        (agent.readiness != readiness).then_some(readiness)
-                    }
-                    // The first write replaces what this agent has left before a restart.
-                    Some(_) if has_written => {
-                        complaint.log(
-                            "another agent has the name of this node; change node in the settings",
-                            String::new(),
-                        );
-                        None
-                    }
-                    _ => Some(readiness),
-                }
-            });
-            let value = Value::Json(readiness.await.to_json());
-            let listing = Transaction::new()
-                .when(Condition::absent(&node_key))
-                .then(Operation::put(&node_key, ""));
-            let transaction = Transaction::new()
-                .then(Operation::put_under(&agent_key, value, Some(self.lease)))
-                .then(Operation::transaction(listing));
-            match client.transact(transaction, "").await {
-                Ok(_) => has_written = true,
-                Err(error) => {
-                    complaint.log(
-                        "could not publish the readiness of this node",
-                        chain(&error),
-                    );
-                    sleep(RETRY_DELAY).await;
-                }
-            }
-        }
-    }
 }
 
 /// Logs a lasting problem once a minute.
@@ -494,7 +397,6 @@ impl Complaint {
 
 pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const TAKEOVER_DELAY: Duration = Duration::from_millis(100);
-const SETUP_INTERVAL: Duration = Duration::from_secs(10);
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);

@@ -20,6 +20,7 @@ pub(super) struct Plan {
     pub(super) unit: Option<String>,
     pub(super) program: ProgramPlan,
     pub(super) address: Option<FloatingAddress>,
+    pub(super) grace: Duration,
 }
 
 /// If this process was started as a guard: runs it, and returns the exit code.
@@ -41,16 +42,25 @@ async fn run(guard: &mut Guard, plan: Plan) {
     notify(&[NotifyState::Ready]);
     let supervising = async {
         match plan.unit {
-            Some(unit) => guard.supervise(&mut Unit(unit)).await,
-            None => guard.supervise(&mut Program::new(plan.program)).await,
+            Some(unit) => guard.supervise(&mut Unit(unit), plan.grace).await,
+            None => {
+                guard
+                    .supervise(&mut Program::new(plan.program), plan.grace)
+                    .await
+            }
         }
     };
     tokio::select! {
         biased;
-        () = follow(reports, interface.as_ref()) => {}
+        () = follow(reports, plan.address) => {}
         () = supervising => {}
     }
-    if let Some(interface) = interface {
+    // The interface may have been created anew.
+    if let Some(interface) = plan
+        .address
+        .and_then(|address| address.interface().ok())
+        .or(interface)
+    {
         // If this fails, its lifetime ends.
         let _ = interface.remove();
     }
@@ -67,7 +77,7 @@ fn assign(
 }
 
 /// Passes each deadline on to systemd and to the kernel. Never returns.
-async fn follow(mut reports: watch::Receiver<Report>, interface: Option<&Interface>) {
+async fn follow(mut reports: watch::Receiver<Report>, address: Option<FloatingAddress>) {
     let (mut announced_at, mut confirmed_at) = (BootTime::default(), BootTime::default());
     let mut repeats_until = BootTime::default();
     loop {
@@ -79,7 +89,9 @@ async fn follow(mut reports: watch::Receiver<Report>, interface: Option<&Interfa
             NotifyState::Custom(&format!("WATCHDOG_USEC={}", watchdog.as_micros())),
             NotifyState::Watchdog,
         ]);
-        if let Some(interface) = interface {
+        // On an interface that has lost its own address, this one would become the primary, and later take the other with it.
+        let interface = address.and_then(|address| address.interface().ok());
+        if let Some(interface) = &interface {
             // The agent notices an interface that is down.
             let _ = interface.keep_for(deadline.expires_at.remaining());
         }

@@ -59,8 +59,8 @@ impl Health<'_> {
                 })
                 .await;
                 let result = self.check().await;
-                // The hook of a set may restart the service.
-                if std::mem::replace(&mut files, self.files()) != files {
+                // The hook of a set may restart the service. Further changes do not excuse one that has failed since.
+                if std::mem::replace(&mut files, self.files()) != files && failures == 0 {
                     changed_at = Some(Instant::now());
                 }
                 let may_be_starting =

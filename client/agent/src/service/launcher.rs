@@ -4,16 +4,18 @@
 //! if the guard fails.
 
 use std::{
+    convert::Infallible,
     io,
     path::{Path, PathBuf},
     process::Stdio,
+    time::Duration,
 };
 
 use holdfast_guard::{Deadline, Family, Guarded, Workload as _};
 use holdfast_model::service::ServiceName;
 use tokio::fs;
 
-use super::{guard::Plan, unit::Unit};
+use super::{candidate::Complaint, guard::Plan, unit::Unit};
 use crate::settings::ServiceSettings;
 
 /// The place of a service's guard.
@@ -48,9 +50,10 @@ impl Launcher {
         self.is_unit.then(|| Unit::guard(&self.instance))
     }
 
-    /// Whether a guard runs, or was killed.
+    /// Whether a guard runs, or was killed. Only the agent's unit says where they run, so a command looks in both places.
     pub(super) fn has_guard(&self) -> bool {
-        self.file("sock").exists()
+        let in_unit = Path::new(UNIT_FOLDER).join(format!("{}.sock", self.instance));
+        self.file("sock").exists() || in_unit.exists()
     }
 
     /// Returns the guard that runs. If it was killed together with the agent, ends what it has left.
@@ -91,7 +94,9 @@ impl Launcher {
                     .variables
                     .iter()
                     .map(|(name, value)| format!("{name}={value}\n"));
-                fs::write(self.file("env"), lines.collect::<String>())
+                // systemd reads the path as a pattern, in which a backslash only escapes.
+                let name = format!("{}.env", self.instance.replace('\\', ""));
+                fs::write(self.folder.join(name), lines.collect::<String>())
                     .await
                     .map_err(failed)?;
                 unit.start(false).await?;
@@ -109,13 +114,28 @@ impl Launcher {
             .map_err(failed)
     }
 
-    /// Notes the processes of a service that has started, for the next agent.
-    pub(super) async fn remember(&self, guard: &Guarded) {
-        if !self.is_unit
-            && let Ok(text) = serde_json::to_vec(&guard.processes())
-            && let Err(error) = fs::write(self.file("processes"), text).await
-        {
-            tracing::warn!(%error, "could not note the processes of a service");
+    /// Keeps a note of the service's processes, for the next agent.
+    pub(super) async fn remember(&self, guard: &Guarded) -> Infallible {
+        let (mut noted, mut complaint) = (Family::default(), Complaint::default());
+        if self.is_unit {
+            return std::future::pending().await;
+        }
+        loop {
+            let processes = guard.processes();
+            if processes != noted {
+                let writing = async {
+                    fs::write(self.file("new"), serde_json::to_vec(&processes)?).await?;
+                    fs::rename(self.file("new"), self.file("processes")).await
+                };
+                match writing.await {
+                    Ok(()) => noted = processes,
+                    Err(error) => complaint.log(
+                        "could not note the processes of a service",
+                        error.to_string(),
+                    ),
+                }
+            }
+            tokio::time::sleep(NOTE_INTERVAL).await;
         }
     }
 
@@ -135,3 +155,4 @@ impl Launcher {
 
 /// `kvagent-guard@.service` and `failover.conf` name it, too.
 const UNIT_FOLDER: &str = "/run/kvagent/guards";
+const NOTE_INTERVAL: Duration = Duration::from_millis(500);

@@ -6,7 +6,10 @@ use holdfast_client::{Client, Condition, KeyRange, RangeOptions, ReadError, Rela
 use rustix::thread::{CapabilitySet, capabilities};
 
 use super::{launcher::Launcher, unit::Unit};
-use crate::{monitor::Statuses, settings::ServiceSettings};
+use crate::{
+    monitor::{SetStatus, Statuses},
+    settings::ServiceSettings,
+};
 
 /// For `kvagent check`: what is wrong with this machine.
 pub(crate) async fn check(service: &ServiceSettings, state: &Path) -> Vec<String> {
@@ -66,8 +69,12 @@ pub(super) fn address_problem(service: &ServiceSettings, is_active: bool) -> Opt
     }
 }
 
-/// The first needed set that is missing or could not be brought up to date.
-pub(super) fn set_problem(service: &ServiceSettings, statuses: &Statuses) -> Option<String> {
+/// The first needed set that is missing or could not be brought up to date. The last resort may keep the files that it has.
+pub(super) fn set_problem(
+    service: &ServiceSettings,
+    statuses: &Statuses,
+    is_last_resort: bool,
+) -> Option<String> {
     let sets = statuses.subscribe().borrow().clone();
     service.needs.iter().find_map(|name| {
         let progress = statuses.progress(name);
@@ -75,6 +82,7 @@ pub(super) fn set_problem(service: &ServiceSettings, statuses: &Statuses) -> Opt
             .busy_since
             .is_some_and(|since| since.elapsed() > MAX_BUSY_TIME);
         match sets.get(name) {
+            Some(set) if is_last_resort && is_stuck(set) => None,
             // The problem may name keys that a reader of the service may not list.
             Some(set) if set.problem.is_some() => {
                 Some(format!("{name} is not up to date; `kvctl fleet` says why"))
@@ -93,16 +101,19 @@ pub(super) async fn currency(
     service: &ServiceSettings,
     statuses: &Statuses,
     revision: u64,
+    is_last_resort: bool,
 ) -> Result<Option<Vec<Condition>>, ReadError> {
+    let sets = statuses.subscribe().borrow().clone();
     let extents = service
         .needs
         .iter()
+        .filter(|name| !is_last_resort || !sets.get(*name).is_some_and(is_stuck))
         .flat_map(|name| statuses.progress(name).extents.unwrap_or_default());
     let extents: Vec<_> = extents
         .filter(|extent| extent.revision < revision)
         .collect();
     // After the extents were read, so that it includes the result of building from them.
-    if set_problem(service, statuses).is_some() {
+    if set_problem(service, statuses, is_last_resort).is_some() {
         return Ok(None);
     }
     let checks = extents.into_iter().map(async |extent| {
@@ -117,6 +128,10 @@ pub(super) async fn currency(
     });
     let conditions: Result<Vec<_>, ReadError> = futures::future::try_join_all(checks).await;
     Ok(conditions?.into_iter().collect())
+}
+
+fn is_stuck(set: &SetStatus) -> bool {
+    set.problem.is_some() && !set.files.is_empty()
 }
 
 fn is_program(name: &str) -> bool {

@@ -187,8 +187,7 @@ impl<'a> Tenure<'a> {
         };
         let remembering = async {
             guard.until(|report| report.is_running).await;
-            launcher.remember(&guard).await;
-            pending().await
+            launcher.remember(&guard).await
         };
         let running = async {
             let outcome = tokio::select! {
@@ -437,6 +436,7 @@ fn plan(session: &Session<'_>, token: u64) -> Plan {
             ..ProgramPlan::default()
         },
         address: settings.address,
+        grace: settings.grace.get(),
     }
 }
 

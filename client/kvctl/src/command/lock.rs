@@ -169,7 +169,7 @@ impl Lock {
 
 /// If this process was started as the guard of a command: runs it, and returns the exit code.
 pub fn run_if_guard() -> Option<ExitCode> {
-    holdfast_guard::main(async |guard, plan| guard.supervise(&mut Program::new(plan)).await)
+    holdfast_guard::main(async |guard, plan| guard.supervise(&mut Program::new(plan), GRACE).await)
 }
 
 /// Releases the lock and revokes its lease before the process exits, which would stop a revocation in the

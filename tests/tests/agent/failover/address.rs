@@ -17,6 +17,26 @@ async fn an_ipv6_address_follows_the_service() {
     follows(true).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root, iproute2 and nginx"]
+async fn an_interface_that_is_set_up_again_keeps_its_own_address() {
+    let (mut site, address) = Site::with_nginx(2, 1, false).await.unwrap();
+    site.start_all().await.unwrap();
+    let namespaces = site.cluster.namespaces();
+    let own = namespaces.address(0);
+    let script = format!(
+        "device=$(ip -o -4 addr show to {own} | cut -d' ' -f2); ip -4 addr flush dev $device; sleep 1; \
+         ip addr add {own}/24 dev $device"
+    );
+    let mut command = namespaces.command(0, "sh".as_ref());
+    assert!(command.args(["-ec", &script]).status().unwrap().success());
+    site.settled().await.unwrap();
+    site.operator.ok("service move web --to n2").await;
+    assert!(
+        namespaces.has_address(0, &own).unwrap() && !namespaces.has_address(0, &address).unwrap()
+    );
+}
+
 async fn follows(is_ipv6: bool) {
     let (mut site, address) = Site::with_nginx(2, 1, is_ipv6).await.unwrap();
     site.start_all().await.unwrap();

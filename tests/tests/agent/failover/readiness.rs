@@ -1,6 +1,6 @@
 //! Only a node with current files takes over, and files of a standby disturb nothing.
 
-use holdfast_tests::harness::{binaries, program};
+use holdfast_tests::harness::{binaries, program, wait};
 use rustix::process::Signal;
 use serde_json::Value as Json;
 
@@ -95,6 +95,48 @@ async fn only_a_node_with_the_current_files_takes_over() {
             .count(),
         1
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn changes_neither_excuse_a_hanging_service_nor_keep_it_down() {
+    let mut site = site(1, 2, "").await;
+    let health =
+        "[service.health]\ninterval = '100ms'\nexec = ['sh', '-c', '[ ! -e @DIR@/hangs ]']";
+    let settings = format!("needs = ['app']\nstart_timeout = '3s'\n{health}\n{SET}");
+    for node in 0..2 {
+        site.configure(node, &settings, "rm -f hangs; exec sleep 100000")
+            .unwrap();
+    }
+    let operator = site.operator.clone();
+    operator.ok("put app/A 0").await;
+    site.start_all().await.unwrap();
+    site.agents[0].write("hangs", "").unwrap();
+    let change = std::cell::Cell::new(0);
+    let restarted = || async {
+        change.set(change.get() + 1);
+        operator.ok(&format!("put app/A {}", change.get())).await;
+        tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+        (site.starts().unwrap().len() == 2).then_some(())
+    };
+    wait::until("a restart", TIMEOUT, restarted).await.unwrap();
+
+    let last = site.settled().await.unwrap();
+    for agent in &site.agents {
+        agent.write("refuse", "").unwrap();
+    }
+    operator.ok("put app/A rejected").await;
+    site.until("the rejection", |status| {
+        status["candidates"][1]["state"] == "not ready"
+    })
+    .await
+    .unwrap();
+    site.agents[0].process().signal(Signal::STOP);
+    site.until("the end of the lease", |status| status["state"] == "down")
+        .await
+        .unwrap();
+    site.agents[0].process().signal(Signal::CONT);
+    assert!(site.running_on(0).await.unwrap()["token"].as_u64().unwrap() > last.token);
 }
 
 #[tokio::test]
