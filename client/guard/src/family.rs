@@ -1,8 +1,11 @@
 //! Processes with all their descendants.
+//!
+//! When a guard is killed, its children get another parent. They are then found by a **mark**: the limit of file locks, which
+//! Linux ignores, and which every process inherits whatever its session and environment. Only `sudo` and the like reset it.
 
 use std::{collections::BTreeSet, fs, time::Duration};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getpid, getrlimit, kill_process, setrlimit};
 use serde::{Deserialize, Serialize};
 
 /// Processes that belong to a service. A member stays one when its parent ends.
@@ -11,6 +14,7 @@ pub struct Family {
     /// Start times count from the boot with this id.
     boot: String,
     members: BTreeSet<Member>,
+    mark: Option<u64>,
 }
 
 /// The start time tells it from a later process with the same id.
@@ -34,6 +38,7 @@ impl Family {
         let mut family = Self {
             boot: boot_id(),
             members: BTreeSet::new(),
+            mark: mark_of(pid),
         };
         family.adopt(children(pid));
         family
@@ -54,7 +59,7 @@ impl Family {
     }
 
     /// Whether none of them runs.
-    pub fn is_gone(&self) -> bool {
+    fn is_gone(&self) -> bool {
         self.boot != boot_id() || !self.members.iter().any(Member::is_alive)
     }
 
@@ -83,7 +88,11 @@ impl Family {
 
     /// Kills all, and waits for their end.
     pub async fn end(&mut self) {
-        while !self.is_gone() {
+        loop {
+            self.adopt(self.mark.map(marked).unwrap_or_default());
+            if self.is_gone() {
+                return;
+            }
             self.kill();
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -123,11 +132,38 @@ impl Stat {
     }
 }
 
-fn children(pid: i32) -> Vec<i32> {
-    let numbers = |folder: &str| {
-        let entries = fs::read_dir(folder).into_iter().flatten().flatten();
-        entries.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok())
+/// Marks this process, and all that it starts from now on.
+pub(crate) fn mark_descendants() {
+    let current = mark_of(getpid().as_raw_pid());
+    // Fails under a lower hard limit. The supervisor then knows those that it has seen.
+    let _ = setrlimit(
+        Resource::Locks,
+        Rlimit {
+            current,
+            ..getrlimit(Resource::Locks)
+        },
+    );
+}
+
+/// No other process of this boot has the same. An id has at most 22 bits.
+fn mark_of(pid: i32) -> Option<u64> {
+    Some(1 << 62 | Stat::of(pid)?.started << 22 | u64::from(pid.unsigned_abs()))
+}
+
+fn marked(mark: u64) -> Vec<i32> {
+    let mark = format!(" {mark} ");
+    let has_mark = |pid: &i32| {
+        fs::read_to_string(format!("/proc/{pid}/limits")).is_ok_and(|limits| limits.contains(&mark))
     };
+    numbers("/proc").filter(has_mark).collect()
+}
+
+fn numbers(folder: &str) -> impl Iterator<Item = i32> + use<> {
+    let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
+}
+
+fn children(pid: i32) -> Vec<i32> {
     // Some kernels are built without the lists of children.
     if !fs::exists("/proc/thread-self/children").unwrap_or(false) {
         let is_child = |other: &i32| Stat::of(*other).is_some_and(|stat| stat.parent == pid);

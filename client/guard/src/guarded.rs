@@ -154,7 +154,7 @@ impl Guarded {
 
 /// Passes reports on until the guard is done. If it is gone or misses its deadline, kills its processes.
 async fn watch_over(mut receiver: Receiver, pid: i32, reports: watch::Sender<Report>) {
-    // When a guard is killed, its children get another parent, so they must be known before.
+    // Those that lose their mark must be known before the guard is killed.
     let (mut guard, mut family) = (Family::of(pid), Family::below(pid));
     let mut scans = tokio::time::interval(SCAN_INTERVAL);
     scans.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

@@ -16,7 +16,10 @@ use rustix::process::{
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::{Ending, Family, Workload, family::Stat};
+use crate::{
+    Ending, Family, Workload,
+    family::{Stat, mark_descendants},
+};
 
 /// How to start a program. It inherits the rest from the guard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -67,6 +70,7 @@ impl Program {
             return Err(io::ErrorKind::InvalidInput.into());
         };
         set_child_subreaper(Some(getpid()))?;
+        mark_descendants();
         let mut ended = signal(SignalKind::child())?;
         let mut command = Command::new(program);
         command.args(arguments).envs(self.plan.variables.clone());

@@ -214,7 +214,7 @@ impl<'a> Tenure<'a> {
         tokio::select! {
             outcome = running => outcome,
             never = extending => never,
-            never = remembering => never,
+            never = remembering => match never {},
         }
     }
 

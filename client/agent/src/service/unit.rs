@@ -126,7 +126,11 @@ impl Workload for Unit {
             if let Ok(properties) = self.show("ActiveState,SubState,Job,Result,NRestarts").await {
                 let now = properties.get("NRestarts").parse::<u32>().unwrap_or(0);
                 let has_restarted = restarts.replace(now).is_some_and(|before| now > before);
+                // Without a job, its main process has ended, and systemd may wait long for the others.
+                let is_ending = properties.get("ActiveState") == "deactivating"
+                    && properties.get("Job").is_empty();
                 if has_restarted
+                    || is_ending
                     || properties.is_inactive()
                     || properties.get("SubState") == "auto-restart"
                 {
