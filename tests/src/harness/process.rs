@@ -153,10 +153,19 @@ fn state(folder: &Path) -> Option<char> {
 
 /// The resident memory of a process.
 pub fn resident_bytes(pid: u32) -> anyhow::Result<u64> {
+    status_bytes(pid, "VmRSS:")
+}
+
+/// The same without the program's code, which in the development profile is many times the rest.
+pub fn allocated_bytes(pid: u32) -> anyhow::Result<u64> {
+    status_bytes(pid, "RssAnon:")
+}
+
+fn status_bytes(pid: u32, field: &str) -> anyhow::Result<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(field));
     let kilobytes = line
         .and_then(|line| line.trim().strip_suffix(" kB"))
-        .context("no VmRSS")?;
+        .with_context(|| format!("no {field}"))?;
     Ok(kilobytes.trim().parse::<u64>()? * 1024)
 }

@@ -127,8 +127,9 @@ async fn health_readiness_and_metrics_reflect_the_sets() {
 
     fs::write(agent.join("web/current/file"), "mine").unwrap();
     page(&listen, "/metrics", &["drifts_total{set=\"web\"} 1"]).await;
-    let resident = agent.process().resident_bytes().unwrap();
-    assert!(resident < 40 << 20, "{resident} bytes for so little");
+    let allocated =
+        holdfast_tests::harness::process::allocated_bytes(agent.process().pid()).unwrap();
+    assert!(allocated < 12 << 20, "{allocated} bytes for so little");
 
     // An address in use is reported with the setting to change.
     let mut second = tokio::process::Command::new(binaries::kvagent());
