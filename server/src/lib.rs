@@ -69,6 +69,7 @@ mod health;
 mod keyring;
 mod services;
 mod tasks;
+mod transit;
 
 pub use api::observe;
 #[cfg(feature = "programs")]

@@ -6,13 +6,13 @@ use holdfast_core::State;
 use holdfast_model::{
     finding::Severity,
     record::{Record, Violation, require},
-    service::{self, FOLDER, Part, Phase, Service, ServiceName, Stored},
+    service::{self, FOLDER, Part, Phase, Service, ServiceName},
 };
 use holdfast_proto::{KeyRange, Timestamp};
 
 use crate::{
     admission::{
-        Failure,
+        Failure, records,
         review::{Review, broken},
     },
     changes::invalid_record,
@@ -155,14 +155,7 @@ fn findings_of(service: &Service, now: Timestamp) -> Vec<Finding> {
 
 fn read(state: &State, name: &ServiceName) -> Result<Service, Violation> {
     let range = name.range();
-    let keys = state.range(&range).map(|(key, entry)| Stored {
-        key,
-        text: entry.value.as_str().unwrap_or_default(),
-        lease: entry.meta.lease,
-        revision: entry.meta.revision.get(),
-        at: entry.meta.at,
-    });
-    Service::read(name.clone(), keys)
+    Service::read(name.clone(), records::stored(state, &range))
 }
 
 const SETTLE_MS: u64 = 10_000;

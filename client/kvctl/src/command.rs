@@ -2,6 +2,7 @@
 //!
 //! * `kv`: keys, values, their history, import and export.
 //! * `secret`: encrypted values.
+//! * `transit`: named keys for the data of services.
 //! * `escrow`: secrets that machines have deposited.
 //! * `certificate`: certificates of services.
 //! * `config`: layered configuration, its schemas, emergency overrides, rollouts, and which services use which revision.
@@ -20,6 +21,7 @@ pub(crate) mod kv;
 pub(crate) mod lock;
 pub(crate) mod secret;
 pub(crate) mod service;
+mod transit;
 
 use std::process::ExitCode;
 
@@ -54,6 +56,7 @@ pub(crate) enum Command {
     Import(import::Import),
     Export(export::Export),
     Secret(secret::Secret),
+    Transit(transit::Transit),
     Escrow(escrow::Escrow),
     Certificate(certificate::Certificate),
     Keyring(keyring::Keyring),
@@ -109,6 +112,7 @@ async fn dispatch(command: Command, session: &Session) -> Result<ExitCode, Comma
         Command::Import(command) => command.run(session).await?,
         Command::Export(command) => command.run(session).await?,
         Command::Secret(command) => command.run(session).await?,
+        Command::Transit(command) => command.run(session).await?,
         Command::Escrow(command) => command.run(session).await?,
         Command::Certificate(command) => command.run(session).await?,
         Command::Keyring(command) => command.run(session).await?,

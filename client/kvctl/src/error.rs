@@ -7,6 +7,7 @@ use holdfast_client::{
     formats::{FormatError, ImportError, RenderError},
     identity::EnrolmentError,
     services::ServiceError,
+    transit::TransitError,
 };
 
 use crate::convert::text::escape_lines;
@@ -173,6 +174,16 @@ impl From<ServiceError> for CommandError {
             ServiceError::Read(error) => error.into(),
             ServiceError::Write(error) => error.into(),
             ServiceError::Refused(why) => Self::failed(why.0),
+        }
+    }
+}
+
+impl From<TransitError> for CommandError {
+    fn from(error: TransitError) -> Self {
+        match error {
+            TransitError::Read(error) => error.into(),
+            TransitError::Write(error) => error.into(),
+            error => Self::failed(error.to_string()),
         }
     }
 }

@@ -52,6 +52,7 @@
 //! | `admin` | access, members, keyring, backups, audit log, fleet, health, alerts |
 //! | `config` | mirrors, typed configurations, cache, emergency overrides |
 //! | [`certificates`] | certificates of services |
+//! | [`transit`] | named keys for the data of services |
 //!
 //! [`Client`], [`Context`], the options and the errors are shared by all of them.
 //!
@@ -89,6 +90,7 @@ mod options;
 mod reason;
 #[doc(hidden)]
 pub mod services;
+pub mod transit;
 mod transport;
 pub mod units;
 

@@ -2,7 +2,7 @@
 
 use holdfast_model::{
     record::Violation,
-    service::{self, Event, Service, ServiceName, Stored},
+    service::{self, Event, Service, ServiceName},
 };
 
 use crate::{Client, Entry, HistoryOptions, KeyRange, RangeOptions, ReadError, WriteError};
@@ -51,7 +51,7 @@ impl ServicesClient {
             );
         }
         // `kvctl status` names invalid records.
-        Ok(Service::all(entries.iter().map(stored))
+        Ok(Service::all(entries.iter().map(Entry::stored))
             .into_iter()
             .flatten()
             .collect())
@@ -63,7 +63,7 @@ impl ServicesClient {
             .0
             .range_all(name.range(), RangeOptions::default())
             .await?;
-        let service = Service::read(name.clone(), page.entries.iter().map(stored))?;
+        let service = Service::read(name.clone(), page.entries.iter().map(Entry::stored))?;
         Ok((service, page.revision))
     }
 
@@ -94,19 +94,5 @@ impl ServicesClient {
         };
         let versions = self.0.history(name.state_key(), options).await?.versions;
         Ok(versions.into_iter().map(|version| version.entry).collect())
-    }
-}
-
-fn stored(entry: &Entry) -> Stored<'_> {
-    Stored {
-        key: &entry.key,
-        text: entry
-            .value
-            .as_ref()
-            .and_then(|value| value.as_str())
-            .unwrap_or_default(),
-        lease: entry.lease,
-        revision: entry.modified.get(),
-        at: entry.at,
     }
 }

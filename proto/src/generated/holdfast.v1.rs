@@ -6137,6 +6137,22 @@ pub struct SecretPutResponse {
     #[prost(uint64, tag = "3")]
     pub version: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SecretTransactRequest {
+    #[prost(message, optional, tag = "1")]
+    pub plain: ::core::option::Option<TransactRequest>,
+    /// follow the operations of `then`
+    #[prost(message, repeated, tag = "2")]
+    pub secrets: ::prost::alloc::vec::Vec<SecretValue>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SecretValue {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// at most 1 MiB
+    #[prost(bytes = "bytes", tag = "2")]
+    pub plaintext: ::prost::bytes::Bytes,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevealRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -6294,6 +6310,31 @@ pub mod secrets_client {
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Secrets", "Put"));
             self.inner.unary(req, path, codec).await
         }
+        /// A transaction that also writes secrets if its conditions hold, in the same revision.
+        pub async fn transact(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SecretTransactRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Secrets/Transact",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Secrets", "Transact"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Decrypts one version. Recorded in the audit log before the response is sent.
         pub async fn reveal(
             &mut self,
@@ -6362,6 +6403,14 @@ pub mod secrets_server {
             request: tonic::Request<super::SecretPutRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SecretPutResponse>,
+            tonic::Status,
+        >;
+        /// A transaction that also writes secrets if its conditions hold, in the same revision.
+        async fn transact(
+            &self,
+            request: tonic::Request<super::SecretTransactRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactResponse>,
             tonic::Status,
         >;
         /// Decrypts one version. Recorded in the audit log before the response is sent.
@@ -6482,6 +6531,51 @@ pub mod secrets_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = PutSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Secrets/Transact" => {
+                    #[allow(non_camel_case_types)]
+                    struct TransactSvc<T: Secrets>(pub Arc<T>);
+                    impl<
+                        T: Secrets,
+                    > tonic::server::UnaryService<super::SecretTransactRequest>
+                    for TransactSvc<T> {
+                        type Response = super::TransactResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SecretTransactRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Secrets>::transact(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = TransactSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -2,7 +2,7 @@
 
 use holdfast_core::{State, ValueLocation};
 use holdfast_disk::Store;
-use holdfast_model::record::Record;
+use holdfast_model::record::{Record, Stored};
 use holdfast_proto::{Key, KeyRange, Revision, Value};
 
 use crate::changes::rollouts;
@@ -10,6 +10,20 @@ use crate::changes::rollouts;
 /// The kind of record that a key holds.
 pub(crate) fn kind(state: &State, key: &Key) -> Option<Record> {
     Record::of(key, |key| Some(state.get(key.as_bytes())?.value.clone()))
+}
+
+/// The keys of a range, as the model reads them.
+pub(crate) fn stored<'a>(
+    state: &'a State,
+    range: &'a KeyRange,
+) -> impl Iterator<Item = Stored<'a>> {
+    state.range(range).map(|(key, entry)| Stored {
+        key,
+        text: entry.value.as_str().unwrap_or_default(),
+        lease: entry.meta.lease,
+        revision: entry.meta.revision.get(),
+        at: entry.meta.at,
+    })
 }
 
 /// Whether a bulk command on `range` leaves out a key.

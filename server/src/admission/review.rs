@@ -69,6 +69,7 @@ impl<'a> Review<'a> {
         schemas::review_records(self)?;
         certificates::rules::review(self)?;
         crate::services::review(self)?;
+        crate::transit::review(self)?;
         alerts::rules::review(self)
     }
 }

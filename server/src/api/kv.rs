@@ -261,7 +261,7 @@ impl KvService {
 }
 
 /// Clients may not supply ciphertext: a node encrypts secrets.
-fn refuse_sealed(transaction: &v1::Transaction) -> Result<(), Status> {
+pub(super) fn refuse_sealed(transaction: &v1::Transaction) -> Result<(), Status> {
     use v1::operation::Operation as Kind;
     let steps = transaction.then.iter().chain(&transaction.otherwise);
     for step in steps.filter_map(|step| step.operation.as_ref()) {
@@ -279,7 +279,7 @@ fn refuse_sealed(transaction: &v1::Transaction) -> Result<(), Status> {
 }
 
 /// The result has the wrong type, because the request id was used for two requests.
-fn unexpected() -> Status {
+pub(super) fn unexpected() -> Status {
     Reason::Invalid.status(
         "this request id was already used for another kind of request; use a new sequence number for \
          each request",

@@ -6,10 +6,10 @@
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_core::{State, ValueLocation, VersionId};
+use holdfast_core::{Reply, State, ValueLocation, VersionId};
 use holdfast_model::certificate;
 use holdfast_proto::{
-    Key, Revision, Value,
+    Key, Revision, Value, limits,
     log::v1::{self as log, reply},
     v1::{self, secrets_server::Secrets},
 };
@@ -19,7 +19,10 @@ use tonic::{Request, Response, Status};
 use crate::{
     access::{Caller, Permit},
     admission::{Actor, Change, Failure, Write},
-    api::{convert, kv::history},
+    api::{
+        convert,
+        kv::{self, history},
+    },
     audit::Entry,
     certificates::copies,
     context::{
@@ -50,40 +53,16 @@ impl Secrets for SecretsService {
         let deadline = deadline::of(request.metadata());
         let caller = Caller::of(&request);
         let mut request = request.into_inner();
-        let plaintext = SecretBytes::new(std::mem::take(&mut request.plaintext).to_vec());
-        if plaintext.len() > envelope::MAX_PLAINTEXT {
-            return Err(Reason::TooLarge.status(format!(
-                "the secret has {} bytes, the limit is {}",
-                plaintext.len(),
-                envelope::MAX_PLAINTEXT
-            )));
-        }
-        let key = convert::key(request.key.clone())?;
+        let (key, plaintext) = parse(request.key.clone(), std::mem::take(&mut request.plaintext))?;
         let check = |state: &State, permit: &Permit| {
             permit.create(key.as_bytes())?;
             permit.use_lease(state, request.lease)
         };
         self.context.permit(&caller, deadline, check).await?;
-        let patience = deadline.min(Instant::now() + OPENS_SOON);
-        let mut is_fresh = false;
-        loop {
-            let state = self.context.replica.store().view();
-            let sealed = match envelopes::seal(&self.context.keys, &state, &key, &plaintext) {
-                Ok(sealed) => sealed,
-                Err(status) if Reason::KeyringClosed.is_of(&status) => {
-                    pause(patience, status).await?;
-                    continue;
-                }
-                // The recovery shares may have been verified at another node a moment ago.
-                Err(status) if Reason::NoKeyring.is_of(&status) && !is_fresh => {
-                    self.context.barrier(deadline).await?;
-                    is_fresh = true;
-                    continue;
-                }
-                Err(status) => return Err(status),
-            };
-            drop(state);
-            let version = sealed.seal.as_ref().map_or(0, |seal| seal.version);
+        let mut version = 0;
+        let write = |mut sealed: Vec<v1::PutOperation>| {
+            let sealed = sealed.remove(0);
+            version = sealed.seal.as_ref().map_or(0, |seal| seal.version);
             let put = log::Put {
                 put: Some(v1::PutOperation {
                     lease: request.lease,
@@ -91,40 +70,80 @@ impl Secrets for SecretsService {
                 }),
                 expected: request.expected,
             };
-            let write = Write {
+            Write {
                 request: request.request.clone(),
                 note: request.note.clone(),
                 ignores_schemas: request.ignore_schemas,
                 ..Write::new(Actor::Client(caller.clone()), Change::Put(put))
-            };
-            match self
-                .context
-                .write(write, deadline)
-                .await
-                .map_err(Status::from)
-            {
-                Ok(reply) => {
-                    let revision = reply.into_wire().revision;
-                    // A repeated request receives its first result, for another version.
-                    let made = Revision::new(revision).and_then(|revision| {
-                        self.context
-                            .read(|state| state.sealed_version(key.as_bytes(), revision))
-                    });
-                    let version = made.map_or(version, |made| made.version);
-                    return Ok(Response::new(v1::SecretPutResponse {
-                        header: self.context.header(revision),
-                        revision,
-                        version,
-                    }));
-                }
-                // The key was written, or a new epoch started, after the secret was encrypted.
-                Err(status) if Reason::Reseal.is_of(&status) => {
-                    pause(deadline, status).await?;
-                    self.context.barrier(deadline).await?;
-                }
-                Err(status) => return Err(status),
             }
+        };
+        let reply = self
+            .write(&[(key.clone(), plaintext)], deadline, write)
+            .await?;
+        let revision = reply.revision;
+        // A repeated request receives its first result, for another version.
+        let made = Revision::new(revision).and_then(|revision| {
+            self.context
+                .read(|state| state.sealed_version(key.as_bytes(), revision))
+        });
+        Ok(Response::new(v1::SecretPutResponse {
+            header: self.context.header(revision),
+            revision,
+            version: made.map_or(version, |made| made.version),
+        }))
+    }
+
+    async fn transact(
+        &self,
+        request: Request<v1::SecretTransactRequest>,
+    ) -> Result<Response<v1::TransactResponse>, Status> {
+        let deadline = deadline::of(request.metadata());
+        let caller = Caller::of(&request);
+        let request = request.into_inner();
+        let plain = request.plain.unwrap_or_default();
+        let transaction = plain.transaction.unwrap_or_default();
+        kv::refuse_sealed(&transaction)?;
+        if request.secrets.len() > limits::TRANSACTION_OPERATIONS {
+            let why = format!(
+                "a transaction has at most {} operations",
+                limits::TRANSACTION_OPERATIONS
+            );
+            return Err(Reason::TooMany.status(why));
         }
+        let secrets = request
+            .secrets
+            .into_iter()
+            .map(|secret| parse(secret.key, secret.plaintext));
+        let secrets: Vec<_> = secrets.collect::<Result<_, _>>()?;
+        let check = |_: &State, permit: &Permit| {
+            secrets
+                .iter()
+                .try_for_each(|(key, _)| permit.write(key.as_bytes()))
+        };
+        self.context.permit(&caller, deadline, check).await?;
+        let write = |sealed: Vec<v1::PutOperation>| {
+            let mut transaction = transaction.clone();
+            transaction
+                .then
+                .extend(sealed.into_iter().map(|put| v1::Operation {
+                    operation: Some(v1::operation::Operation::Put(put)),
+                }));
+            Write {
+                request: plain.request.clone(),
+                note: plain.note.clone(),
+                ignores_schemas: plain.ignore_schemas,
+                ..Write::new(Actor::Client(caller.clone()), Change::Transact(transaction))
+            }
+        };
+        let reply = self.write(&secrets, deadline, write).await?.into_wire();
+        let Some(reply::Body::Transact(result)) = reply.body else {
+            return Err(kv::unexpected());
+        };
+        Ok(Response::new(v1::TransactResponse {
+            header: self.context.header(reply.revision),
+            revision: reply.revision,
+            result: Some(result),
+        }))
     }
 
     async fn reveal(
@@ -214,6 +233,51 @@ impl Secrets for SecretsService {
 }
 
 impl SecretsService {
+    /// Encrypts secrets, and proposes what `write` makes of their puts.
+    async fn write(
+        &self,
+        secrets: &[(Key, SecretBytes)],
+        deadline: Instant,
+        mut write: impl FnMut(Vec<v1::PutOperation>) -> Write,
+    ) -> Result<Reply, Status> {
+        let patience = deadline.min(Instant::now() + OPENS_SOON);
+        let mut is_fresh = false;
+        loop {
+            let state = self.context.replica.store().view();
+            let sealed = secrets.iter().map(|(key, plaintext)| {
+                envelopes::seal(&self.context.keys, &state, key, plaintext)
+            });
+            let sealed = match sealed.collect() {
+                Ok(sealed) => sealed,
+                Err(status) if Reason::KeyringClosed.is_of(&status) => {
+                    pause(patience, status).await?;
+                    continue;
+                }
+                // The recovery shares may have been verified at another node a moment ago.
+                Err(status) if Reason::NoKeyring.is_of(&status) && !is_fresh => {
+                    self.context.barrier(deadline).await?;
+                    is_fresh = true;
+                    continue;
+                }
+                Err(status) => return Err(status),
+            };
+            drop(state);
+            match self
+                .context
+                .write(write(sealed), deadline)
+                .await
+                .map_err(Status::from)
+            {
+                // A key was written, or a new epoch started, after the secret was encrypted.
+                Err(status) if Reason::Reseal.is_of(&status) => {
+                    pause(deadline, status).await?;
+                    self.context.barrier(deadline).await?;
+                }
+                result => return result,
+            }
+        }
+    }
+
     /// Returns the version of a secret at a revision, or the current one for 0.
     fn find(&self, key: &Key, revision: u64) -> Result<(VersionId, v1::Entry), Status> {
         let state = self.context.replica.store().view();
@@ -275,6 +339,17 @@ impl SecretsService {
             _ => Err(invalid("this is no secret")),
         }
     }
+}
+
+fn parse(key: bytes::Bytes, plaintext: bytes::Bytes) -> Result<(Key, SecretBytes), Status> {
+    if plaintext.len() > envelope::MAX_PLAINTEXT {
+        return Err(Reason::TooLarge.status(format!(
+            "the secret has {} bytes, the limit is {}",
+            plaintext.len(),
+            envelope::MAX_PLAINTEXT
+        )));
+    }
+    Ok((convert::key(key)?, SecretBytes::new(plaintext.to_vec())))
 }
 
 pub(crate) const REVEAL: &str = "holdfast.v1.Secrets/Reveal";

@@ -278,6 +278,16 @@ const DESCRIBED: &[Act] = &[
         |entry, it| entry.target(it.key)
     ),
     act!(
+        "holdfast.v1.Secrets/Transact",
+        v1::SecretTransactRequest,
+        |entry, it| entry.target(
+            it.secrets
+                .first()
+                .map(|first| first.key.clone())
+                .unwrap_or_default()
+        )
+    ),
+    act!(
         "holdfast.v1.Secrets/Destroy",
         v1::SecretDestroyRequest,
         |entry, it| entry.target(it.key)

@@ -20,7 +20,7 @@ pub(crate) fn is_awaited(state: &State, name: &CertificateName, now: SystemTime)
     let has_time = stored::chain(state, name).is_some_and(|chain| {
         chain.check(now).is_ok() && now < renewal::latest_activation(chain.info())
     });
-    has_time && holders(state, name).next().is_some() && !stored::is_revoked(state, name)
+    has_time && holders(state, name.prefix()).next().is_some() && !stored::is_revoked(state, name)
 }
 
 /// Whether every service has the next version, or the one in use expires soon.
@@ -32,11 +32,17 @@ pub(crate) fn is_due(state: &State, name: &CertificateName, now: SystemTime) -> 
         return of_ca(state).is_some_and(|at| now >= at);
     }
     let written = stored::revision(state, &name.next(Part::Key));
-    let has_next = |holder| match holder {
+    !is_awaited(state, name, now)
+        || do_all_have(state, name.prefix(), written, &next.info().fingerprint)
+}
+
+/// Whether all who decrypt with the keys below `prefix` have the version that was written at this revision. Agents that install
+/// files name it by its fingerprint.
+pub(crate) fn do_all_have(state: &State, prefix: String, written: u64, fingerprint: &str) -> bool {
+    holders(state, prefix).all(|holder| match holder {
         Holder::Service(revision) => revision >= written,
-        Holder::Agent(newest) => hex::encode(newest) == next.info().fingerprint,
-    };
-    !is_awaited(state, name, now) || holders(state, name).all(has_next)
+        Holder::Agent(newest) => hex::encode(newest) == fingerprint,
+    })
 }
 
 /// When the next service CA begins to sign: after half a year, or a third of the time that the present one has left.
@@ -56,9 +62,8 @@ enum Holder<'a> {
 
 /// Includes those that are not running: what is encrypted in the meantime must not be lost to them if they start while
 /// no server answers.
-fn holders<'a>(state: &'a State, name: &CertificateName) -> impl Iterator<Item = Holder<'a>> {
-    let prefix = name.prefix();
-    let reports = state.fleet().reports(CertificateName::PREFIX.as_bytes());
+fn holders(state: &State, prefix: String) -> impl Iterator<Item = Holder<'_>> {
+    let reports = state.fleet().reports(b"");
     reports.filter_map(
         move |(key, stored)| match key.prefix.strip_prefix(prefix.as_bytes())? {
             b"" if key.set.is_empty() => Some(Holder::Service(stored.report.revision())),

@@ -65,6 +65,7 @@ pub(crate) async fn check(
         findings.extend(certificates::rules::findings(&context.keys, &state));
         findings.extend(alerts::findings(&context, &state));
         findings.extend(crate::services::findings(&state, now));
+        findings.extend(crate::transit::findings(&state, now));
         let findings = context.findings.replace(limited(findings), now.as_millis());
         (status, findings)
     });

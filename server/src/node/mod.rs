@@ -262,6 +262,7 @@ impl Node {
         tasks.spawn(tasks::monitoring::run(context.clone()));
         tasks.spawn(crate::changes::rollouts::task::run(context.clone()));
         tasks.spawn(crate::cluster_version::run(context.clone()));
+        tasks.spawn(crate::transit::run(context.clone()));
         tasks.spawn(tasks::service_certificates::run(
             context.clone(),
             Commands::issuers(dir.path()),

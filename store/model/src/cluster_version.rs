@@ -16,3 +16,5 @@ pub const STANDBYS: u32 = 2;
 pub const MACHINES: u32 = 2;
 /// Services that fail over. Older nodes would let anyone delete the key of their holder.
 pub const SERVICES: u32 = 2;
+/// Named encryption keys. Older nodes would let a deletion or a rollback lose one.
+pub const TRANSIT: u32 = 2;

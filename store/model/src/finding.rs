@@ -97,4 +97,5 @@ pub const IDS: &[&str] = &[
     "service-failed",
     "service-paused",
     "service-moved",
+    "transit-waiting",
 ];

@@ -11,6 +11,7 @@
 //! | [`certificate`] | `certificates/NAME/PART` |
 //! | [`escrow`] | `escrow/MACHINE/NAME/ID`, which are ordinary secrets, and their markers |
 //! | [`service`] | `holdfast/services/NAME/PART` |
+//! | [`transit`] | `holdfast/transit/NAME/PART` |
 //! | [`record`] | tells records from a user's own keys. Alerts and all later kinds are below `holdfast/` |
 //!
 //! Invariants:
@@ -36,5 +37,6 @@ pub mod schema;
 pub mod service;
 pub mod token;
 pub mod transaction;
+pub mod transit;
 
 mod format;

@@ -1,6 +1,6 @@
 //! Tells the records of Holdfast from the keys of users.
 
-use holdfast_proto::{Key, KeyRange, Value};
+use holdfast_proto::{Key, KeyRange, LeaseId, Timestamp, Value};
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -27,6 +27,23 @@ pub enum Record {
     Alert,
     /// A part of a [`Service`](crate::service::Service).
     Service,
+    /// A part of a [named key](crate::transit).
+    Transit,
+}
+
+/// A key with its value, as a client or a node has it.
+#[derive(Clone, Copy, Debug)]
+pub struct Stored<'a> {
+    /// The key.
+    pub key: &'a Key,
+    /// Empty if the value has none.
+    pub text: &'a str,
+    /// Its lease.
+    pub lease: Option<LeaseId>,
+    /// The revision of this version.
+    pub revision: u64,
+    /// Its time.
+    pub at: Timestamp,
 }
 
 /// Why a record is invalid, or a change of it is not allowed. May quote a field of the record, which is never a secret.
@@ -36,11 +53,12 @@ pub struct Violation(pub String);
 
 impl Record {
     /// The folders that contain records. Staged values are beside the keys that they replace.
-    pub const FOLDERS: [(Self, &str); 6] = [
+    pub const FOLDERS: [(Self, &str); 7] = [
         (Self::Certificate, CertificateName::PREFIX),
         (Self::Proposal, ProposedChange::PREFIX),
         (Self::Alert, ALERTS),
         (Self::Service, crate::service::FOLDER),
+        (Self::Transit, crate::transit::FOLDER),
         (Self::Rollout, Rollout::PREFIX),
         (Self::Schema, ConfigSchema::PREFIX),
     ];
@@ -58,7 +76,7 @@ impl Record {
     pub fn of(key: &Key, value_of: impl Fn(&Key) -> Option<Value>) -> Option<Self> {
         let kind = Self::possible_at(key.as_bytes())?;
         let is_record = match kind {
-            Self::Staged | Self::Alert | Self::Service => true,
+            Self::Staged | Self::Alert | Self::Service | Self::Transit => true,
             Self::Schema => resembles::<ConfigSchema>(value_of(key)),
             Self::Rollout => resembles::<Rollout>(value_of(key)),
             Self::Proposal => resembles::<ProposedChange>(value_of(key)),
@@ -97,6 +115,15 @@ impl Record {
 fn resembles<T: DeserializeOwned>(value: Option<Value>) -> bool {
     let text = value.as_ref().and_then(Value::as_str);
     text.is_some_and(|text| serde_json::from_str::<T>(text).is_ok())
+}
+
+/// Whether a name needs no quotes in keys, addresses and commands.
+pub(crate) fn is_name(name: &str, max_bytes: usize) -> bool {
+    name.len() <= max_bytes
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
 /// Returns a violation unless the condition holds.

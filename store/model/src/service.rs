@@ -18,7 +18,7 @@ mod rules;
 
 use std::collections::BTreeMap;
 
-use holdfast_proto::{Key, LeaseId, Timestamp};
+use holdfast_proto::{LeaseId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub use self::{
@@ -28,7 +28,7 @@ pub use self::{
 };
 use crate::{
     format,
-    record::{Violation, require},
+    record::{Stored, Violation, require},
 };
 
 /// Contains a folder for each service.
@@ -135,21 +135,6 @@ pub struct Readiness {
     pub preference: Option<usize>,
     /// Why its hook has failed.
     pub hook_failure: Option<String>,
-}
-
-/// A key with its value, as a client or a node has it.
-#[derive(Clone, Copy, Debug)]
-pub struct Stored<'a> {
-    /// The key.
-    pub key: &'a Key,
-    /// Empty if the value has none.
-    pub text: &'a str,
-    /// Its lease.
-    pub lease: Option<LeaseId>,
-    /// The revision of this version.
-    pub revision: u64,
-    /// Its time.
-    pub at: Timestamp,
 }
 
 impl Service {

@@ -44,6 +44,7 @@ pub(crate) mod purpose {
     pub(crate) const NODE_KEY: &str = "holdfast-seal/1 node key";
     pub(crate) const FILE_KEY: &str = "holdfast-seal/1 file key";
     pub(crate) const CHUNK: &str = "holdfast-seal/1 chunk";
+    pub(crate) const TRANSIT: &str = "holdfast-seal/1 transit";
 }
 
 /// Contexts of BLAKE3's `derive_key`, one for each purpose of a derived key.

@@ -30,6 +30,7 @@ pub mod recovery;
 pub mod rewrap;
 pub mod share;
 pub mod stream;
+pub mod transit;
 
 mod aead;
 mod base32;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_model::record::Stored;
 use holdfast_proto::{Key, LeaseId, Revision, Timestamp, Value, v1};
 
 use crate::Origin;
@@ -34,6 +35,21 @@ impl Entry {
     /// Whether both are the same version of a key. A reverted cluster uses revisions again.
     pub(crate) fn is_same_version(&self, other: &Self) -> bool {
         (self.modified, self.at) == (other.modified, other.at)
+    }
+
+    /// As the model reads it.
+    pub(crate) fn stored(&self) -> Stored<'_> {
+        Stored {
+            key: &self.key,
+            text: self
+                .value
+                .as_ref()
+                .and_then(Value::as_str)
+                .unwrap_or_default(),
+            lease: self.lease,
+            revision: self.modified.get(),
+            at: self.at,
+        }
     }
 
     /// Whether the value is secret. `value` is then empty; see [`crate::SecretsClient::reveal`].

@@ -22,7 +22,7 @@ pub use recipe::{Alphabet, Recipe, RecipeError};
 
 use crate::{
     Client, Consistency, DestroyOptions, Entry, Origin, ReadError, RevealOptions, SecretPutOptions,
-    WriteError,
+    Transacted, Transaction, WriteError,
     kv::{
         entry::InvalidResponse,
         read,
@@ -146,6 +146,36 @@ impl SecretsClient {
             revision: Revision::new(response.revision).ok_or(InvalidResponse("revision"))?,
             version: response.version,
         })
+    }
+
+    /// Like [`Client::transact`], and also writes these secrets if the conditions hold.
+    #[doc(hidden)]
+    pub async fn transact(
+        &self,
+        transaction: Transaction,
+        secrets: Vec<(Key, Secret)>,
+        note: String,
+    ) -> Result<Transacted, WriteError> {
+        let write = self.client.begin_write();
+        let secrets = secrets.into_iter().map(|(key, secret)| v1::SecretValue {
+            key: key.to_bytes(),
+            plaintext: secret.into_bytes(),
+        });
+        let request = v1::SecretTransactRequest {
+            plain: Some(v1::TransactRequest {
+                request: Some(write.id().into()),
+                transaction: Some(transaction.into_wire()),
+                note,
+                ignore_schemas: self.client.ignores_schemas,
+            }),
+            secrets: secrets.collect(),
+        };
+        let call = self.client.write_call().carrying(request.encoded_len());
+        let response = self.client.call(call, |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.secrets().transact(request).await }
+        });
+        Ok(Transacted::from_wire(response.await?.message)?)
     }
 
     /// Generates a random secret and writes it. Returns the plaintext.

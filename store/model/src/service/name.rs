@@ -6,7 +6,7 @@ use holdfast_proto::{Key, KeyRange};
 use serde::{Deserialize, Serialize};
 
 use super::FOLDER;
-use crate::record::{Violation, require};
+use crate::record::{Violation, is_name, require};
 
 /// Up to 64 letters, digits, `-`, `_` and `.`, beginning with a letter or a digit.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -111,14 +111,6 @@ impl fmt::Display for ServiceName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(&self.0)
     }
-}
-
-fn is_name(name: &str, max_bytes: usize) -> bool {
-    name.len() <= max_bytes
-        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
 const MAX_BYTES: usize = 64;

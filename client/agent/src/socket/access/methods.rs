@@ -154,6 +154,11 @@ pub(super) const METHODS: &[Method] = &[
         keys(authorize::secret_put),
     ),
     row(
+        "holdfast.v1.Secrets/Transact",
+        Route::Write,
+        Requirement::Operator("transactions with secrets"),
+    ),
+    row(
         "holdfast.v1.Secrets/Reveal",
         Route::Reveal,
         keys(authorize::reveal),

@@ -98,6 +98,13 @@ impl v1::secrets_server::Secrets for Context {
         }))
     }
 
+    async fn transact(
+        &self,
+        _: Request<v1::SecretTransactRequest>,
+    ) -> Result<Response<v1::TransactResponse>, Status> {
+        Err(Status::unimplemented("as on a node of an earlier release"))
+    }
+
     async fn destroy(
         &self,
         request: Request<v1::SecretDestroyRequest>,

@@ -1,0 +1,262 @@
+//! `transit`: named keys, and the data that they encrypt.
+
+mod data;
+
+use std::time::Duration;
+
+use clap::Subcommand;
+use holdfast_client::{
+    FleetEntry,
+    transit::{KeyVersions, TransitClient, TransitName},
+};
+use holdfast_model::transit::{DECRYPTED_ITEM, parse_version};
+use serde_json::{Value as Json, json};
+
+use self::data::Data;
+use crate::{convert::time, error::CommandError, prompt, session::Session};
+
+/// Manage named keys, and encrypt data that every node can decrypt
+#[derive(Debug, clap::Args)]
+#[command(arg_required_else_help = true)]
+pub(crate) struct Transit {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Create a key
+    Create(Change),
+    /// Add a version. It encrypts as soon as all services and agents that use the key have it
+    Rotate {
+        #[command(flatten)]
+        change: Change,
+        /// Do not wait for them. If a version is waiting already, activate that one
+        #[arg(long)]
+        now: bool,
+    },
+    /// List the keys with their versions
+    #[command(visible_alias = "ls")]
+    List,
+    /// Show the versions of a key
+    Show {
+        /// Name of the key
+        name: TransitName,
+    },
+    /// Encrypt standard input
+    Encrypt(Data),
+    /// Decrypt the ciphertext on standard input
+    Decrypt(Data),
+    /// Encrypt each line of standard input, a ciphertext, again with the active version
+    Rewrap(Data),
+    /// Destroy an older version. What it has encrypted can never be decrypted again
+    Retire {
+        #[command(flatten)]
+        change: Change,
+        /// The version, or all to remove the key
+        #[arg(id = "number", value_name = "VERSION", value_parser = parse_retired)]
+        version: Retired,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Change {
+    /// Name of the key
+    name: TransitName,
+    /// Note for the history and the audit log
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    note: String,
+}
+
+/// `None`: all versions.
+#[derive(Clone, Copy, Debug)]
+struct Retired(Option<u32>);
+
+impl Transit {
+    pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let transit = session.connect().await?.transit();
+        let name = match self.action {
+            Action::List => return list(session, &transit).await,
+            Action::Show { name } if session.is_json() => name,
+            Action::Show { name } => return table(session, &[transit.get(&name).await?]),
+            Action::Encrypt(data) => return data.encrypt(session, &transit).await,
+            Action::Decrypt(data) => return data.decrypt(&transit).await,
+            Action::Rewrap(data) => return data.rewrap(session, &transit).await,
+            Action::Create(Change { name, note }) => {
+                transit.create(&name, &note).await.map(|()| name)?
+            }
+            Action::Rotate { change, now } => rotate(session, &transit, change, now).await?,
+            Action::Retire {
+                change,
+                version,
+                yes,
+            } => return retire(session, &transit, change, version, yes).await,
+        };
+        let key = transit.get(&name).await?;
+        match session.is_json() {
+            true => session.output.json(&json(&key)),
+            false => session
+                .output
+                .line(format_args!("{name} encrypts with version {}", key.active)),
+        }
+    }
+}
+
+async fn list(session: &Session, transit: &TransitClient) -> Result<(), CommandError> {
+    let keys = transit.list().await?;
+    if session.is_json() {
+        return session
+            .output
+            .json(&json!({ "keys": Vec::from_iter(keys.iter().map(json)) }));
+    }
+    if keys.is_empty() {
+        session
+            .output
+            .info("there is no named key that you may read");
+        return Ok(());
+    }
+    table(session, &keys)
+}
+
+fn table(session: &Session, keys: &[KeyVersions]) -> Result<(), CommandError> {
+    let rows = keys.iter().flat_map(|key| {
+        key.versions.iter().map(|(version, (_, at))| {
+            [
+                key.name.to_string(),
+                version.to_string(),
+                state(key, *version).to_owned(),
+                time::short(*at),
+            ]
+        })
+    });
+    session
+        .output
+        .rows(["KEY", "VERSION", "STATE", "CREATED (UTC)"], rows.collect())
+}
+
+async fn rotate(
+    session: &Session,
+    transit: &TransitClient,
+    change: Change,
+    now: bool,
+) -> Result<TransitName, CommandError> {
+    let Change { name, note } = change;
+    if !now || transit.get(&name).await?.pending().is_none() {
+        transit.rotate(&name, &note).await?;
+    }
+    if now {
+        transit.activate(&name, &note).await?;
+    }
+    let deadline = tokio::time::Instant::now() + ACTIVATION_TIMEOUT;
+    while let Some((version, written, _)) = transit.get(&name).await?.pending() {
+        if tokio::time::Instant::now() > deadline {
+            session.output.warn(format_args!(
+                "version {version} waits for {}; start them, remove them with `kvctl fleet forget`, or run `kvctl transit rotate \
+                 {name} --now`",
+                behind(&transit.holders(&name).await?, written).unwrap_or_else(|| "the leader".to_owned())
+            ));
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(name)
+}
+
+async fn retire(
+    session: &Session,
+    transit: &TransitClient,
+    change: Change,
+    retired: Retired,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let (Change { name, note }, Retired(version)) = (change, retired);
+    let (key, holders) = (transit.get(&name).await?, transit.holders(&name).await?);
+    let is_older = version.is_some_and(|version| version < key.active);
+    if let Some(late) = behind(&holders, key.activated).filter(|_| is_older) {
+        return Err(CommandError::failed(format!(
+            "{late} may still encrypt with an older version than {}; nothing was retired. Start them, or remove them with \
+             `kvctl fleet forget`",
+            key.active
+        )));
+    }
+    for holder in &holders {
+        let uses = holder
+            .report
+            .items
+            .iter()
+            .filter(|item| item.name == DECRYPTED_ITEM);
+        let uses =
+            uses.filter(|item| version.is_none_or(|version| item.digest == version.to_be_bytes()));
+        if let Some(day) = uses.map(|item| &item.result).max() {
+            session.output.warn(format_args!(
+                "{} has decrypted with it on {day}",
+                holder.instance
+            ));
+        }
+    }
+    let what = version.map_or_else(
+        || format!("the key {name}"),
+        |version| format!("version {version} of {name}"),
+    );
+    prompt::confirm_unless(
+        yes,
+        &format!("Destroy {what}? What it has encrypted can never be decrypted again."),
+    )?;
+    match version {
+        Some(version) => transit.retire(&name, version, &note).await?,
+        None => transit.destroy(&name, &note).await?,
+    }
+    match session.is_json() {
+        true => session
+            .output
+            .json(&json!({ "name": name.as_str(), "retired": version })),
+        false => session.output.line(format_args!(
+            "{what} is destroyed; older backups still contain it"
+        )),
+    }
+}
+
+/// The holders that have not reported this revision.
+fn behind(holders: &[FleetEntry], revision: u64) -> Option<String> {
+    let late = holders
+        .iter()
+        .filter(|holder| holder.report.revision < revision);
+    let late: Vec<&str> = late.map(|holder| holder.instance.as_str()).collect();
+    (!late.is_empty()).then(|| late.join(", "))
+}
+
+fn state(key: &KeyVersions, version: u32) -> &'static str {
+    match version.cmp(&key.active) {
+        std::cmp::Ordering::Less => "decrypts",
+        std::cmp::Ordering::Equal => "active",
+        std::cmp::Ordering::Greater => "waiting",
+    }
+}
+
+fn json(key: &KeyVersions) -> Json {
+    let versions = key.versions.iter().map(|(version, (_, at))| {
+        json!({ "version": version, "state": state(key, *version), "created_at": time::rfc3339(*at) })
+    });
+    json!({ "name": key.name.as_str(), "active": key.active, "versions": Vec::from_iter(versions) })
+}
+
+fn parse_retired(text: &str) -> Result<Retired, &'static str> {
+    match text {
+        "all" => Ok(Retired(None)),
+        _ => parse_version(text)
+            .map(Some)
+            .map(Retired)
+            .ok_or("use a number from 1, or all"),
+    }
+}
+
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);

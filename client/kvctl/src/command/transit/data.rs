@@ -1,0 +1,122 @@
+//! `transit encrypt`, `decrypt` and `rewrap`: from standard input to standard output.
+
+use std::io::{BufRead as _, IsTerminal as _, Read as _};
+
+use holdfast_client::transit::{
+    MAX_PLAINTEXT_BYTES, TransitClient, TransitError, TransitKey, TransitName,
+};
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use crate::{error::CommandError, plaintext, session::Session};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Data {
+    /// Name of the key
+    name: TransitName,
+    /// Text that is not stored in the ciphertext, but must be the same to decrypt it
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    associated_data: String,
+    /// Reason for the audit log, which records that the key was read
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    reason: String,
+}
+
+impl Data {
+    pub(super) async fn encrypt(
+        self,
+        session: &Session,
+        transit: &TransitClient,
+    ) -> Result<(), CommandError> {
+        let key = self.open(transit).await?;
+        let plaintext = read(MAX_PLAINTEXT_BYTES)?;
+        print(
+            session,
+            &key.encrypt(&plaintext, self.associated_data.as_bytes())
+                .await?,
+        )
+    }
+
+    pub(super) async fn decrypt(self, transit: &TransitClient) -> Result<(), CommandError> {
+        let key = self.open(transit).await?;
+        let ciphertext = read(MAX_CIPHERTEXT_BYTES)?;
+        let ciphertext = String::from_utf8_lossy(&ciphertext);
+        let plaintext = key
+            .decrypt(ciphertext.trim_ascii(), self.associated_data.as_bytes())
+            .await?;
+        if std::io::stdout().is_terminal() && !plaintext::is_printable(plaintext.expose()) {
+            return Err(CommandError::usage(
+                "the plaintext is no text; redirect the output to a file",
+            ));
+        }
+        plaintext::write_output(plaintext.expose())
+    }
+
+    pub(super) async fn rewrap(
+        self,
+        session: &Session,
+        transit: &TransitClient,
+    ) -> Result<(), CommandError> {
+        let key = self.open(transit).await?;
+        for number in 1_u64.. {
+            let mut line = Vec::new();
+            let mut input = std::io::stdin().lock().take(MAX_CIPHERTEXT_BYTES as u64);
+            if input.read_until(b'\n', &mut line)? == 0 {
+                break;
+            }
+            drop(input);
+            let rewrapped = key
+                .rewrap(
+                    String::from_utf8_lossy(&line).trim_ascii(),
+                    self.associated_data.as_bytes(),
+                )
+                .await;
+            print(
+                session,
+                &rewrapped.map_err(|error| {
+                    CommandError::from(error).context(format_args!("line {number}"))
+                })?,
+            )?;
+        }
+        Ok(())
+    }
+
+    async fn open(&self, transit: &TransitClient) -> Result<TransitKey, TransitError> {
+        transit.get(&self.name).await?;
+        transit
+            .key(self.name.clone(), &self.reason)
+            .without_reports()
+            .open()
+            .await
+    }
+}
+
+/// One byte more than the limit is enough for a refusal. The buffer does not grow, so it leaves no copies.
+fn read(limit: usize) -> Result<Zeroizing<Vec<u8>>, CommandError> {
+    let mut bytes = Zeroizing::new(Vec::with_capacity(limit + 2));
+    std::io::stdin()
+        .take(limit as u64 + 1)
+        .read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+fn print(session: &Session, ciphertext: &str) -> Result<(), CommandError> {
+    match session.is_json() {
+        true => session.output.json_line(
+            &json!({ "ciphertext": ciphertext, "version": TransitKey::version_of(ciphertext) }),
+        ),
+        false => session.output.line(ciphertext),
+    }
+}
+
+const MAX_CIPHERTEXT_BYTES: usize = 2 * MAX_PLAINTEXT_BYTES;

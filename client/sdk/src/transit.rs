@@ -1,0 +1,213 @@
+//! Named keys: what one node encrypts, every node decrypts, also after rotations and while all servers are down.
+//!
+//! ```no_run
+//! # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
+//! let name = "billing-data".parse()?;
+//! client.transit().create(&name, "for account numbers").await?;
+//!
+//! let key = client.transit().key(name, "billing run").cache("/var/lib/billing/keys").open().await?;
+//! let text = key.encrypt(b"DE02 1203 0000 0000 2020 51", b"customer 17").await?;    // vault:v1:…
+//! let iban = key.decrypt(&text, b"customer 17").await?;
+//! # Ok(()) }
+//! ```
+
+mod error;
+mod key;
+mod report;
+
+use std::collections::BTreeSet;
+
+pub use holdfast_model::transit::{KeyVersions, TransitName};
+use holdfast_model::{cluster_version, transit};
+use holdfast_seal::{OsRandom, SymmetricKey};
+
+pub use self::{
+    error::TransitError,
+    key::{MAX_PLAINTEXT_BYTES, TransitKey, TransitLoader},
+};
+use crate::{
+    Capability, Client, DestroyOptions, Entry, Expected, FleetEntry, KeyRange, RangeOptions,
+    Secret, SecretPutOptions, WriteError,
+};
+
+/// Manages named keys. Created by [`Client::transit`].
+#[derive(Clone, Debug)]
+pub struct TransitClient(Client);
+
+impl Client {
+    /// Named keys for the data of services.
+    pub fn transit(&self) -> TransitClient {
+        TransitClient(self.clone())
+    }
+}
+
+impl TransitClient {
+    /// Creates a key with its first version.
+    pub async fn create(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
+        if self.read(name).await?.exists() {
+            return Err(TransitError::Exists(name.clone()));
+        }
+        if self.0.cluster().info().await?.version < cluster_version::TRANSIT {
+            return Err(TransitError::NotPossible(
+                "older nodes could lose a key; update every node first".to_owned(),
+            ));
+        }
+        match self.add(name, 1, note).await {
+            Err(WriteError::Conflict { .. }) => Err(TransitError::Exists(name.clone())),
+            added => Ok(added?),
+        }
+    }
+
+    /// Adds a version, and returns its number. The cluster activates it when all [holders](Self::holders) have it.
+    pub async fn rotate(&self, name: &TransitName, note: &str) -> Result<u32, TransitError> {
+        loop {
+            let version = self.get(name).await?.latest().checked_add(1);
+            let version = version.ok_or_else(|| {
+                TransitError::NotPossible(format!("{name} has no version left; use another key"))
+            })?;
+            match self.add(name, version, note).await {
+                Err(WriteError::Conflict { .. }) => {}
+                added => return Ok(added.map(|()| version)?),
+            }
+        }
+    }
+
+    /// Activates the newest version at once. A holder that lacks it cannot decrypt new data until it reaches a server.
+    pub async fn activate(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
+        while let Some(transaction) = self.get(name).await?.activation() {
+            self.0.transact(transaction, note).await?;
+        }
+        Ok(())
+    }
+
+    /// Destroys a version that is not active. What it has encrypted can never be decrypted again.
+    pub async fn retire(
+        &self,
+        name: &TransitName,
+        version: u32,
+        note: &str,
+    ) -> Result<(), TransitError> {
+        let key = self.get(name).await?;
+        if !key.versions.contains_key(&version) {
+            return Err(TransitError::NoVersion {
+                name: name.clone(),
+                version,
+            });
+        }
+        if version >= key.active {
+            return Err(TransitError::NotPossible(format!(
+                "only versions before the active one, {}, can be retired; rotate {name}, and rewrap its data first",
+                key.active
+            )));
+        }
+        self.destroy_version(name, version, note).await
+    }
+
+    /// Destroys all versions, and removes the key.
+    pub async fn destroy(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
+        for version in self.get(name).await?.versions.into_keys() {
+            self.destroy_version(name, version, note).await?;
+        }
+        self.0.delete(name.active_key()).await?;
+        Ok(())
+    }
+
+    /// The versions of a key.
+    pub async fn get(&self, name: &TransitName) -> Result<KeyVersions, TransitError> {
+        let key = self.read(name).await?;
+        key.exists()
+            .then_some(key)
+            .ok_or_else(|| TransitError::Missing(name.clone()))
+    }
+
+    /// The keys that the caller may read, by name.
+    pub async fn list(&self) -> Result<Vec<KeyVersions>, TransitError> {
+        let mut entries = Vec::new();
+        for range in self
+            .0
+            .access()
+            .allowed(Capability::Read, KeyRange::prefix(transit::FOLDER))
+            .await?
+        {
+            entries.extend(
+                self.0
+                    .range_all(range, RangeOptions::default())
+                    .await?
+                    .entries,
+            );
+        }
+        let names = entries
+            .iter()
+            .filter_map(|entry| Some(TransitName::of_key(&entry.key)?.0));
+        let read = |name: TransitName| {
+            let range = name.range();
+            let own = entries
+                .iter()
+                .filter(|entry| range.contains(entry.key.as_bytes()));
+            // `kvctl status` names invalid records.
+            KeyVersions::read(name, own.map(Entry::stored)).ok()
+        };
+        Ok(names
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .filter_map(read)
+            .collect())
+    }
+
+    /// The services and agents that decrypt with a key, also those that are not running. Each has the versions up to the
+    /// revision of its report.
+    pub async fn holders(&self, name: &TransitName) -> Result<Vec<FleetEntry>, TransitError> {
+        let mut entries = self.0.fleet().list(name.prefix()).await?.entries;
+        entries.retain(|entry| entry.report.subject == crate::Subject::config(name.prefix()));
+        Ok(entries)
+    }
+
+    /// Encrypts and decrypts with a key. It needs the rule `read,reveal:holdfast/transit/NAME/`; the audit log records each
+    /// version that is read, with the reason.
+    pub fn key(&self, name: TransitName, reason: &str) -> TransitLoader {
+        TransitLoader::new(&self.0, name, reason)
+    }
+
+    async fn read(&self, name: &TransitName) -> Result<KeyVersions, TransitError> {
+        let page = self
+            .0
+            .range_all(name.range(), RangeOptions::default())
+            .await?;
+        Ok(KeyVersions::read(
+            name.clone(),
+            page.entries.iter().map(Entry::stored),
+        )?)
+    }
+
+    async fn add(&self, name: &TransitName, version: u32, note: &str) -> Result<(), WriteError> {
+        let secret = Secret::from(SymmetricKey::generate(&mut OsRandom).expose().to_vec());
+        let options = SecretPutOptions {
+            expected: Some(Expected::Absent),
+            note: note.to_owned(),
+            ..SecretPutOptions::default()
+        };
+        let key = name.version_key(version);
+        self.0
+            .secrets()
+            .put_with(key, secret, options)
+            .await
+            .map(drop)
+    }
+
+    async fn destroy_version(
+        &self,
+        name: &TransitName,
+        version: u32,
+        note: &str,
+    ) -> Result<(), TransitError> {
+        let options = DestroyOptions {
+            note: note.to_owned(),
+            ..DestroyOptions::default()
+        };
+        self.0
+            .secrets()
+            .destroy(name.version_key(version), options)
+            .await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,283 @@
+//! Encrypts and decrypts in this process, with a mirror of a key's versions.
+
+use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc, time::Duration};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use holdfast_model::transit::parse_version;
+use holdfast_seal::{OsRandom, SymmetricKey, transit};
+use parking_lot::Mutex;
+use tokio::{task::JoinSet, time::Instant};
+
+use super::{KeyVersions, TransitError, TransitName, report};
+use crate::{
+    Client, Entry, Mirror, MirrorOptions, MirrorReveal, RangeOptions, Secret, StartPolicy,
+    default_instance,
+};
+
+/// The limit of a plaintext, and of associated data: 4 MiB.
+pub const MAX_PLAINTEXT_BYTES: usize = 4 * 1024 * 1024;
+
+/// All versions of a key. It follows the cluster, and reports which it has.
+///
+/// Clones share them; updates stop when the last one is dropped.
+#[derive(Clone)]
+pub struct TransitKey {
+    client: Client,
+    name: TransitName,
+    mirror: Mirror,
+    uses: Uses,
+    _tasks: Arc<JoinSet<()>>,
+}
+
+/// For each version, the last day on which it has decrypted.
+pub(super) type Uses = Arc<Mutex<BTreeMap<u32, jiff::civil::Date>>>;
+
+/// Settings of a [`TransitKey`].
+#[must_use = "nothing is read before `open`"]
+#[derive(Debug)]
+pub struct TransitLoader {
+    client: Client,
+    name: TransitName,
+    reason: String,
+    cache: Option<PathBuf>,
+    start: StartPolicy,
+    /// `None`: no reports.
+    instance: Option<String>,
+}
+
+impl TransitLoader {
+    pub(super) fn new(client: &Client, name: TransitName, reason: &str) -> Self {
+        Self {
+            client: client.clone(),
+            name,
+            reason: reason.to_owned(),
+            cache: None,
+            start: StartPolicy::default(),
+            instance: Some(default_instance(None)),
+        }
+    }
+
+    /// Keeps an encrypted copy in this folder, so that the process can start while all servers are down.
+    pub fn cache(mut self, folder: impl Into<PathBuf>) -> Self {
+        self.cache = Some(folder.into());
+        self
+    }
+
+    /// Whether a start with a cache waits for a server.
+    pub fn start(mut self, policy: StartPolicy) -> Self {
+        self.start = policy;
+        self
+    }
+
+    /// The name of this process in `kvctl fleet`. It should stay the same after a restart. Default: host and program.
+    pub fn instance(mut self, name: impl Into<String>) -> Self {
+        self.instance = Some(name.into());
+        self
+    }
+
+    /// For a process that ends soon: rotations then do not wait for it.
+    pub fn without_reports(mut self) -> Self {
+        self.instance = None;
+        self
+    }
+
+    /// Begins to follow the key, which need not exist yet.
+    pub async fn open(self) -> Result<TransitKey, TransitError> {
+        let (client, prefix) = (self.client, self.name.prefix());
+        let (mirror, kept) = match self.cache {
+            Some(folder) => {
+                let kept = client
+                    .kept_mirror(prefix.clone(), folder)
+                    .reveal(self.reason)
+                    .start(self.start);
+                let kept = kept.open().await?;
+                (kept.mirror().clone(), Some(kept))
+            }
+            None => {
+                let options = MirrorOptions {
+                    reveal: Some(MirrorReveal {
+                        reason: self.reason,
+                    }),
+                    ..MirrorOptions::default()
+                };
+                (client.mirror_with(prefix.clone(), options).await?, None)
+            }
+        };
+        let (uses, mut tasks) = (Uses::default(), JoinSet::new());
+        let reporter = self.instance.map(|instance| client.reporter(instance));
+        tasks.spawn(report::run(
+            reporter,
+            prefix,
+            mirror.clone(),
+            kept,
+            Arc::clone(&uses),
+        ));
+        Ok(TransitKey {
+            client,
+            name: self.name,
+            mirror,
+            uses,
+            _tasks: Arc::new(tasks),
+        })
+    }
+}
+
+impl TransitKey {
+    /// Encrypts with the active version. The result is `vault:vVERSION:BASE64`. `associated_data` is not stored in it, but
+    /// must be the same for decryption: use it to tie a value to its row.
+    pub async fn encrypt(
+        &self,
+        plaintext: &[u8],
+        associated_data: &[u8],
+    ) -> Result<String, TransitError> {
+        if plaintext.len() > MAX_PLAINTEXT_BYTES {
+            return Err(TransitError::TooLarge);
+        }
+        let mut known = self.known()?;
+        // It may have just been created, or rotated after its active version was destroyed.
+        if !known.versions.contains_key(&known.active) {
+            known = self.newest(known.active).await?;
+        }
+        let (version, key) = (known.active, self.secret(known.active).await?);
+        let sealed = transit::seal(
+            &mut OsRandom,
+            &key,
+            self.context(version, associated_data)?,
+            plaintext,
+        );
+        Ok(format!(
+            "{PREFIX}{version}:{}",
+            BASE64_STANDARD.encode(sealed)
+        ))
+    }
+
+    /// Decrypts with the version that the ciphertext names.
+    pub async fn decrypt(
+        &self,
+        ciphertext: &str,
+        associated_data: &[u8],
+    ) -> Result<Secret, TransitError> {
+        let version = Self::version_of(ciphertext).ok_or(TransitError::Malformed)?;
+        let encoded = ciphertext.rsplit(':').next().unwrap_or_default();
+        let sealed = BASE64_STANDARD
+            .decode(encoded)
+            .map_err(|_| TransitError::Malformed)?;
+        let key = self.secret(version).await?;
+        let opened = transit::open(&key, self.context(version, associated_data)?, &sealed);
+        let plaintext = opened.ok_or(TransitError::NotAuthentic)?;
+        self.uses.lock().insert(
+            version,
+            jiff::tz::Offset::UTC
+                .to_datetime(jiff::Timestamp::now())
+                .date(),
+        );
+        Ok(Secret::from(plaintext.into_exposed()))
+    }
+
+    /// Encrypts again with the active version, so that the older one can be retired.
+    pub async fn rewrap(
+        &self,
+        ciphertext: &str,
+        associated_data: &[u8],
+    ) -> Result<String, TransitError> {
+        let plaintext = self.decrypt(ciphertext, associated_data).await?;
+        self.encrypt(plaintext.expose(), associated_data).await
+    }
+
+    /// The version that a ciphertext names.
+    pub fn version_of(ciphertext: &str) -> Option<u32> {
+        parse_version(ciphertext.strip_prefix(PREFIX)?.rsplit_once(':')?.0)
+    }
+
+    fn context<'a>(
+        &'a self,
+        version: u32,
+        associated_data: &'a [u8],
+    ) -> Result<transit::Context<'a>, TransitError> {
+        let context = transit::Context {
+            name: self.name.as_str(),
+            version,
+            associated_data,
+        };
+        (associated_data.len() <= MAX_PLAINTEXT_BYTES)
+            .then_some(context)
+            .ok_or(TransitError::TooLarge)
+    }
+
+    fn known(&self) -> Result<KeyVersions, TransitError> {
+        let view = self.mirror.view();
+        Ok(KeyVersions::read(
+            self.name.clone(),
+            view.iter().map(|entry| entry.stored()),
+        )?)
+    }
+
+    /// Asks the cluster, because the mirror lacks a version.
+    async fn newest(&self, version: u32) -> Result<KeyVersions, TransitError> {
+        let reading = self
+            .client
+            .range_all(self.name.range(), RangeOptions::default());
+        let page = tokio::time::timeout(TIMEOUT, reading).await;
+        let page =
+            page.map_err(|_| self.unavailable(version, "no server answers".to_owned()))??;
+        let newest = KeyVersions::read(self.name.clone(), page.entries.iter().map(Entry::stored))?;
+        newest
+            .exists()
+            .then_some(newest)
+            .ok_or_else(|| TransitError::Missing(self.name.clone()))
+    }
+
+    async fn secret(&self, version: u32) -> Result<SymmetricKey, TransitError> {
+        let key = self.name.version_key(version);
+        let find = || {
+            // If the cluster denies the key to this identity, its old copy must not be used.
+            let found = self
+                .mirror
+                .secret(key.as_bytes())
+                .filter(|found| found.is_newest && !self.mirror.is_denied())?;
+            SymmetricKey::from_slice(found.secret().expose())
+        };
+        if let Some(secret) = find() {
+            return Ok(secret);
+        }
+        let known = self.known()?;
+        let exists = known.versions.contains_key(&version)
+            || (version >= known.active
+                && self.newest(version).await?.versions.contains_key(&version));
+        if !exists {
+            return Err(TransitError::NoVersion {
+                name: self.name.clone(),
+                version,
+            });
+        }
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            match (find(), self.mirror.problem()) {
+                (Some(secret), _) => return Ok(secret),
+                (None, Some(why)) => return Err(self.unavailable(version, why)),
+                (None, None) if Instant::now() > deadline => {
+                    return Err(self.unavailable(version, "the servers are slow".to_owned()));
+                }
+                (None, None) => tokio::time::sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    fn unavailable(&self, version: u32, why: String) -> TransitError {
+        let name = self.name.clone();
+        TransitError::Unavailable { name, version, why }
+    }
+}
+
+impl fmt::Debug for TransitKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TransitKey")
+            .field("name", &self.name)
+            .finish_non_exhaustive()
+    }
+}
+
+/// As Vault writes it, since some of its clients look for that.
+const PREFIX: &str = "vault:v";
+const TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);

@@ -1,0 +1,58 @@
+//! Tells the cluster which versions of a key this process has, and with which it has decrypted.
+
+use std::time::Duration;
+
+use holdfast_model::transit::DECRYPTED_ITEM;
+
+use super::key::Uses;
+use crate::{KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject};
+
+/// Also keeps the cache open. With one, a version counts only when it is on the disk.
+pub(super) async fn run(
+    reporter: Option<Reporter>,
+    prefix: String,
+    mirror: Mirror,
+    kept: Option<KeptMirror>,
+    uses: Uses,
+) {
+    let Some(reporter) = reporter else {
+        return std::future::pending().await;
+    };
+    let (mut changes, mut held) = (mirror.watch_from(0), 0);
+    let loaded = kept
+        .as_ref()
+        .filter(|kept| kept.is_kept())
+        .map_or(0, |_| mirror.view().changed());
+    loop {
+        let state = mirror.snapshot();
+        if state.is_complete() {
+            held = state.view.changed();
+        }
+        let cache = kept.as_ref().map(KeptMirror::cache_status);
+        let saved = cache
+            .as_ref()
+            .map_or(held, |cache| cache.revision.max(loaded).min(held));
+        let mut report = Report::applied(Subject::config(&prefix), saved);
+        let problem = mirror.problem().or(cache.and_then(|cache| cache.problem));
+        let is_saving = saved < held && problem.is_none();
+        report.detail = problem.unwrap_or_default();
+        report.age = Some(mirror.age()).filter(|age| *age != Duration::MAX);
+        report.offline = mirror.origin() == Origin::Disk;
+        let item = |(version, day): (&u32, &jiff::civil::Date)| ReportItem {
+            name: DECRYPTED_ITEM.to_owned(),
+            digest: version.to_be_bytes().into(),
+            result: day.to_string(),
+            failed: false,
+        };
+        report.items = uses.lock().iter().map(item).collect();
+        reporter.tell(report);
+        let wait = if is_saving { SAVE_INTERVAL } else { INTERVAL };
+        if tokio::time::timeout(wait, changes.changed()).await == Ok(false) {
+            return;
+        }
+    }
+}
+
+const SAVE_INTERVAL: Duration = Duration::from_millis(100);
+/// Unchanged reports are not sent again.
+const INTERVAL: Duration = Duration::from_secs(2);

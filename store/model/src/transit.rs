@@ -1,0 +1,203 @@
+//! Named keys with which services encrypt their own data.
+//!
+//! | key below `holdfast/transit/NAME/` | value |
+//! |---|---|
+//! | `versions/N` | a secret of [`KEY_BYTES`] random bytes, written once |
+//! | `active` | the version that encrypts; 1 if it is missing |
+//!
+//! As with encryption certificates, a new version becomes active when all who decrypt have reported that they have it, and only
+//! its destruction by name removes a version.
+
+use std::{collections::BTreeMap, fmt, str::FromStr};
+
+use holdfast_proto::{Key, KeyRange, Timestamp, Value};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    format,
+    record::{Stored, Violation, is_name, require},
+    transaction::{Condition, Operation, Transaction},
+};
+
+/// Contains a folder for each key.
+pub const FOLDER: &str = "holdfast/transit/";
+/// The length of a version.
+pub const KEY_BYTES: usize = 32;
+/// The item in a report whose digest is a version, big-endian, and whose result is the last day on which it decrypted.
+pub const DECRYPTED_ITEM: &str = "decrypted";
+
+/// The name of a key: up to 64 letters, digits, `-`, `_` and `.`, beginning with a letter or a digit.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
+#[serde(try_from = "String")]
+pub struct TransitName(String);
+
+/// The versions of a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct KeyVersions {
+    /// Its name.
+    pub name: TransitName,
+    /// Those that are not retired, each with the revision and the time of its creation.
+    pub versions: BTreeMap<u32, (u64, Timestamp)>,
+    /// The version that encrypts.
+    pub active: u32,
+    /// The revision that has activated it; 0 for the first version.
+    pub activated: u64,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Active {
+    version: u32,
+}
+
+impl TransitName {
+    /// As text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// The beginning of its keys in the store.
+    pub fn prefix(&self) -> String {
+        format!("{FOLDER}{self}/")
+    }
+
+    /// Its keys in the store.
+    pub fn range(&self) -> KeyRange {
+        KeyRange::prefix(self.prefix())
+    }
+
+    /// The secret of a version.
+    pub fn version_key(&self, version: u32) -> Key {
+        Key::new(format!("{}versions/{version}", self.prefix())).expect("names are short")
+    }
+
+    /// The key `active`.
+    pub fn active_key(&self) -> Key {
+        Key::new(format!("{}active", self.prefix())).expect("names are short")
+    }
+
+    /// The name in a key of the store, and its version; `None` for `active`.
+    pub fn of_key(key: &Key) -> Option<(Self, Option<u32>)> {
+        let (name, part) = key.as_str()?.strip_prefix(FOLDER)?.split_once('/')?;
+        let version = match part {
+            "active" => None,
+            _ => Some(parse_version(part.strip_prefix("versions/")?)?),
+        };
+        Some((name.parse().ok()?, version))
+    }
+}
+
+/// A number from 1, in its only spelling.
+pub fn parse_version(text: &str) -> Option<u32> {
+    text.parse().ok().filter(|_| !text.starts_with(['0', '+']))
+}
+
+impl KeyVersions {
+    /// Reads the keys of the store that belong to one name.
+    pub fn read<'a>(
+        name: TransitName,
+        keys: impl Iterator<Item = Stored<'a>>,
+    ) -> Result<Self, Violation> {
+        let mut this = Self {
+            name,
+            versions: BTreeMap::new(),
+            active: 1,
+            activated: 0,
+        };
+        for stored in keys {
+            match TransitName::of_key(stored.key) {
+                Some((_, Some(version))) => {
+                    this.versions.insert(version, (stored.revision, stored.at));
+                }
+                Some((_, None)) => {
+                    let active: Active = format::read(stored.text)
+                        .map_err(|why| Violation(format!("{} is not valid: {why}", stored.key)))?;
+                    (this.active, this.activated) = (active.version, stored.revision);
+                }
+                None => {}
+            }
+        }
+        Ok(this)
+    }
+
+    /// Whether the key was created and not removed.
+    pub fn exists(&self) -> bool {
+        !self.versions.is_empty() || self.activated > 0
+    }
+
+    /// The highest number that was used.
+    pub fn latest(&self) -> u32 {
+        self.versions.keys().copied().fold(self.active, u32::max)
+    }
+
+    /// The version that waits to become active, with its revision and time.
+    pub fn pending(&self) -> Option<(u32, u64, Timestamp)> {
+        let (version, (revision, at)) = self.versions.last_key_value()?;
+        (*version > self.active).then_some((*version, *revision, *at))
+    }
+
+    /// Makes the pending version active, unless something has changed since it was read.
+    pub fn activation(&self) -> Option<Transaction> {
+        let ((version, revision, _), key) = (self.pending()?, self.name.active_key());
+        let transaction = Transaction::new()
+            .when(Condition::unchanged(&key, self.activated))
+            .when(Condition::unchanged(
+                &self.name.version_key(version),
+                revision,
+            ));
+        Some(transaction.then(Operation::put(
+            &key,
+            Value::Json(format::write(&Active { version })),
+        )))
+    }
+
+    /// Checks what one write does to a key.
+    pub fn check_change_to(&self, after: &Self) -> Result<(), Violation> {
+        let name = &self.name;
+        for (version, written) in &self.versions {
+            require(after.versions.get(version) == Some(written), || {
+                format!(
+                    "what version {version} has encrypted would be lost; only `kvctl transit retire {name}` removes it"
+                )
+            })?;
+        }
+        let is_forward = after.active >= self.active && after.versions.contains_key(&after.active);
+        require(
+            after.activated == self.activated || is_forward || !after.exists(),
+            || {
+                format!(
+                    "the active version must exist and cannot go back; use `kvctl transit rotate {name}`"
+                )
+            },
+        )
+    }
+}
+
+impl TryFrom<String> for TransitName {
+    type Error = Violation;
+
+    fn try_from(name: String) -> Result<Self, Violation> {
+        require(is_name(&name, MAX_NAME_BYTES), || {
+            format!(
+                "the name of a key has up to {MAX_NAME_BYTES} letters, digits, -, _ and ., and begins with a letter or digit"
+            )
+        })?;
+        Ok(Self(name))
+    }
+}
+
+impl FromStr for TransitName {
+    type Err = Violation;
+
+    fn from_str(name: &str) -> Result<Self, Violation> {
+        name.to_owned().try_into()
+    }
+}
+
+impl fmt::Display for TransitName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+const MAX_NAME_BYTES: usize = 64;
