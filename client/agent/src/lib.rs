@@ -20,7 +20,7 @@
 //!
 //! A certificate of the cluster is a set with a renderer of its own.
 //!
-//! Services that use the SDK can connect through the agent's socket: see `socket`.
+//! Services that use the SDK can connect through the agent's socket: see `socket`. Others use a client of Vault: see `vault`.
 //!
 //! Modules: `settings` is the configuration file; `values` are the keys at one revision; `render` builds file
 //! contents from them; `install` writes sets to disk; `reconcile` keeps each set up to date and runs its hook;
@@ -48,6 +48,7 @@ mod service;
 mod settings;
 mod socket;
 mod values;
+mod vault;
 
 use std::process::ExitCode;
 

@@ -49,6 +49,7 @@ mod probe;
 mod service;
 mod set;
 mod socket;
+mod vault;
 
 use std::{
     collections::BTreeSet,
@@ -75,6 +76,7 @@ pub(crate) use self::{
     service::{ServiceSettings, WithoutQuorum},
     set::{SetName, SetSettings, Target},
     socket::{AllowEntry, SocketSettings},
+    vault::{TokenSettings, VaultSettings},
 };
 
 /// The settings file.
@@ -111,6 +113,8 @@ pub(crate) struct Settings {
     pub(crate) services: Vec<ServiceSettings>,
     /// The socket for services of this node; disabled by default.
     pub(crate) socket: Option<SocketSettings>,
+    /// The port for clients of Vault; disabled by default.
+    pub(crate) vault: Option<VaultSettings>,
 }
 
 /// Why the settings cannot be loaded.
@@ -198,6 +202,9 @@ impl Settings {
         if let Some(socket) = &mut self.socket {
             socket.rebase(folder);
         }
+        for allow in self.vault.iter_mut().flat_map(|vault| &mut vault.allow) {
+            allow.token_file = folder.join(&allow.token_file);
+        }
     }
 
     /// Checks everything, and turns the certificates into sets.
@@ -208,6 +215,9 @@ impl Settings {
         }
         if let Some(socket) = &self.socket {
             socket.check().map_err(|invalid| invalid.within("socket"))?;
+        }
+        if let Some(vault) = &self.vault {
+            vault.check().map_err(|invalid| invalid.within("vault"))?;
         }
         if let Some(http) = &self.http {
             http.check().map_err(|invalid| invalid.within("http"))?;

@@ -14,13 +14,14 @@
 //!
 //! Modules: `listener` accepts connections, within `limits`; `access` identifies and authorizes callers; `service`
 //! dispatches calls; `forward` sends them to servers, within `timeout`; `offline` answers from `mirrors` if
-//! `reachability` says that no server responds; `watch` serves watches.
+//! `reachability` says that no server responds; `watch` serves watches. `gateway` offers the same reads to the agent's other API.
 //!
 //! Leases, locks and elections are available to operators only (`all = true`): all leases belong to the agent, so
 //! it cannot tell which service owns one.
 
 mod access;
 mod forward;
+mod gateway;
 mod limits;
 mod listener;
 mod mirrors;
@@ -36,6 +37,7 @@ use holdfast_client::Client;
 use tokio::task::JoinSet;
 use tonic::transport::Server;
 
+pub(crate) use self::{access::Grants, gateway::Gateway};
 use self::{
     listener::Listener, mirrors::PreloadedMirrors, reachability::Reachability,
     service::ProxyService,
@@ -82,18 +84,8 @@ impl Socket {
         mirrors: &Arc<MirrorPool>,
     ) -> Result<Self, SocketError> {
         let listener = Arc::new(Listener::bind(&settings)?);
-        let shared = Arc::new(Shared {
-            client: client.clone(),
-            mirrors: PreloadedMirrors::default(),
-            reachability: Reachability::new(),
-        });
         let mut tasks = JoinSet::new();
-        for (prefix, reveals) in settings.mirrors() {
-            let (shared, mirrors) = (Arc::clone(&shared), Arc::clone(mirrors));
-            tasks.spawn(async move { shared.mirrors.open(&mirrors, prefix, reveals).await });
-        }
-        let probing = Arc::clone(&shared);
-        tasks.spawn(async move { probing.reachability.probe(&probing.client).await });
+        let shared = Gateway::open(client, mirrors, &settings.allow, &mut tasks).0;
         let incoming = Arc::clone(&listener).connections(settings.allow);
         let path = settings.path;
         tasks.spawn(async move {

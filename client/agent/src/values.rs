@@ -155,6 +155,14 @@ impl Values {
         mut open: impl FnMut(&Entry) -> Result<Item, NotReady>,
     ) -> Result<(), NotReady> {
         for (name, Chosen { entry, .. }) in chosen {
+            // Programs never receive the keys that encrypt their data.
+            if entry
+                .key
+                .as_bytes()
+                .starts_with(holdfast_model::transit::FOLDER.as_bytes())
+            {
+                continue;
+            }
             self.last_change = self.last_change.max(entry.modified.get());
             let item = match entry.is_secret() {
                 true => open(&entry)?,

@@ -129,6 +129,12 @@ pub fn names(key: &str) -> Result<Vec<String>, RenderError> {
     name::split(key)
 }
 
+/// The part of a key for one name: the reverse of [`names`].
+#[doc(hidden)]
+pub fn key_part(name: &str) -> String {
+    name::encode(name)
+}
+
 impl Format {
     /// All formats.
     pub const ALL: [Self; 5] = [Self::Reg, Self::Json, Self::Yaml, Self::Toml, Self::Env];

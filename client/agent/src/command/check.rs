@@ -25,6 +25,15 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
             .iter()
             .filter_map(crate::escrow::check_program),
     );
+    for (index, allow) in settings
+        .vault
+        .iter()
+        .flat_map(|vault| &vault.allow)
+        .enumerate()
+    {
+        let owner = Owner::resolve(allow.owner.as_deref(), None);
+        problems.extend(owner.err().map(|why| format!("vault.allow[{index}] {why}")));
+    }
     for service in &settings.services {
         let found = crate::service::check(service, &settings.state).await;
         problems.extend(

@@ -6,7 +6,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     agent::Agent, arguments::Run, error::CommandError, escrow::Escrow, monitor::HttpServer,
-    service::Services, settings::Settings, socket::Socket,
+    service::Services, settings::Settings, socket::Socket, vault::Vault,
 };
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
@@ -22,6 +22,10 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
             let mirrors = &agent.supervisor.mirrors;
             Some(Socket::open(socket, &agent.client, mirrors)?)
         }
+        None => None,
+    };
+    let _vault = match settings.vault.take() {
+        Some(vault) => Some(Vault::open(vault, &agent).await?),
         None => None,
     };
     let _http_server = match &settings.http {

@@ -72,15 +72,17 @@ impl SocketSettings {
         }
         Ok(())
     }
+}
 
+impl AllowEntry {
     /// The mirrors that the agent opens at its start: prefixes, and whether they include plaintext secrets.
-    pub(crate) fn mirrors(&self) -> BTreeSet<(String, bool)> {
-        let mirrors_of = |allow: &'_ AllowEntry| {
+    pub(crate) fn mirrors(entries: &[Self]) -> BTreeSet<(String, bool)> {
+        let mirrors_of = |allow: &'_ Self| {
             let reveal = allow.reveal;
             let prefixes = allow.prefixes.clone().into_iter();
             prefixes.map(move |prefix| (prefix, reveal))
         };
-        let mut mirrors: BTreeSet<_> = self.allow.iter().flat_map(mirrors_of).collect();
+        let mut mirrors: BTreeSet<_> = entries.iter().flat_map(mirrors_of).collect();
         // A mirror with secrets includes all other values.
         let revealing: Vec<_> = mirrors
             .iter()
@@ -92,9 +94,7 @@ impl SocketSettings {
         }
         mirrors
     }
-}
 
-impl AllowEntry {
     fn check(&self) -> Result<(), InvalidField> {
         if self.user.is_some() == self.group.is_some() {
             return Err(InvalidField::new(

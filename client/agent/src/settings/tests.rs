@@ -128,7 +128,9 @@ fn socket_settings_determine_the_mirrors() {
     assert!(socket.path.is_absolute() && socket.path.ends_with("agent.sock"));
     assert_eq!(socket.mode, FileMode::of(0o660));
     assert_eq!(socket.allow[1].group.as_deref(), Some("33"));
-    let mirrors: Vec<_> = socket.mirrors().into_iter().collect();
+    let mirrors: Vec<_> = super::AllowEntry::mirrors(&socket.allow)
+        .into_iter()
+        .collect();
     // One mirror for `billing/`, including secrets.
     assert_eq!(
         mirrors,

@@ -6,6 +6,7 @@ mod grants;
 mod methods;
 mod peer;
 
+pub(crate) use self::grants::Grants;
 pub(super) use self::{
     authorize::decode,
     denial::{Denial, no_access, shown},

@@ -75,8 +75,18 @@ pub(super) async fn reveal(
     caller: &AuthenticatedPeer,
     timeout: Duration,
 ) -> Result<Response<Bytes>, Status> {
-    let mut request: v1::RevealRequest =
-        access::decode(&message).map_err(|denial| denial.status(caller))?;
+    let request = access::decode(&message).map_err(|denial| denial.status(caller))?;
+    reveal_for(shared, path, request, &caller.peer.to_string(), timeout).await
+}
+
+/// Like [`reveal`], for a caller with this description.
+pub(super) async fn reveal_for(
+    shared: &Shared,
+    path: &PathAndQuery,
+    mut request: v1::RevealRequest,
+    caller: &str,
+    timeout: Duration,
+) -> Result<Response<Bytes>, Status> {
     // A specific version is the same everywhere.
     let is_local = request.consistency() == v1::Consistency::Local || request.revision != 0;
     let permitted = match request.reason.trim() {
@@ -87,8 +97,8 @@ pub(super) async fn reveal(
         _ => Ok(()),
     };
     let reason = match request.reason.trim() {
-        "" => caller.peer.to_string(),
-        reason => format!("{}: {reason}", caller.peer),
+        "" => caller.to_owned(),
+        reason => format!("{caller}: {reason}"),
     };
     request.reason = reason;
     let message = request.encode_to_vec().into();

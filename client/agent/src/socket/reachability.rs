@@ -13,7 +13,7 @@ use tokio::time::MissedTickBehavior;
 
 /// What is known about the servers as a whole. A reachable server does not imply a quorum.
 pub(super) struct Reachability {
-    started: Instant,
+    pub(super) started: Instant,
     state: Mutex<State>,
 }
 

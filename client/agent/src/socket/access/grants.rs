@@ -1,5 +1,6 @@
 //! The permissions of a caller: all entries of the settings for its user and groups.
 
+use holdfast_model::transit;
 use holdfast_proto::KeyRange;
 
 use super::peer::Peer;
@@ -7,7 +8,7 @@ use crate::settings::AllowEntry;
 
 /// The permissions of a caller.
 #[derive(Clone, Debug, Default)]
-pub(in crate::socket) struct Grants {
+pub(crate) struct Grants {
     grants: Vec<Grant>,
     /// Allows every call.
     all: bool,
@@ -36,8 +37,16 @@ impl AuthenticatedPeer {
             (None, Some(group)) => peer.is_in_group(group),
             (None, None) => false,
         };
-        let mut grants = Grants::default();
-        for allow in allowed.iter().filter(applies) {
+        let grants = Grants::of(allowed.iter().filter(applies));
+        Self { peer, grants }
+    }
+}
+
+impl Grants {
+    /// What these entries allow together.
+    pub(crate) fn of<'a>(entries: impl IntoIterator<Item = &'a AllowEntry>) -> Self {
+        let mut grants = Self::default();
+        for allow in entries {
             grants.all |= allow.all;
             let prefixes = allow.prefixes.iter();
             grants.grants.push(Grant {
@@ -46,11 +55,9 @@ impl AuthenticatedPeer {
                 write: allow.write,
             });
         }
-        Self { peer, grants }
+        grants
     }
-}
 
-impl Grants {
     /// Whether no entry applies to the caller.
     pub(in crate::socket) fn are_empty(&self) -> bool {
         self.grants.is_empty()
@@ -62,18 +69,18 @@ impl Grants {
     }
 
     /// Whether the caller may read and watch a range.
-    pub(super) fn reads(&self, range: &KeyRange) -> bool {
+    pub(crate) fn reads(&self, range: &KeyRange) -> bool {
         self.covers(range, |_| true)
     }
 
     /// Whether the caller may write a range.
-    pub(super) fn writes(&self, range: &KeyRange) -> bool {
-        self.covers(range, |grant| grant.write)
+    pub(crate) fn writes(&self, range: &KeyRange) -> bool {
+        self.covers(range, |grant| grant.write && !is_named_key(range))
     }
 
     /// Whether the caller may open secrets in a range.
-    pub(super) fn reveals(&self, range: &KeyRange) -> bool {
-        self.covers(range, |grant| grant.reveal)
+    pub(crate) fn reveals(&self, range: &KeyRange) -> bool {
+        self.covers(range, |grant| grant.reveal && !is_named_key(range))
     }
 
     /// Whether a single prefix of an entry that passes the filter contains the range.
@@ -85,6 +92,11 @@ impl Grants {
                 .iter()
                 .any(|grant| filter(grant) && covers(grant))
     }
+}
+
+/// Services neither learn nor choose the keys that encrypt their data, whatever their prefixes.
+fn is_named_key(range: &KeyRange) -> bool {
+    range.is_within(&KeyRange::prefix(transit::FOLDER))
 }
 
 #[cfg(test)]

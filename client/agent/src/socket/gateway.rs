@@ -1,0 +1,146 @@
+//! Reads as the socket does them, with its audit and its behaviour without servers, for callers of another API.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use holdfast_client::Client;
+use holdfast_proto::{KeyRange, v1};
+use http::uri::PathAndQuery;
+use prost::Message;
+use tokio::{task::JoinSet, time::sleep};
+use tonic::{Code, Response, Status};
+
+use super::{PreloadedMirrors, Reachability, Shared, forward};
+use crate::{settings::AllowEntry, values::MirrorPool};
+
+/// The servers, or else the agent's mirrors. It authorizes nothing.
+pub(crate) struct Gateway(pub(super) Arc<Shared>);
+
+/// The entries of a range at one revision.
+pub(crate) struct Snapshot {
+    pub(crate) entries: Vec<v1::Entry>,
+    pub(crate) revision: u64,
+    /// Whether no quorum has confirmed it.
+    pub(crate) is_stale: bool,
+}
+
+impl Gateway {
+    /// Opens the mirrors of these entries in `tasks`.
+    pub(crate) fn open(
+        client: &Client,
+        pool: &Arc<MirrorPool>,
+        allowed: &[AllowEntry],
+        tasks: &mut JoinSet<()>,
+    ) -> Self {
+        let shared = Arc::new(Shared {
+            client: client.clone(),
+            mirrors: PreloadedMirrors::default(),
+            reachability: Reachability::new(),
+        });
+        for (prefix, reveals) in AllowEntry::mirrors(allowed) {
+            let (shared, pool) = (Arc::clone(&shared), Arc::clone(pool));
+            tasks.spawn(async move { shared.mirrors.open(&pool, prefix, reveals).await });
+        }
+        let probing = Arc::clone(&shared);
+        tasks.spawn(async move { probing.reachability.probe(&probing.client).await });
+        Self(shared)
+    }
+
+    /// Reads linearizably, and without a quorum what is left. `revision` 0 is the newest.
+    pub(crate) async fn read(
+        &self,
+        range: &KeyRange,
+        revision: u64,
+        keys_only: bool,
+    ) -> Result<Snapshot, Status> {
+        if !self.0.reachability.is_unreachable() {
+            match self.read_pages(range, revision, keys_only, false).await {
+                Err(status) if status.code() == Code::Unavailable => {}
+                result => return result,
+            }
+        }
+        // After a start without servers, the mirrors take a moment to turn to their caches.
+        let limit = self.0.reachability.started + START_TIME;
+        while self.0.mirrors.covering(range).is_none() && Instant::now() < limit {
+            sleep(POLL_INTERVAL).await;
+        }
+        self.read_pages(range, revision, keys_only, true).await
+    }
+
+    /// Reads only with a quorum.
+    pub(crate) async fn read_current(&self, range: &KeyRange) -> Result<Snapshot, Status> {
+        self.read_pages(range, 0, false, false).await
+    }
+
+    /// Opens exactly this version of a secret, in the name of `caller`.
+    pub(crate) async fn reveal(
+        &self,
+        entry: &v1::Entry,
+        is_stale: bool,
+        caller: &str,
+    ) -> Result<Bytes, Status> {
+        let request = v1::RevealRequest {
+            key: entry.key.clone(),
+            revision: entry.modified,
+            reason: String::new(),
+            consistency: consistency(is_stale),
+        };
+        let path = PathAndQuery::from_static("/holdfast.v1.Secrets/Reveal");
+        let response = forward::reveal_for(&self.0, &path, request, caller, TIMEOUT).await?;
+        Ok(decode::<v1::RevealResponse>(response)?.plaintext)
+    }
+
+    async fn read_pages(
+        &self,
+        range: &KeyRange,
+        revision: u64,
+        keys_only: bool,
+        is_stale: bool,
+    ) -> Result<Snapshot, Status> {
+        let path = PathAndQuery::from_static("/holdfast.v1.Kv/Range");
+        let (mut range, entries) = (range.clone(), Vec::new());
+        let mut snapshot = Snapshot {
+            entries,
+            revision,
+            is_stale,
+        };
+        loop {
+            let request = v1::RangeRequest {
+                range: Some(range.clone().into()),
+                keys_only,
+                revision: snapshot.revision,
+                consistency: consistency(is_stale),
+                ..v1::RangeRequest::default()
+            };
+            let page: v1::RangeResponse = decode(
+                forward::range(&self.0, &path, request.encode_to_vec().into(), TIMEOUT).await?,
+            )?;
+            snapshot.entries.extend(page.entries);
+            snapshot.revision = page.revision;
+            if !page.more {
+                return Ok(snapshot);
+            }
+            range = range.continue_from(page.next_key);
+        }
+    }
+}
+
+fn consistency(is_local: bool) -> i32 {
+    match is_local {
+        true => v1::Consistency::Local.into(),
+        false => v1::Consistency::Linearizable.into(),
+    }
+}
+
+fn decode<M: Message + Default>(response: Response<Bytes>) -> Result<M, Status> {
+    M::decode(response.into_inner())
+        .map_err(|_| Status::internal("the server's response is malformed"))
+}
+
+/// Longer than a failover on the slowest supported links.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const START_TIME: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);

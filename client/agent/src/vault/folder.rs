@@ -1,0 +1,125 @@
+//! The keys directly below a path, as the fields of one Vault secret.
+
+use std::collections::BTreeMap;
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use holdfast_client::{Value, formats};
+use holdfast_model::layer::{Layer, Selector, split_name};
+use holdfast_proto::v1;
+use serde_json::{Value as Json, json};
+
+/// The fields by their parts of the keys.
+pub(super) struct Folder {
+    pub(super) fields: BTreeMap<String, Field>,
+    /// The newest revision among the keys of all layers, so that it is the same on every node; 0 if there are none.
+    pub(super) version: u64,
+    at_ms: u64,
+}
+
+/// The keys of one name.
+#[derive(Default)]
+pub(super) struct Field {
+    /// Of all layers.
+    pub(super) entries: Vec<v1::Entry>,
+    /// The rank and the index of the one that applies on this node.
+    chosen: Option<(usize, usize)>,
+    /// Whether that is an override.
+    pub(super) is_overridden: bool,
+}
+
+impl Folder {
+    /// Leaves out deeper keys, and those that are no names.
+    pub(super) fn of(prefix: &str, entries: Vec<v1::Entry>, selector: &Selector) -> Self {
+        let mut folder = Self {
+            fields: BTreeMap::new(),
+            version: 0,
+            at_ms: 0,
+        };
+        for entry in entries {
+            let name = str::from_utf8(&entry.key)
+                .ok()
+                .and_then(|key| key.strip_prefix(prefix));
+            let Some(Ok((name, layer))) = name.filter(|name| !name.contains('/')).map(split_name)
+            else {
+                continue;
+            };
+            (folder.version, folder.at_ms) =
+                (folder.version, folder.at_ms).max((entry.modified, entry.at_ms));
+            let field = folder.fields.entry(name.to_owned()).or_default();
+            let candidate = selector
+                .rank(&layer, false)
+                .map(|rank| (rank, field.entries.len()));
+            if candidate > field.chosen {
+                (field.chosen, field.is_overridden) = (candidate, layer != Layer::Cluster);
+            }
+            field.entries.push(entry);
+        }
+        folder
+    }
+
+    /// The fields that this node sees.
+    pub(super) fn visible(&self) -> impl Iterator<Item = (&str, &v1::Entry)> {
+        self.fields
+            .iter()
+            .filter_map(|(part, field)| Some((part.as_str(), field.chosen()?)))
+    }
+
+    pub(super) fn metadata(&self) -> Json {
+        metadata(self.version, self.at_ms)
+    }
+}
+
+impl Field {
+    pub(super) fn chosen(&self) -> Option<&v1::Entry> {
+        self.entries.get(self.chosen?.1)
+    }
+}
+
+/// What Vault says about one version.
+pub(super) fn metadata(version: u64, at_ms: u64) -> Json {
+    let at = jiff::Timestamp::from_millisecond(at_ms.cast_signed()).unwrap_or_default();
+    json!({ "created_time": at.to_string(), "custom_metadata": null, "deletion_time": "", "destroyed": false, "version": version })
+}
+
+/// The name of a field, in which `/` and `@` are not escaped.
+pub(super) fn name(part: &str) -> String {
+    formats::names(part)
+        .ok()
+        .and_then(|mut names| names.pop())
+        .unwrap_or_else(|| part.to_owned())
+}
+
+/// `None` for a secret.
+pub(super) fn plain(entry: &v1::Entry) -> Option<Value> {
+    let value = Value::try_from(entry.value.clone()?).ok();
+    value.filter(|value| !matches!(value, Value::Sealed(_)))
+}
+
+pub(super) fn plain_json(value: &Value) -> Json {
+    match value {
+        Value::Integer(number) => (*number).into(),
+        Value::Float(number) if number.is_finite() => (*number).into(),
+        Value::Boolean(flag) => (*flag).into(),
+        Value::List(items) => items.clone().into(),
+        Value::Json(text) => serde_json::from_str(text).unwrap_or_else(|_| text.as_str().into()),
+        _ => formats::plain_text(value).into(),
+    }
+}
+
+/// Secrets are text, unless the note of their write says that they were other JSON. Bytes that are no text become base64.
+pub(super) fn secret_json(part: &str, entry: &v1::Entry, plaintext: &[u8]) -> Json {
+    let listed = entry
+        .note
+        .split_once(JSON_FIELDS)
+        .and_then(|(_, list)| serde_json::from_str::<Vec<String>>(list).ok());
+    let json = listed
+        .filter(|parts| parts.iter().any(|other| other == part))
+        .and_then(|_| serde_json::from_slice(plaintext).ok());
+    json.unwrap_or_else(|| {
+        str::from_utf8(plaintext)
+            .map_or_else(|_| BASE64_STANDARD.encode(plaintext).into(), Json::from)
+    })
+}
+
+/// In a note, before the list of the secrets that are no text.
+pub(super) const JSON_FIELDS: &str = "; JSON: ";

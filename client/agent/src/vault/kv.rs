@@ -1,0 +1,216 @@
+//! Version 2 of Vault's key-value engine: routes, and everything that only reads.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use holdfast_client::{HistoryOptions, Key, KeyRange};
+use holdfast_model::{layer::split_name, record::Record};
+use holdfast_proto::v1;
+use serde_json::{Map, Value as Json, json};
+
+use super::{
+    Api,
+    folder::{self, Folder},
+    reply::{Failure, Reply},
+    request::{Operation, Request},
+    token::Token,
+    write::{self, Change},
+};
+
+/// One path for one caller.
+pub(super) struct Call<'a> {
+    pub(super) api: &'a Api,
+    pub(super) token: &'a Token,
+    /// The path with a `/` at its end.
+    pub(super) prefix: String,
+    pub(super) range: KeyRange,
+}
+
+pub(super) async fn route(
+    api: &Api,
+    token: &Token,
+    path: &str,
+    request: &mut Request,
+) -> Result<Reply, Failure> {
+    let (kind, path) = path.split_once('/').unwrap_or((path, ""));
+    let (path, operation) = (path.trim_matches('/'), request.operation);
+    let is_supported =
+        kind == "metadata" && !matches!(operation, Operation::Write | Operation::Patch);
+    if !is_supported && (kind != "data" || operation == Operation::List) {
+        return Err(Failure::unsupported());
+    }
+    let prefix = holdfast_client::formats::import_prefix(path);
+    let is_name =
+        !path.contains('@') && split_name(path).is_ok() && Key::try_from(prefix.as_str()).is_ok();
+    if !is_name && (operation != Operation::List || !path.is_empty()) {
+        return Err(Failure::invalid(
+            "the path is empty or too long, or has an @ or an empty part",
+        ));
+    }
+    let range = KeyRange::prefix(prefix.clone());
+    let call = Call {
+        api,
+        token,
+        prefix,
+        range,
+    };
+    let (is_allowed, needs) = match operation {
+        Operation::Read | Operation::List => (token.grants.reads(&call.range), ""),
+        _ => (token.grants.writes(&call.range), " and write = true"),
+    };
+    call.require(is_allowed, needs)?;
+    match (operation, kind) {
+        (Operation::List, _) => call.list().await,
+        (Operation::Read, "data") => {
+            let version = request.parameter("version").unwrap_or("0").parse();
+            call.read(version.map_err(|_| Failure::invalid("the version is no number"))?)
+                .await
+        }
+        (Operation::Read, _) => call.versions().await,
+        (Operation::Delete, _) => write::apply(&call, Change::Delete, None).await,
+        (Operation::Write | Operation::Patch, _) => {
+            write::apply_body(&call, operation, request.json().await?).await
+        }
+    }
+}
+
+impl Call<'_> {
+    pub(super) fn require(&self, is_allowed: bool, needs: &str) -> Result<(), Failure> {
+        is_allowed.then_some(()).ok_or_else(|| {
+            Failure::denied(format_args!(
+                "the [[vault.allow]] of this token needs a prefix that contains {:?}{needs}",
+                self.prefix
+            ))
+        })
+    }
+
+    /// The value of a field. A secret is revealed, whatever the token allows.
+    pub(super) async fn value(
+        &self,
+        part: &str,
+        entry: &v1::Entry,
+        is_stale: bool,
+    ) -> Result<Json, Failure> {
+        Ok(match folder::plain(entry) {
+            Some(value) => folder::plain_json(&value),
+            None => folder::secret_json(
+                part,
+                entry,
+                &self
+                    .api
+                    .gateway
+                    .reveal(entry, is_stale, &self.token.caller)
+                    .await?,
+            ),
+        })
+    }
+
+    /// `version` 0 is the newest.
+    async fn read(&self, version: u64) -> Result<Reply, Failure> {
+        let snapshot = self.api.gateway.read(&self.range, version, false).await?;
+        let folder = Folder::of(&self.prefix, snapshot.entries, &self.api.selector);
+        if folder.visible().next().is_none() || ![0, folder.version].contains(&version) {
+            return Err(Failure::not_found());
+        }
+        // A client that writes back what it has read would delete the secrets that it did not get.
+        let has_secrets = folder
+            .visible()
+            .any(|(_, entry)| folder::plain(entry).is_none());
+        self.require(
+            !has_secrets || self.token.grants.reveals(&self.range),
+            " and reveal = true",
+        )?;
+        let mut fields = Vec::new();
+        for (part, entry) in folder.visible() {
+            fields.push(async move {
+                Ok::<_, Failure>((
+                    folder::name(part),
+                    self.value(part, entry, snapshot.is_stale).await?,
+                ))
+            });
+        }
+        let data: Map<_, _> = stream::iter(fields)
+            .buffered(MAX_CONCURRENT_CALLS)
+            .try_collect()
+            .await?;
+        Ok(
+            Reply::data(json!({ "data": data, "metadata": folder.metadata() }))
+                .stale_if(snapshot.is_stale),
+        )
+    }
+
+    /// `NAME` for a folder with fields, and `NAME/` for one with folders.
+    async fn list(&self) -> Result<Reply, Failure> {
+        let snapshot = self.api.gateway.read(&self.range, 0, true).await?;
+        let keys = snapshot.entries.iter().filter(|entry| {
+            !matches!(
+                Record::possible_at(&entry.key),
+                Some(Record::Alert | Record::Service | Record::Transit)
+            )
+        });
+        let names = keys.filter_map(|entry| {
+            let (name, below) = str::from_utf8(&entry.key)
+                .ok()?
+                .strip_prefix(&self.prefix)?
+                .split_once('/')?;
+            Some(format!(
+                "{name}{}",
+                if below.contains('/') { "/" } else { "" }
+            ))
+        });
+        match names.collect::<BTreeSet<_>>() {
+            names if names.is_empty() => Err(Failure::not_found()),
+            names => Ok(Reply::data(json!({ "keys": names })).stale_if(snapshot.is_stale)),
+        }
+    }
+
+    /// The latest revisions at which the present fields were written. Without servers, only the newest.
+    async fn versions(&self) -> Result<Reply, Failure> {
+        let snapshot = self.api.gateway.read(&self.range, 0, true).await?;
+        let folder = Folder::of(&self.prefix, snapshot.entries, &self.api.selector);
+        let mut times = BTreeMap::new();
+        for entry in folder.fields.values().flat_map(|field| &field.entries) {
+            times.insert(entry.modified, entry.at_ms);
+            let options = HistoryOptions {
+                limit: MAX_VERSIONS as u64,
+                ..HistoryOptions::default()
+            };
+            if let (false, Ok(key)) = (
+                snapshot.is_stale || entry.version == 1,
+                Key::new(entry.key.clone()),
+            ) {
+                let versions = self
+                    .api
+                    .client
+                    .history(key, options)
+                    .await?
+                    .versions
+                    .into_iter();
+                let written =
+                    versions.filter(|it| !it.deleted && it.entry.modified.get() <= folder.version);
+                times.extend(written.map(|it| (it.entry.modified.get(), it.entry.at.as_millis())));
+            }
+        }
+        let latest = times.iter().skip(times.len().saturating_sub(MAX_VERSIONS));
+        let latest: Vec<Json> = latest
+            .map(|(version, at_ms)| folder::metadata(*version, *at_ms))
+            .collect();
+        let (Some(oldest), Some(newest)) = (latest.first(), latest.last()) else {
+            return Err(Failure::not_found());
+        };
+        let versions: Map<_, _> = latest
+            .iter()
+            .map(|it| (it["version"].to_string(), it.clone()))
+            .collect();
+        let data = json!({
+            "current_version": folder.version, "oldest_version": oldest["version"], "versions": versions,
+            "created_time": oldest["created_time"], "updated_time": newest["created_time"],
+            "cas_required": false, "custom_metadata": null, "delete_version_after": "0s", "max_versions": 0,
+        });
+        Ok(Reply::data(data).stale_if(snapshot.is_stale))
+    }
+}
+
+const MAX_CONCURRENT_CALLS: usize = 16;
+/// As many as Vault keeps by default.
+const MAX_VERSIONS: usize = 10;

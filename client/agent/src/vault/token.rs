@@ -1,0 +1,89 @@
+//! Tokens: each is a file that only its service can read.
+
+use std::{
+    fs::{self, OpenOptions},
+    io::{self, Read as _, Write as _},
+    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
+    path::Path,
+};
+
+use holdfast_client::{guarded_fs, transit::TransitName};
+use zeroize::Zeroizing;
+
+use crate::{install::Owner, settings::TokenSettings, socket::Grants};
+
+/// What a token allows.
+pub(super) struct Token {
+    /// Describes it in the audit log and the history.
+    pub(super) caller: String,
+    pub(super) grants: Grants,
+    pub(super) transit: Vec<TransitName>,
+}
+
+impl Token {
+    /// Reads the token from its file, or creates one. Also returns its hash.
+    pub(super) fn load(settings: &TokenSettings) -> Result<([u8; 32], Self), String> {
+        let (path, name) = (&settings.token_file, settings.token_file.display());
+        let owner = Owner::resolve(settings.owner.as_deref(), None)
+            .map_err(|why| format!("the owner of {name} {why}"))?;
+        let text = match read(path, owner) {
+            Some(text) => text,
+            None => create(path, owner)
+                .map_err(|error| format!("could not create the token {name}: {error}"))?,
+        };
+        let token = Self {
+            caller: format!("token {name}"),
+            grants: Grants::of([&settings.access()]),
+            transit: settings.transit.clone(),
+        };
+        Ok((hash(&text), token))
+    }
+}
+
+pub(super) fn hash(token: &str) -> [u8; 32] {
+    blake3::hash(token.trim_ascii().as_bytes()).into()
+}
+
+/// `None` unless it is a token for this path that only its owner can have read or written.
+fn read(path: &Path, owner: Owner) -> Option<Zeroizing<String>> {
+    fs::symlink_metadata(path)
+        .ok()
+        .filter(fs::Metadata::is_file)?;
+    let file = guarded_fs::open(path).ok()?;
+    file.metadata()
+        .ok()
+        .filter(|it| it.uid() == owner.uid && it.mode() & 0o077 == 0)?;
+    let mut text = Zeroizing::new(String::with_capacity(MAX_BYTES));
+    file.take(MAX_BYTES as u64).read_to_string(&mut text).ok()?;
+    let random = text.trim_ascii().strip_prefix(&prefix(path))?;
+    (random.len() == 2 * RANDOM_BYTES).then_some(text)
+}
+
+fn create(path: &Path, owner: Owner) -> io::Result<Zeroizing<String>> {
+    let mut random = Zeroizing::new([0; RANDOM_BYTES]);
+    getrandom::fill(&mut *random).map_err(io::Error::other)?;
+    let text = Zeroizing::new(prefix(path) + &Zeroizing::new(hex::encode(*random)));
+    guarded_fs::create_dir_all(path.parent().unwrap_or(path), 0o755)?;
+    let temporary = path.with_added_extension("new");
+    // It is left only by a crash.
+    let _ = guarded_fs::entry(&temporary).and_then(fs::remove_file);
+    let mut file = guarded_fs::open_to_write(
+        &temporary,
+        OpenOptions::new().write(true).create_new(true).mode(0o600),
+    )?;
+    fchown(&file, Some(owner.uid), None)?;
+    file.write_all(text.as_bytes())?;
+    guarded_fs::rename(&temporary, path)?;
+    Ok(text)
+}
+
+/// Differs for each file, so that a copied token does not become that of another entry.
+fn prefix(path: &Path) -> String {
+    format!(
+        "hfv.{}.",
+        &blake3::hash(path.as_os_str().as_encoded_bytes()).to_hex()[..8]
+    )
+}
+
+const RANDOM_BYTES: usize = 24;
+const MAX_BYTES: usize = 128;

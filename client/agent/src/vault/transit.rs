@@ -1,0 +1,244 @@
+//! Vault's transit engine, with the named keys of the cluster. The agent encrypts; no caller receives a key.
+
+use std::{collections::BTreeMap, path::PathBuf, time::Duration};
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use holdfast_client::{
+    Capability, Client, KeptMirrorError, ReadError, default_instance,
+    transit::{TransitError, TransitKey, TransitName},
+};
+use holdfast_proto::Backoff;
+use http::StatusCode;
+use serde_json::{Map, Value as Json, json};
+use tokio::{sync::watch, task::JoinSet};
+use zeroize::Zeroizing;
+
+use super::{
+    Api,
+    reply::{Failure, Reply},
+    request::{Operation, Request},
+    token::Token,
+};
+use crate::{agent::Agent, error::chain, settings::TokenSettings};
+
+/// The keys that tokens may use.
+pub(super) struct Keys(BTreeMap<TransitName, watch::Receiver<Option<Opened>>>);
+
+/// The result of the last attempt to open a key.
+type Opened = Result<TransitKey, (StatusCode, String)>;
+
+#[derive(Clone, Copy)]
+enum Action {
+    Encrypt,
+    Decrypt,
+    Rewrap,
+}
+
+impl Keys {
+    /// Opens them in `tasks`, from a server or from the cache.
+    pub(super) fn open(agent: &Agent, tokens: &[TokenSettings], tasks: &mut JoinSet<()>) -> Self {
+        let mut keys = BTreeMap::new();
+        for name in tokens.iter().flat_map(|token| &token.transit) {
+            keys.entry(name.clone()).or_insert_with(|| {
+                let (opened, receiver) = watch::channel(None);
+                let cache = agent.supervisor.state.join("cache/transit");
+                let instance = default_instance(agent.supervisor.place.node_name());
+                tasks.spawn(follow(
+                    agent.client.clone(),
+                    name.clone(),
+                    cache,
+                    instance,
+                    opened,
+                ));
+                receiver
+            });
+        }
+        Self(keys)
+    }
+
+    async fn get(&self, name: &TransitName) -> Result<TransitKey, Failure> {
+        let mut opened = self.0.get(name).ok_or_else(Failure::not_found)?.clone();
+        // After the agent's start, the first attempt may still run.
+        let first = tokio::time::timeout(OPEN_TIMEOUT, opened.wait_for(Option::is_some)).await;
+        let opened = first
+            .ok()
+            .and_then(Result::ok)
+            .and_then(|opened| opened.clone());
+        let opened = opened.ok_or_else(|| {
+            Failure::unavailable(format!("the key {name} has not arrived here yet"))
+        })?;
+        opened.map_err(|(status, why)| Failure::new(status, why))
+    }
+}
+
+/// Opens a key, and gives it up while the cluster denies it. Since no call reaches a server, the agent has to ask.
+async fn follow(
+    client: Client,
+    name: TransitName,
+    cache: PathBuf,
+    instance: String,
+    opened: watch::Sender<Option<Opened>>,
+) {
+    let (mut is_open, mut is_denied, mut pause) = (false, false, BACKOFF.pauses());
+    loop {
+        if !is_open && !is_denied {
+            let loader = client.transit().key(name.clone(), REASON);
+            let key = loader.cache(&cache).instance(&instance).open().await;
+            let key = key.map_err(|error| (status(&error), chain(&error)));
+            if let Err((_, why)) = &key {
+                tracing::warn!(%name, why, "cannot open a named key yet");
+            }
+            (is_open, is_denied) = (key.is_ok(), matches!(key, Err((StatusCode::FORBIDDEN, _))));
+            opened.send_replace(Some(key));
+        }
+        tokio::time::sleep(pause()).await;
+        is_denied = match client
+            .access()
+            .allowed(Capability::Reveal, name.range())
+            .await
+        {
+            Ok(parts) => parts != [name.range()],
+            Err(ReadError::Denied { .. } | ReadError::Unauthorized { .. }) => true,
+            // Only a server ends a denial.
+            Err(_) => is_denied,
+        };
+        if is_denied {
+            let why = format!(
+                "permission denied: the agent's role needs the rule read,reveal:{}",
+                name.prefix()
+            );
+            if std::mem::take(&mut is_open) {
+                tracing::warn!(%name, why, "a named key is no longer used");
+            }
+            opened.send_replace(Some(Err((StatusCode::FORBIDDEN, why))));
+        }
+    }
+}
+
+pub(super) async fn route(
+    api: &Api,
+    token: &Token,
+    path: &str,
+    request: &mut Request,
+) -> Result<Reply, Failure> {
+    let (action, name) = match (request.operation, path.split_once('/')) {
+        (Operation::Write, Some(("encrypt", name))) => (Action::Encrypt, name),
+        (Operation::Write, Some(("decrypt", name))) => (Action::Decrypt, name),
+        (Operation::Write, Some(("rewrap", name))) => (Action::Rewrap, name),
+        _ => return Err(Failure::unsupported()),
+    };
+    let name = token
+        .transit
+        .iter()
+        .find(|allowed| allowed.as_str() == name);
+    let name = name.ok_or_else(|| {
+        Failure::denied("the [[vault.allow]] of this token does not name this key in transit")
+    })?;
+    let (body, key) = (request.json().await?, api.keys.get(name).await?);
+    let Some(batch) = body.get("batch_input").filter(|batch| !batch.is_null()) else {
+        return action.apply(&key, &body).await.map(Reply::data);
+    };
+    let batch = batch.as_array().filter(|batch| !batch.is_empty());
+    let batch = batch.ok_or_else(|| Failure::invalid("missing batch input to process"))?;
+    let (mut results, mut failures, empty) = (Vec::new(), 0, Map::new());
+    for item in batch.iter().map(|item| item.as_object().unwrap_or(&empty)) {
+        let mut result = match action.apply(&key, item).await {
+            Ok(result) => result,
+            Err(Failure(StatusCode::BAD_REQUEST, why)) => {
+                failures += 1;
+                json!({ "error": why.concat() })
+            }
+            Err(failure) => return Err(failure),
+        };
+        result["reference"] = item.get("reference").cloned().unwrap_or_else(|| "".into());
+        results.push(result);
+        // A large batch must not delay the renewals of leases.
+        tokio::task::coop::consume_budget().await;
+    }
+    let partial = body
+        .get("partial_failure_response_code")
+        .and_then(Json::as_u64)
+        .filter(|_| failures < results.len());
+    let partial = partial.and_then(|code| {
+        StatusCode::from_u16(
+            code.try_into()
+                .ok()
+                .filter(|code| (200..600).contains(code))?,
+        )
+        .ok()
+    });
+    let status = if failures == 0 {
+        StatusCode::OK
+    } else {
+        partial.unwrap_or(StatusCode::BAD_REQUEST)
+    };
+    Ok(Reply(
+        status,
+        Reply::data(json!({ "batch_results": results })).1,
+    ))
+}
+
+impl Action {
+    async fn apply(self, key: &TransitKey, item: &Map<String, Json>) -> Result<Json, Failure> {
+        let text = |name: &str| item.get(name).and_then(Json::as_str);
+        let decoded = |name: &str| {
+            let bytes = text(name).map(|text| {
+                BASE64_STANDARD
+                    .decode(text.replace(['\n', '\r'], ""))
+                    .map(Zeroizing::new)
+            });
+            bytes
+                .transpose()
+                .map_err(|_| Failure::invalid(format!("failed to base64-decode {name}")))
+        };
+        let associated = decoded("associated_data")?.unwrap_or_default();
+        let ciphertext = || {
+            text("ciphertext")
+                .filter(|text| !text.is_empty())
+                .ok_or_else(|| Failure::invalid("missing ciphertext to decrypt"))
+        };
+        let failed = |error: TransitError| Failure::new(status(&error), chain(&error));
+        let encrypted = match self {
+            Self::Decrypt => {
+                let plaintext = key
+                    .decrypt(ciphertext()?, &associated)
+                    .await
+                    .map_err(failed)?;
+                return Ok(json!({ "plaintext": BASE64_STANDARD.encode(plaintext.expose()) }));
+            }
+            Self::Rewrap => key.rewrap(ciphertext()?, &associated).await,
+            Self::Encrypt => {
+                let plaintext = decoded("plaintext")?
+                    .ok_or_else(|| Failure::invalid("missing plaintext to encrypt"))?;
+                key.encrypt(&plaintext, &associated).await
+            }
+        };
+        let encrypted = encrypted.map_err(failed)?;
+        let version = TransitKey::version_of(&encrypted).unwrap_or_default();
+        let asked = item
+            .get("key_version")
+            .and_then(|asked| asked.as_u64().or_else(|| asked.as_str()?.parse().ok()));
+        if asked.is_some_and(|asked| ![0, version.into()].contains(&asked)) {
+            return Err(Failure::invalid(format!(
+                "only the active version, {version}, encrypts; leave out key_version"
+            )));
+        }
+        Ok(json!({ "ciphertext": encrypted, "key_version": version }))
+    }
+}
+
+fn status(error: &TransitError) -> StatusCode {
+    match error {
+        TransitError::Open(KeptMirrorError::Read(ReadError::Denied { .. }))
+        | TransitError::Read(ReadError::Denied { .. }) => StatusCode::FORBIDDEN,
+        TransitError::Open(_) | TransitError::Read(_) | TransitError::Unavailable { .. } => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
+        _ => StatusCode::BAD_REQUEST,
+    }
+}
+
+/// In the audit log.
+const REASON: &str = "kvagent encrypts and decrypts with it for services of this node";
+const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 5_000);

@@ -1,0 +1,316 @@
+//! Writes, patches and deletions of a path, each as one transaction.
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use holdfast_client::{
+    Condition, Key, Operation as Step, Relation, Secret, Target, Transaction, Value, limits,
+};
+use holdfast_formats::key_part;
+use holdfast_proto::{Backoff, v1};
+use serde_json::{Map, Value as Json};
+
+use super::{
+    folder::{self, Field, Folder, JSON_FIELDS},
+    kv::Call,
+    reply::{Failure, Reply},
+    request::Operation,
+};
+
+/// What a request does to the fields.
+#[derive(Clone, Copy)]
+pub(super) enum Change<'a> {
+    Replace(&'a Map<String, Json>),
+    /// RFC 7396.
+    Merge(&'a Map<String, Json>),
+    Delete,
+}
+
+/// The writes for one state of a folder.
+#[derive(Default)]
+struct Plan {
+    steps: Vec<Step>,
+    secrets: Vec<(Key, Secret)>,
+    /// The secrets that are no text.
+    json_fields: Vec<String>,
+    /// Whether it writes a field, which gives the folder a new version.
+    has_put: bool,
+}
+
+pub(super) async fn apply_body(
+    call: &Call<'_>,
+    operation: Operation,
+    body: Map<String, Json>,
+) -> Result<Reply, Failure> {
+    let data = body
+        .get("data")
+        .and_then(Json::as_object)
+        .ok_or_else(|| Failure::invalid("no data provided"))?;
+    if data.len() > limits::TRANSACTION_OPERATIONS {
+        return Err(Failure::invalid(format!(
+            "a path has at most {} fields",
+            limits::TRANSACTION_OPERATIONS
+        )));
+    }
+    let cas = body
+        .get("options")
+        .and_then(|options| options.get("cas"))
+        .filter(|cas| !cas.is_null());
+    let number = |cas: &Json| cas.as_u64().or_else(|| cas.as_str()?.parse().ok());
+    let cas = cas.map(|cas| {
+        number(cas).ok_or_else(|| Failure::invalid("error parsing check-and-set parameter"))
+    });
+    let change = if operation == Operation::Patch {
+        Change::Merge(data)
+    } else {
+        Change::Replace(data)
+    };
+    apply(call, change, cas.transpose()?).await
+}
+
+/// Plans again if another client has changed the folder in between. `cas` is the version that it must have.
+pub(super) async fn apply(
+    call: &Call<'_>,
+    change: Change<'_>,
+    cas: Option<u64>,
+) -> Result<Reply, Failure> {
+    let (api, mut pause) = (call.api, BACKOFF.pauses());
+    for _ in 0..MAX_ATTEMPTS {
+        let snapshot = api.gateway.read_current(&call.range).await?;
+        let folder = Folder::of(&call.prefix, snapshot.entries, &api.selector);
+        if matches!(change, Change::Merge(_)) && folder.visible().next().is_none() {
+            return Err(Failure::not_found());
+        }
+        if cas.is_some_and(|cas| cas != folder.version) {
+            return Err(Failure::invalid(
+                "check-and-set parameter did not match the current version",
+            ));
+        }
+        let plan = Plan::of(call, &folder, change).await?;
+        let mut note = format!("through the agent, with the {}", call.token.caller);
+        if !plan.json_fields.is_empty() {
+            note += &format!("{JSON_FIELDS}{}", Json::from(plan.json_fields));
+        }
+        if note.len() > limits::NOTE_BYTES {
+            return Err(Failure::invalid(
+                "too many fields are no strings; write them as strings, or in several patches",
+            ));
+        }
+        let nothing_newer = Condition::new(
+            call.range.clone(),
+            Relation::Less,
+            Target::Modified(snapshot.revision + 1),
+        );
+        let mut transaction = Transaction::new().when(nothing_newer);
+        // The first condition does not notice a deletion.
+        for entry in folder.fields.values().flat_map(|field| &field.entries) {
+            transaction = transaction.when(Condition::exists(&key_of(entry)?));
+        }
+        let transaction = plan.steps.into_iter().fold(transaction, Transaction::then);
+        let done = api
+            .client
+            .secrets()
+            .transact(transaction, plan.secrets, note)
+            .await?;
+        let now_ms = jiff::Timestamp::now().as_millisecond().cast_unsigned();
+        match change {
+            _ if !done.succeeded => tokio::time::sleep(pause()).await,
+            Change::Delete => return Ok(Reply::empty()),
+            _ => return Ok(Reply::data(folder::metadata(done.revision, now_ms))),
+        }
+    }
+    Err(Failure::unavailable(
+        "other clients kept changing keys below this path; nothing was written, try again",
+    ))
+}
+
+impl Plan {
+    async fn of(call: &Call<'_>, folder: &Folder, change: Change<'_>) -> Result<Self, Failure> {
+        let (mut plan, empty) = (Self::default(), Map::new());
+        let (data, is_merge) = match change {
+            Change::Replace(data) => (data, false),
+            Change::Merge(data) => (data, true),
+            Change::Delete => (&empty, false),
+        };
+        let mut kept = Vec::new();
+        for (part, field) in &folder.fields {
+            let is_removed = match data.get(&folder::name(part)) {
+                Some(json) => is_merge && json.is_null(),
+                None => matches!(change, Change::Delete) || (!is_merge && field.chosen().is_some()),
+            };
+            if is_removed {
+                for entry in &field.entries {
+                    plan.steps.push(Step::delete(&key_of(entry)?));
+                }
+            } else {
+                kept.extend(field.chosen().map(|entry| (part, entry)));
+            }
+        }
+        for (name, json) in data.iter().filter(|(_, json)| !is_merge || !json.is_null()) {
+            // A key of another program may have a name that is not escaped.
+            let part = folder
+                .fields
+                .keys()
+                .find(|part| folder::name(part) == *name)
+                .cloned()
+                .unwrap_or_else(|| key_part(name));
+            let field = folder.fields.get(&part);
+            let mut json = json.clone();
+            if is_merge && json.is_object() {
+                let mut merged = match field.and_then(Field::chosen) {
+                    Some(entry) => call.value(&part, entry, false).await?,
+                    None => Json::Null,
+                };
+                merge(&mut merged, json);
+                json = merged;
+            }
+            plan.set(call, &part, field, json).await?;
+        }
+        // Without a write, the version would stay or go back.
+        if let Some((part, entry)) = kept
+            .iter()
+            .max_by_key(|(_, entry)| folder::plain(entry).is_some())
+            .filter(|_| !plan.has_put)
+        {
+            match folder::plain(entry) {
+                Some(value) => plan.steps.push(Step::put(&key_of(entry)?, value)),
+                None => {
+                    let plaintext = call
+                        .api
+                        .gateway
+                        .reveal(entry, false, &call.token.caller)
+                        .await?;
+                    plan.json_fields.extend(
+                        (!folder::secret_json(part, entry, &plaintext).is_string())
+                            .then(|| (*part).clone()),
+                    );
+                    plan.secrets
+                        .push((key_of(entry)?, Secret::from(plaintext.to_vec())));
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    /// A parameter stays one, with its type. New fields are secrets.
+    async fn set(
+        &mut self,
+        call: &Call<'_>,
+        part: &str,
+        field: Option<&Field>,
+        json: Json,
+    ) -> Result<(), Failure> {
+        let key =
+            Key::try_from(format!("{}{part}", call.prefix).as_str()).map_err(Failure::invalid)?;
+        let present = field.and_then(Field::chosen);
+        match (present, present.and_then(folder::plain)) {
+            (_, Some(value)) if folder::plain_json(&value) == json => return Ok(()),
+            // A client that writes back what it has read must not make this node's value that of all.
+            (Some(entry), plain) if field.is_some_and(|field| field.is_overridden) => {
+                let may_compare = plain.is_none() && call.token.grants.reveals(&call.range);
+                return match may_compare && call.value(part, entry, false).await? == json {
+                    true => Ok(()),
+                    false => Err(Failure::invalid(format!(
+                        "{} overrides {key} on this node; change it with kvctl",
+                        key_of(entry)?
+                    ))),
+                };
+            }
+            (_, Some(value)) => {
+                let refused = || {
+                    Failure::invalid(format!(
+                        "{key} is a parameter of the type {}; nothing was written",
+                        value.kind()
+                    ))
+                };
+                self.steps
+                    .push(Step::put(&key, convert(json, &value).ok_or_else(refused)?));
+            }
+            (_, None) => {
+                let text = match json {
+                    Json::String(text) => text,
+                    json => {
+                        self.json_fields.push(part.to_owned());
+                        json.to_string()
+                    }
+                };
+                let bytes = binary(call, present, &text).await?;
+                self.secrets.push((
+                    key,
+                    Secret::from(bytes.unwrap_or_else(|| text.into_bytes())),
+                ));
+            }
+        }
+        self.has_put = true;
+        Ok(())
+    }
+}
+
+/// A secret that is no text was read in base64, so it is written that way, too.
+async fn binary(
+    call: &Call<'_>,
+    present: Option<&v1::Entry>,
+    text: &str,
+) -> Result<Option<Vec<u8>>, Failure> {
+    let is_binary = |bytes: &[u8]| str::from_utf8(bytes).is_err();
+    let decoded = BASE64_STANDARD
+        .decode(text)
+        .ok()
+        .filter(|bytes| is_binary(bytes));
+    let Some(entry) =
+        present.filter(|_| decoded.is_some() && call.token.grants.reveals(&call.range))
+    else {
+        return Ok(None);
+    };
+    let before = call
+        .api
+        .gateway
+        .reveal(entry, false, &call.token.caller)
+        .await?;
+    Ok(decoded.filter(|_| is_binary(&before)))
+}
+
+/// A value of the same type as `present`. The command line of Vault sends everything as text.
+fn convert(json: Json, present: &Value) -> Option<Value> {
+    let parsed = json
+        .as_str()
+        .and_then(|text| serde_json::from_str(text).ok())
+        .unwrap_or_else(|| json.clone());
+    Some(match present {
+        Value::Integer(_) => Value::Integer(parsed.as_i64()?),
+        Value::Float(_) => Value::Float(parsed.as_f64()?),
+        Value::Boolean(_) => Value::Boolean(parsed.as_bool()?),
+        Value::List(_) => Value::List(serde_json::from_value(parsed).ok()?),
+        Value::Json(_) => Value::Json(json.to_string()),
+        Value::Text(_) => Value::Text(json.as_str()?.to_owned()),
+        _ => Value::Bytes(
+            json.as_str()
+                .filter(|_| present.printable().is_some())?
+                .to_owned()
+                .into(),
+        ),
+    })
+}
+
+fn merge(target: &mut Json, patch: Json) {
+    let Json::Object(patch) = patch else {
+        *target = patch;
+        return;
+    };
+    let mut fields = match target.take() {
+        Json::Object(fields) => fields,
+        _ => Map::new(),
+    };
+    for (name, json) in patch {
+        match json {
+            Json::Null => drop(fields.shift_remove(&name)),
+            json => merge(fields.entry(name).or_insert(Json::Null), json),
+        }
+    }
+    *target = fields.into();
+}
+
+fn key_of(entry: &v1::Entry) -> Result<Key, Failure> {
+    Key::new(entry.key.clone()).map_err(Failure::invalid)
+}
+
+const MAX_ATTEMPTS: usize = 50;
+const BACKOFF: Backoff = Backoff::from_millis(1, 100);
