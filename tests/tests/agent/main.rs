@@ -21,6 +21,7 @@ mod reverted;
 mod rollouts;
 mod sets;
 mod socket;
+mod vault;
 mod watched;
 
 use std::time::Duration;

@@ -1,0 +1,220 @@
+//! Paths as maps of parameters and secrets.
+
+use holdfast_tests::harness::wait;
+use serde_json::{Value as Json, json};
+
+use super::{PASSWORD, Served, prepared};
+use crate::TIMEOUT;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_path_is_written_in_one_revision_and_keeps_parameters_and_overrides() {
+    let (cluster, operator) = prepared(1).await;
+    operator.ok("put billing/db/host db1").await;
+    operator.ok("put billing/db/host@node:n1 localhost").await;
+    operator.ok("put billing/db/replica/host db2").await;
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let first = caller.ok("GET secret/data/billing/db", Json::Null).await;
+    let (mut data, version) = (first["data"].clone(), &first["metadata"]["version"]);
+    assert_eq!(
+        data,
+        json!({ "host": "localhost", "password": PASSWORD, "pool": 20 })
+    );
+
+    // What was read can be written back.
+    data["pool"] = "30".into();
+    data["a/b@c"] = json!({ "ports": [80, 443] });
+    let body = json!({ "data": data, "options": { "cas": version } });
+    let second = caller.ok("PUT secret/data/billing/db", body.clone()).await["version"].take();
+    caller
+        .fails("PUT secret/data/billing/db", body, 400, "check-and-set")
+        .await;
+    data["pool"] = 30.into();
+    assert_eq!(caller.fields("billing/db").await, data);
+    assert_eq!(
+        caller
+            .fields(&format!("billing/db?version={version}"))
+            .await,
+        first["data"]
+    );
+    assert_eq!(operator.ok("get billing/db/host").await.trim(), "db1");
+    assert_eq!(operator.ok("get billing/db/pool").await.trim(), "30");
+
+    for (wrong, words) in [
+        (json!({ "pool": "many" }), "integer"),
+        (json!({ "host": "db3" }), "overrides"),
+    ] {
+        let mut patch = json!({ "data": wrong });
+        patch["data"]["user"] = "ann".into();
+        caller
+            .fails("PATCH secret/data/billing/db", patch, 400, words)
+            .await;
+    }
+    assert_eq!(
+        caller
+            .ok("GET secret/metadata/billing/db", Json::Null)
+            .await["current_version"],
+        second
+    );
+    let patch = json!({ "data": { "user": "ann", "a/b@c": null } });
+    caller.ok("PATCH secret/data/billing/db", patch).await;
+    operator
+        .run("get billing/db/user")
+        .await
+        .fails(1, &["is a secret"]);
+    let expected = json!({ "host": "localhost", "password": PASSWORD, "pool": 30, "user": "ann" });
+    assert_eq!(caller.fields("billing/db").await, expected);
+
+    for line in [
+        "LIST secret/metadata/billing",
+        "GET secret/metadata/billing/?list=true",
+    ] {
+        assert_eq!(
+            caller.ok(line, Json::Null).await["keys"],
+            json!(["db", "db/"])
+        );
+    }
+    caller.ok("DELETE secret/data/billing/db", Json::Null).await;
+    caller
+        .fails("GET secret/data/billing/db", Json::Null, 404, "[]")
+        .await;
+    assert_eq!(
+        caller.fields("billing/db/replica").await,
+        json!({ "host": "db2" })
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_secret_that_is_no_text_survives_being_written_back() {
+    let (cluster, _) = prepared(1).await;
+    let (secrets, keytab) = (
+        cluster.client().await.unwrap().secrets(),
+        vec![0xff, 0, 0xfe],
+    );
+    secrets
+        .put("billing/db/keytab", keytab.clone())
+        .await
+        .unwrap();
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let mut data = caller.fields("billing/db").await;
+    data["password"] = data["keytab"].clone();
+    caller
+        .ok("PUT secret/data/billing/db", json!({ "data": data }))
+        .await;
+    for (key, expected) in [
+        ("billing/db/keytab", &keytab[..]),
+        ("billing/db/password", b"/wD+"),
+    ] {
+        assert_eq!(secrets.reveal(key).await.unwrap().secret.expose(), expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn concurrent_writers_with_cas_lose_no_update_and_readers_see_no_half() {
+    let (cluster, _) = prepared(1).await;
+    let agents = [
+        Served::on(&cluster, "n1").await,
+        Served::on(&cluster, "n2").await,
+    ];
+    let (read, write) = (
+        "GET secret/data/billing/count",
+        "PUT secret/data/billing/count",
+    );
+    agents[0]
+        .caller("billing")
+        .ok(write, json!({ "data": { "a": 0, "b": 0 } }))
+        .await;
+    let count = async |node: usize| {
+        let (caller, mut done) = (agents[node].caller("billing"), 0);
+        while done < 5 {
+            let seen = caller.ok(read, Json::Null).await;
+            assert_eq!(seen["data"]["a"], seen["data"]["b"]);
+            let next = seen["data"]["a"].as_u64().unwrap() + 1;
+            let body = json!({ "data": { "a": next, "b": next }, "options": { "cas": seen["metadata"]["version"] } });
+            match caller.call(write, body).await {
+                (200, _) => done += 1,
+                refused => assert_eq!(refused.0, 400, "{refused:?}"),
+            }
+        }
+    };
+    tokio::join!(count(0), count(0), count(1), count(1));
+    assert_eq!(
+        agents[1].caller("billing").fields("billing/count").await["a"],
+        20
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn reads_and_encryption_outlast_the_leader_all_servers_and_a_restart() {
+    let (mut cluster, operator) = prepared(3).await;
+    let mut served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let ciphertext = caller.encrypt("iban").await;
+    let leader = cluster
+        .leader(&cluster.client().await.unwrap())
+        .await
+        .unwrap();
+    cluster.kill(leader);
+    caller
+        .ok(
+            "PATCH secret/data/billing/db",
+            json!({ "data": { "user": "ann" } }),
+        )
+        .await;
+    let expected = json!({ "password": PASSWORD, "pool": 20, "user": "ann" });
+    assert_eq!(caller.fields("billing/db").await, expected);
+    // The new version becomes active only when the agent has it on its disk.
+    operator.ok("transit rotate billing-data").await;
+    let is_active = || async {
+        caller
+            .encrypt("")
+            .await
+            .starts_with("vault:v2:")
+            .then_some(())
+    };
+    wait::until("the rotation", TIMEOUT, is_active)
+        .await
+        .unwrap();
+    let newer = caller.encrypt("card").await;
+
+    cluster.kill_all();
+    for _ in 0..2 {
+        let (status, answer) = caller.call("GET secret/data/billing/db", Json::Null).await;
+        assert_eq!(
+            (status, &answer["data"]["data"]),
+            (200, &expected),
+            "{answer}"
+        );
+        assert!(answer["warnings"][0].as_str().unwrap().contains("outdated"));
+        assert_eq!(
+            [
+                caller.decrypt(&ciphertext).await,
+                caller.decrypt(&newer).await
+            ],
+            ["iban", "card"]
+        );
+        assert_eq!(
+            caller.decrypt(&caller.encrypt("offline").await).await,
+            "offline"
+        );
+        served.agent.process().signal(rustix::process::Signal::TERM);
+        served.agent.process().wait(TIMEOUT).unwrap();
+        served.start().await;
+        // A service that boots with the node may ask at any moment.
+        let at = async |tenths: u64| {
+            tokio::time::sleep(std::time::Duration::from_millis(tenths * 100)).await;
+            assert_eq!(caller.fields("billing/db").await, expected);
+        };
+        tokio::join!(at(0), at(10), at(22), at(27));
+    }
+    caller
+        .fails(
+            "PUT secret/data/billing/db",
+            json!({ "data": { "a": "b" } }),
+            503,
+            "",
+        )
+        .await;
+}
