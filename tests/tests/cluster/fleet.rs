@@ -328,3 +328,29 @@ async fn reports_are_stale_after_three_minutes_and_deleted_after_a_month() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_repetition_that_waits_on_one_node_does_not_replace_the_report_of_the_next_process() {
+    let cluster = Cluster::of(2).await.unwrap();
+    let report = async |node: usize, instance: &str, revision: u64| {
+        let reporter = cluster.client_of(node).unwrap().reporter(instance);
+        reporter.tell(Report::applied(Subject::config("shop/"), revision));
+        assert!(reporter.sent(TIMEOUT).await);
+        cluster.wait_until_converged().await.unwrap();
+    };
+    report(0, "web", 1).await;
+    report(0, "web", 1).await;
+    report(1, "web", 2).await;
+    // A changed report takes those that wait with it.
+    report(0, "other", 1).await;
+    let fleet = cluster
+        .client()
+        .await
+        .unwrap()
+        .fleet()
+        .list("shop/")
+        .await
+        .unwrap();
+    let web = of(&fleet, "web").unwrap();
+    assert_eq!((web.report.revision, web.is_shared), (2, false));
+}

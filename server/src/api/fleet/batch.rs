@@ -1,14 +1,15 @@
 //! Batches reports into commands.
 //!
 //! Invariants: (1) A changed report is acknowledged after it is applied. (2) An unchanged report is not
-//! waited for; a lost one is repeated within a minute.
+//! waited for; a lost one is repeated within a minute. (3) One that waits does not replace that of a process
+//! which has started since.
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use holdfast_core::{ReplyBody, Report};
+use holdfast_core::{ReplyBody, Report, State};
 use holdfast_proto::{limits, log::v1 as log};
 use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
@@ -25,6 +26,8 @@ pub(super) struct PendingReport {
     identity: Arc<str>,
     report: Report,
     answer: Option<oneshot::Sender<Taken>>,
+    /// If it is unchanged: the process whose report it repeats.
+    repeats: Option<u64>,
 }
 
 /// Why a report was refused, if it was.
@@ -45,7 +48,15 @@ impl PendingReport {
             identity,
             report,
             answer: None,
+            repeats: None,
         }
+    }
+
+    /// Whether another node has recorded the report of a third process while this one was waiting.
+    fn is_overtaken(&self, state: &State) -> bool {
+        let stored = state.fleet().get(&self.report.key(self.identity.clone()));
+        let runs = self.repeats.zip(stored.map(|stored| stored.report.run()));
+        runs.is_some_and(|(repeated, stored)| stored != repeated && stored != self.report.run())
     }
 
     fn bytes(&self) -> usize {
@@ -78,7 +89,8 @@ impl ReportBatcher {
         mut report: PendingReport,
         deadline: Instant,
     ) -> Result<Option<Awaited>, Status> {
-        if self.is_known(&report) {
+        report.repeats = self.known_run(&report);
+        if report.repeats.is_some() {
             // An unchanged report can be dropped when the queue is full; the client repeats it.
             drop(self.reports.try_send(report));
             return Ok(None);
@@ -93,11 +105,13 @@ impl ReportBatcher {
         }
     }
 
-    fn is_known(&self, report: &PendingReport) -> bool {
+    fn known_run(&self, report: &PendingReport) -> Option<u64> {
         let key = report.report.key(report.identity.clone());
         self.context.read(|state| {
-            let before = state.fleet().get(&key);
-            before.is_some_and(|before| before.report.has_same_content(&report.report))
+            let before = &state.fleet().get(&key)?.report;
+            before
+                .has_same_content(&report.report)
+                .then(|| before.run())
         })
     }
 }
@@ -148,7 +162,11 @@ async fn collect(
 }
 
 /// Proposes a batch and notifies the waiting callers.
-async fn propose(context: Arc<NodeContext>, batch: Vec<PendingReport>) {
+async fn propose(context: Arc<NodeContext>, mut batch: Vec<PendingReport>) {
+    context.read(|state| batch.retain(|report| !report.is_overtaken(state)));
+    if batch.is_empty() {
+        return;
+    }
     let reports = batch.iter().map(|report| log::FleetReported {
         identity: report.identity.to_string(),
         report: Some(report.report.to_wire()),

@@ -128,7 +128,8 @@ impl Report {
         self.0.r#override.is_some()
     }
 
-    pub(super) fn run(&self) -> u64 {
+    /// The random id of the process that has sent it.
+    pub fn run(&self) -> u64 {
         self.0.run
     }
 
