@@ -9,7 +9,7 @@
 //!    last part says that the revision is delivered.
 //! 2. If the cursor's revision is compacted, the stream says so and continues with a snapshot of the
 //!    range.
-//! 3. The caller's rights to the whole range are checked before every message.
+//! 3. The caller's rights to the whole range are checked before every message, and after each change of the policy.
 //! 4. A progress notification is never ahead of an event, and is sent only after a quorum has confirmed
 //!    that this node is up to date. So the watchers of a partitioned node notice that they lag.
 //! 5. A watch does not continue in another history than the one that its client has [seen].
@@ -210,6 +210,7 @@ impl Watcher {
                 Advance::Deliver(bodies) => self.outbox.extend(bodies),
                 Advance::Passed => tokio::task::yield_now().await,
                 Advance::CaughtUp => {
+                    self.check()?;
                     if let Some(progress) = self.due_mark() {
                         return Ok(self.respond(progress, newest));
                     }
@@ -219,8 +220,7 @@ impl Watcher {
         }
     }
 
-    /// Checks the caller's rights again before a message is sent. The policy is at least as new as the
-    /// events.
+    /// Checks the caller's rights again. The policy is at least as new as the events.
     fn check(&self) -> Result<(), Status> {
         let permit = self.caller.permit_now(&self.context);
         permit.read(&self.range).map_err(|denied| {

@@ -179,6 +179,11 @@ impl Store {
         self.0.watchers.notify(group, revision)
     }
 
+    /// Wakes all receivers of [`Store::revisions`], also without a new revision.
+    pub fn wake_watchers(&self) {
+        self.0.watchers.notify_all(self.read(State::revision));
+    }
+
     /// The state as it is now. Later commands do not change it.
     pub fn view(&self) -> State {
         self.0.state.read().state.clone()

@@ -107,8 +107,14 @@ impl StateMachine {
 /// Between two groups of watchers other tasks and threads can run, among them the clients that read the
 /// first events.
 pub(crate) async fn notify_watchers(store: Store, mut applied: watch::Receiver<Option<LogId>>) {
+    let policy = || store.read(|state| state.access().version());
+    let mut known = policy();
     // The first round covers entries that were applied before this task started.
     loop {
+        // It has no revision, but may end watches.
+        if std::mem::replace(&mut known, policy()) != known {
+            store.wake_watchers();
+        }
         for group in 0..Store::WATCH_GROUPS {
             if store.notify_watchers(group) {
                 tokio::task::yield_now().await;

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_core::{Changes, State};
+use holdfast_core::{Changes, State, access::PolicyVersion};
 use holdfast_proto::etcd::etcdserverpb::{WatchRequest, WatchResponse};
 use holdfast_raft::Leadership;
 use tokio::{
@@ -45,6 +45,8 @@ pub(super) struct Watches {
     /// The first revision that up-to-date watches have not seen.
     next: u64,
     revisions: watch::Receiver<u64>,
+    /// The policy against which all watches were last checked.
+    policy: PolicyVersion,
     timer: Interval,
     /// Ends the stream when there is no leader for [`LEADER_TIMEOUT`], if the client requires one.
     leader: Option<LeaderWatch>,
@@ -77,6 +79,7 @@ impl Watches {
         });
         Self {
             next: api.context.read(State::revision) + 1,
+            policy: api.context.read(|state| state.access().version()),
             api,
             caller,
             inbound: Some(inbound),
@@ -104,7 +107,11 @@ impl Watches {
                 return Err(error::stopped());
             }
             self.revisions.mark_unchanged();
-            if self.catch_up().await? || self.advance() || self.report_progress() {
+            if self.catch_up().await?
+                || self.advance()
+                || self.follow_policy()
+                || self.report_progress()
+            {
                 self.receive_requests()?;
             } else {
                 self.wait().await?;
@@ -266,16 +273,32 @@ impl Watches {
             return Some(response);
         }
         // The watch may have been cancelled in the meantime.
-        let watcher = self.all.get(&response.watch_id)?;
+        self.all.get(&response.watch_id)?;
+        Some(self.cancel_if_denied(response.watch_id).unwrap_or(response))
+    }
+
+    /// After a change of the policy, cancels the watches that it denies. Returns `false` if there are none.
+    fn follow_policy(&mut self) -> bool {
+        let policy = self.api.context.read(|state| state.access().version());
+        if std::mem::replace(&mut self.policy, policy) == policy {
+            return false;
+        }
+        let ids: Vec<i64> = self.all.keys().copied().collect();
+        for id in ids {
+            let cancellation = self.cancel_if_denied(id);
+            self.outbox.extend(cancellation);
+        }
+        !self.outbox.is_empty()
+    }
+
+    fn cancel_if_denied(&mut self, id: i64) -> Option<WatchResponse> {
         let permit = self.caller.permit_now(&self.api.context);
-        let Err(denied) = permit.read(&watcher.range) else {
-            return Some(response);
-        };
+        let denied = permit.read(&self.all.get(&id)?.range).err()?;
         self.note(&denied);
-        self.all.remove(&response.watch_id);
+        self.all.remove(&id);
         Some(WatchResponse {
-            header: response.header,
-            watch_id: response.watch_id,
+            header: self.api.header_now(),
+            watch_id: id,
             canceled: true,
             cancel_reason: error::PERMISSION_DENIED.to_owned(),
             ..WatchResponse::default()

@@ -161,7 +161,6 @@ async fn a_watch_is_canceled_when_access_is_denied() {
     node.kv().put(put("app/a", "1")).await.unwrap();
     assert_eq!(answers.message().await.unwrap().unwrap().events.len(), 1);
     allow(&nodes, "bob", &["allow read:elsewhere/"]).await;
-    node.kv().put(put("app/b", "1")).await.unwrap();
     let ended = tokio::time::timeout(PATIENCE, answers.message()).await;
     let ended = ended.unwrap().unwrap().unwrap();
     assert!(ended.canceled && ended.events.is_empty(), "{ended:?}");

@@ -18,6 +18,7 @@ async fn a_watch_ends_when_its_right_is_revoked() {
     let create = v1::WatchRequest {
         request: Some(Asked::Create(v1::WatchCreate {
             range: prefix("app/"),
+            progress_ms: 600_000,
             ..v1::WatchCreate::default()
         })),
     };
@@ -31,7 +32,6 @@ async fn a_watch_ends_when_its_right_is_revoked() {
     assert!(matches!(seen, Some(Body::Events(_))), "{seen:?}");
     // This changes a rule of the role, not the grant.
     allow(&nodes, "bob", &["allow read:app/", "deny read:app/keys/"]).await;
-    node.kv().put(put("app/b", "2")).await.unwrap();
     let ended = tokio::time::timeout(PATIENCE, events.message())
         .await
         .unwrap();
