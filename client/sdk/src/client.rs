@@ -365,6 +365,11 @@ impl Client {
         })
     }
 
+    /// Whether all calls go to the agent on this host.
+    pub(crate) fn uses_agent(&self) -> bool {
+        self.inner.agent.is_some()
+    }
+
     /// Whether an agent's response to [`Client::probe`] completes the connection. An agent without
     /// a reachable server still serves its last known state.
     fn agent_connected(&self, status: &tonic::Status) -> Option<Result<(), ConnectError>> {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_client::{
-    Capability, Client, KeptMirrorError, ReadError, default_instance,
+    Client, KeptMirrorError, ReadError, default_instance,
     transit::{TransitError, TransitKey, TransitName},
 };
 use holdfast_proto::Backoff;
@@ -43,7 +43,7 @@ impl Keys {
                 let (opened, receiver) = watch::channel(None);
                 let cache = agent.supervisor.state.join("cache/transit");
                 let instance = default_instance(agent.supervisor.place.node_name());
-                tasks.spawn(follow(
+                tasks.spawn(open(
                     agent.client.clone(),
                     name.clone(),
                     cache,
@@ -71,47 +71,23 @@ impl Keys {
     }
 }
 
-/// Opens a key, and gives it up while the cluster denies it. Since no call reaches a server, the agent has to ask.
-async fn follow(
+/// Tries until it succeeds. The key then follows the cluster, and its rights, by itself.
+async fn open(
     client: Client,
     name: TransitName,
     cache: PathBuf,
     instance: String,
     opened: watch::Sender<Option<Opened>>,
 ) {
-    let (mut is_open, mut is_denied, mut pause) = (false, false, BACKOFF.pauses());
+    let mut pause = BACKOFF.pauses();
     loop {
-        if !is_open && !is_denied {
-            let loader = client.transit().key(name.clone(), REASON);
-            let key = loader.cache(&cache).instance(&instance).open().await;
-            let key = key.map_err(|error| (status(&error), chain(&error)));
-            if let Err((_, why)) = &key {
-                tracing::warn!(%name, why, "cannot open a named key yet");
-            }
-            (is_open, is_denied) = (key.is_ok(), matches!(key, Err((StatusCode::FORBIDDEN, _))));
-            opened.send_replace(Some(key));
-        }
+        let loader = client.transit().key(name.clone(), REASON);
+        let key = loader.cache(&cache).instance(&instance).open().await;
+        let key = key.map_err(|error| (status(&error), chain(&error)));
+        opened.send_replace(Some(key.clone()));
+        let Err((_, why)) = key else { return };
+        tracing::warn!(%name, why, "cannot open a named key yet");
         tokio::time::sleep(pause()).await;
-        is_denied = match client
-            .access()
-            .allowed(Capability::Reveal, name.range())
-            .await
-        {
-            Ok(parts) => parts != [name.range()],
-            Err(ReadError::Denied { .. } | ReadError::Unauthorized { .. }) => true,
-            // Only a server ends a denial.
-            Err(_) => is_denied,
-        };
-        if is_denied {
-            let why = format!(
-                "permission denied: the agent's role needs the rule read,reveal:{}",
-                name.prefix()
-            );
-            if std::mem::take(&mut is_open) {
-                tracing::warn!(%name, why, "a named key is no longer used");
-            }
-            opened.send_replace(Some(Err((StatusCode::FORBIDDEN, why))));
-        }
     }
 }
 

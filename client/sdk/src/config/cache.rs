@@ -11,6 +11,7 @@
 //! 3. A file is rejected if it is damaged, belongs to another cluster, prefix or key, or is older
 //!    than its mark. The next accepted state replaces it.
 //! 4. The reported age counts from when the cluster confirmed that there was nothing newer.
+//! 5. After the cluster has denied access, the cache is not used until it has allowed it again.
 
 mod file;
 mod location;
@@ -102,6 +103,14 @@ pub enum CacheError {
         age: Duration,
         /// The allowed maximum.
         max_age: Duration,
+    },
+    /// The last word of the cluster was a denial.
+    #[error(
+        "the cluster has denied access to what the cache {path} contains; it is not used until a server allows it again"
+    )]
+    Denied {
+        /// The file.
+        path: PathBuf,
     },
     /// Another process uses the cache.
     #[error("the cache {path} is in use by another process; give each service its own folder")]

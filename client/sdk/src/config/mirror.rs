@@ -1,6 +1,7 @@
 //! Mirrors: a copy of all keys with a prefix in memory, always at exactly one revision.
 
 mod follower;
+mod rights;
 mod secret_fetcher;
 mod snapshot;
 mod start;
@@ -127,6 +128,8 @@ struct Shared {
     secrets: ArcSwap<Secrets>,
     /// Why a secret cannot be revealed.
     reveal_problem: Mutex<Option<RevealProblem>>,
+    /// Which secret the policy no longer allows to reveal.
+    lost_right: Mutex<Option<String>>,
     /// Notified after each attempt to reveal secrets, and when a revert is noticed.
     secrets_checked: watch::Sender<()>,
 }
@@ -257,7 +260,16 @@ impl Mirror {
             .as_ref()
             .map(ToString::to_string);
         let opening = self.shared.reveal_problem.lock();
-        following.or_else(|| Some(opening.as_ref()?.text.clone()))
+        let opening = opening.as_ref().map(|problem| problem.text.clone());
+        following.or(opening).or_else(|| self.denial())
+    }
+
+    /// What the policy denies. Unlike a failed authentication, it is the cluster's decision, and only a server ends it.
+    pub(crate) fn denial(&self) -> Option<String> {
+        match self.shared.problem.borrow().as_deref() {
+            Some(WatchError::Denied { message }) => Some(message.clone()),
+            _ => self.shared.lost_right.lock().clone(),
+        }
     }
 
     /// Whether the cluster now denies access to the mirrored data. The mirror keeps the data, so
@@ -270,7 +282,9 @@ impl Mirror {
             )
         });
         let opening = self.shared.reveal_problem.lock();
-        following || opening.as_ref().is_some_and(|why| why.is_denied)
+        following
+            || self.shared.lost_right.lock().is_some()
+            || opening.as_ref().is_some_and(|why| why.is_denied)
     }
 
     /// Whether the cluster has lost the history that this mirror followed. The mirror then keeps its state until
@@ -367,6 +381,7 @@ impl Shared {
             problem: watch::Sender::new(None),
             secrets: ArcSwap::default(),
             reveal_problem: Mutex::new(None),
+            lost_right: Mutex::new(None),
             secrets_checked: watch::Sender::new(()),
         }
     }

@@ -10,8 +10,8 @@ use tokio::{task::JoinSet, time::Instant};
 
 use super::{KeyVersions, TransitError, TransitName, report};
 use crate::{
-    Client, Entry, Mirror, MirrorOptions, MirrorReveal, RangeOptions, Secret, StartPolicy,
-    default_instance,
+    Client, Entry, Mirror, MirrorOptions, MirrorReveal, RangeOptions, ReadError, Secret,
+    StartPolicy, default_instance,
 };
 
 /// The limit of a plaintext, and of associated data: 4 MiB.
@@ -228,6 +228,9 @@ impl TransitKey {
     }
 
     async fn secret(&self, version: u32) -> Result<SymmetricKey, TransitError> {
+        if let Some(message) = self.mirror.denial() {
+            return Err(ReadError::Denied { message }.into());
+        }
         let key = self.name.version_key(version);
         let find = || {
             // If the cluster denies the key to this identity, its old copy must not be used.

@@ -293,6 +293,13 @@ async fn the_mirror_cache_is_not_used_if_access_is_denied() {
     let denied = revealing(&client, folder.path()).await;
     let is_denied = matches!(denied, Err(KeptMirrorError::Read(ReadError::Denied { .. })));
     assert!(is_denied, "{denied:?}");
+    kill(&mut cluster);
+    let offline = revealing(&client, folder.path()).await.unwrap_err();
+    assert!(
+        offline.to_string().contains("has denied access"),
+        "{offline}"
+    );
+    restart(&mut cluster);
     cluster.shared.state().denies = false;
     let kept = revealing(&client, folder.path()).await.unwrap();
     assert_eq!(secret(kept.mirror(), "shop/password").unwrap(), "hunter3");

@@ -127,6 +127,21 @@ impl Cache {
         .map_err(|source| self.io("marked", source))
     }
 
+    /// Whether the last word of the cluster was a denial.
+    pub(super) fn is_denied(&self) -> bool {
+        self.path.with_extension("denied").exists()
+    }
+
+    pub(super) fn set_denied(&self, is_denied: bool) -> Result<(), CacheError> {
+        let path = self.path.with_extension("denied");
+        let done = match is_denied {
+            _ if is_denied == self.is_denied() => Ok(()),
+            true => replace(&path, |_| Ok(())),
+            false => guarded_fs::entry(&path).and_then(std::fs::remove_file),
+        };
+        done.map_err(|source| self.io("marked", source))
+    }
+
     fn mark(&self) -> Result<wire::Mark, CacheError> {
         let path = self.mark_path();
         let read = || {

@@ -1,7 +1,7 @@
 //! The choice of the initial state: from the servers or from the cache, according to the policy.
 //!
 //! Invariants:
-//! 1. The cache is not used if the cluster denies access.
+//! 1. The cache is not used if the cluster denies access, or did when it last answered.
 //! 2. State from a single node without a majority is not used if the cache is newer.
 //! 3. State from another history does not replace a cache that the policy allows, until an operator accepts it.
 
@@ -105,6 +105,24 @@ impl StartPolicy {
         cache: &Cache,
         saved: Result<CachedState, CacheError>,
     ) -> Result<S::Started, S::Error> {
+        let exists = saved.is_ok();
+        let started = self.choose(source, client, cache, saved).await;
+        if exists
+            && started.as_ref().is_err_and(StartError::is_denied)
+            && let Err(error) = cache.set_denied(true)
+        {
+            tracing::warn!("{error}");
+        }
+        started
+    }
+
+    async fn choose<S: StateSource>(
+        self,
+        source: &mut S,
+        client: &Client,
+        cache: &Cache,
+        saved: Result<CachedState, CacheError>,
+    ) -> Result<S::Started, S::Error> {
         let mut requirements = ServerRequirements::for_client(client);
         requirements.min_revision = saved.as_ref().map_or(0, |saved| saved.view.revision());
         let max_age = match self {
@@ -114,6 +132,7 @@ impl StartPolicy {
             }
             Self::ServerThenCache { wait } => {
                 requirements.timeout = wait;
+                requirements.seen = saved.as_ref().ok().map(CachedState::seen);
                 Duration::MAX
             }
             Self::CacheThenServer { max_age } => {
@@ -121,7 +140,7 @@ impl StartPolicy {
                 max_age
             }
         };
-        let saved = match saved.and_then(|saved| cache.check_age(saved, max_age)) {
+        let saved = match saved.and_then(|saved| cache.check(saved, max_age)) {
             Ok(saved) => saved,
             Err(refused) => {
                 let started = source.load_from_server(requirements).await;
@@ -142,7 +161,6 @@ impl StartPolicy {
             }
             return source.load_from_server(requirements).await;
         }
-        requirements.seen = Some(saved.seen());
         // One timeout for the first state, and another one for revealing its secrets.
         let timeout = requirements.timeout.saturating_mul(2);
         let error = match tokio::time::timeout(timeout, source.load_from_server(requirements)).await
@@ -180,8 +198,11 @@ impl Cache {
         saved
     }
 
-    fn check_age(&self, saved: CachedState, max_age: Duration) -> Result<CachedState, CacheError> {
+    fn check(&self, saved: CachedState, max_age: Duration) -> Result<CachedState, CacheError> {
         match saved.age() {
+            _ if self.is_denied() => Err(CacheError::Denied {
+                path: self.path().to_owned(),
+            }),
             age if age > max_age => Err(CacheError::TooOld {
                 path: self.path().to_owned(),
                 age,

@@ -76,6 +76,7 @@ impl CacheWriter {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut written = None;
         let mut is_due = false;
+        let mut is_denied = None;
         loop {
             tokio::select! {
                 changed = self.requests.changed() => match changed {
@@ -89,13 +90,14 @@ impl CacheWriter {
             is_due |= written
                 .as_ref()
                 .is_some_and(|written: &WrittenFile| written.endpoints != self.endpoints());
+            let noted = self.note_denial(&mut is_denied).await;
             let done = match (is_due, &mut written) {
                 (true, _) => self.save(&mut written).await,
                 (false, Some(written)) => self.mark(written).await,
-                (false, None) => continue,
+                (false, None) => Ok(()),
             };
             is_due &= done.is_err();
-            let problem = done.err().map(|error| error.to_string());
+            let problem = done.and(noted).err().map(|error| error.to_string());
             self.status.send_if_modified(|status| {
                 let is_new = status.problem != problem;
                 if let Some(problem) = problem.as_ref().filter(|_| is_new) {
@@ -105,6 +107,19 @@ impl CacheWriter {
                 is_new
             });
         }
+    }
+
+    /// Keeps the cluster's last word on the disk. `noted` is what is there, if it is known.
+    async fn note_denial(&self, noted: &mut Option<bool>) -> Result<(), CacheError> {
+        let is_denied = self.mirror.denial().is_some();
+        // A server checks the rights before the history.
+        let is_allowed = self.mirror.problem().is_none() || self.mirror.is_reverted();
+        if (is_denied || is_allowed) && *noted != Some(is_denied) {
+            self.blocking(move |cache| cache.set_denied(is_denied))
+                .await?;
+            *noted = Some(is_denied);
+        }
+        Ok(())
     }
 
     async fn save(&mut self, written: &mut Option<WrittenFile>) -> Result<(), CacheError> {

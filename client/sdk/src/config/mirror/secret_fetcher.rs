@@ -11,7 +11,7 @@ use holdfast_proto::Key;
 use imbl::OrdMap;
 use tokio::sync::oneshot;
 
-use super::{MirrorView, RevealProblem, Shared};
+use super::{MirrorView, RevealProblem, Shared, rights};
 use crate::{Client, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret};
 
 /// A revealed secret.
@@ -41,8 +41,15 @@ impl SecretFetcher {
         }
     }
 
-    /// Follows the mirror's changes. `first` receives the result for the initial state.
+    /// Follows the mirror's changes and its rights. `first` receives the result for the initial state.
     pub(super) async fn run(self, first: oneshot::Sender<Result<(), ReadError>>) {
+        tokio::select! {
+            () = self.follow(first) => {}
+            () = rights::follow(&self.client, &self.shared) => {}
+        }
+    }
+
+    async fn follow(&self, first: oneshot::Sender<Result<(), ReadError>>) {
         let mut first = Some(first);
         let mut changed = self.shared.changed.subscribe();
         loop {
