@@ -37,7 +37,10 @@ use holdfast_client::Client;
 use tokio::task::JoinSet;
 use tonic::transport::Server;
 
-pub(crate) use self::{access::Grants, gateway::Gateway};
+pub(crate) use self::{
+    access::Grants,
+    gateway::{Gateway, Snapshot},
+};
 use self::{
     listener::Listener, mirrors::PreloadedMirrors, reachability::Reachability,
     service::ProxyService,

@@ -17,6 +17,7 @@
 
 mod folder;
 mod kv;
+mod listener;
 mod reply;
 mod request;
 mod system;
@@ -26,12 +27,7 @@ mod write;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use axum::{
-    extract::{self, State},
-    handler::Handler as _,
-    response::{IntoResponse as _, Response},
-    serve::ListenerExt as _,
-};
+use axum::extract;
 use holdfast_client::Client;
 use holdfast_model::layer::Selector;
 use tokio::{net::TcpListener, task::JoinSet};
@@ -96,25 +92,13 @@ impl Vault {
             keys: Keys::open(agent, &settings.allow, &mut tasks),
             tokens,
         });
-        tasks.spawn(async move {
-            // Without it, small responses would only be slower.
-            let listener = listener.tap_io(|stream| drop(stream.set_nodelay(true)));
-            if let Err(error) =
-                axum::serve(listener, respond.with_state(api).into_make_service()).await
-            {
-                tracing::error!(%error, "the API for clients of Vault stopped");
-            }
-        });
+        tasks.spawn(listener::serve(listener, api));
         tracing::info!(%address, "serving clients of Vault");
         Ok(Self {
             _tasks: tasks,
             _mirrors: Arc::clone(&supervisor.mirrors),
         })
     }
-}
-
-async fn respond(State(api): State<Arc<Api>>, request: extract::Request) -> Response {
-    api.route(request).await.into_response()
 }
 
 impl Api {

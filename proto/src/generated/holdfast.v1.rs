@@ -40,7 +40,7 @@ pub struct TextList {
 /// write secrets.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Sealed {
-    /// store/seal/FORMAT.md; does not change during the lifetime of the version
+    /// docs/formats/seal.md; does not change during the lifetime of the version
     #[prost(bytes = "bytes", tag = "1")]
     pub payload: ::prost::bytes::Bytes,
 }
@@ -199,6 +199,9 @@ pub struct RangeRequest {
     /// leave out the records of Holdfast, unless the range is within their folder
     #[prost(bool, tag = "7")]
     pub without_records: bool,
+    /// also report the last deletion, if the range is a prefix
+    #[prost(bool, tag = "8")]
+    pub last_deletion: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RangeResponse {
@@ -218,6 +221,9 @@ pub struct RangeResponse {
     /// the revision that was read
     #[prost(uint64, tag = "6")]
     pub revision: u64,
+    /// Of the missing keys that have no `/` after the prefix, the one that was deleted last, as far as the history knows.
+    #[prost(message, optional, tag = "7")]
+    pub last_deletion: ::core::option::Option<Entry>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutRequest {
@@ -6165,6 +6171,9 @@ pub struct RevealRequest {
     pub reason: ::prost::alloc::string::String,
     #[prost(enumeration = "Consistency", tag = "4")]
     pub consistency: i32,
+    /// it is recorded, but does not count where the policy requires one
+    #[prost(bool, tag = "5")]
+    pub reason_is_generated: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
@@ -6176,6 +6185,9 @@ pub struct RevealResponse {
     /// without the value
     #[prost(message, optional, tag = "3")]
     pub entry: ::core::option::Option<Entry>,
+    /// as in the request; earlier releases do not know it
+    #[prost(bool, tag = "4")]
+    pub reason_is_generated: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretDestroyRequest {

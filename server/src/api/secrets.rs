@@ -157,9 +157,15 @@ impl Secrets for SecretsService {
         let key = convert::key(request.key)?;
         self.context.freshen(request.consistency, deadline).await?;
         let act = act.target(key.to_bytes()).reason(request.reason.clone());
+        let reason = if request.reason_is_generated {
+            ""
+        } else {
+            &request.reason
+        };
         let decide = || {
-            let permit = caller.permit_now(&self.context);
-            permit.reveal(key.as_bytes(), &request.reason)
+            caller
+                .permit_now(&self.context)
+                .reveal(key.as_bytes(), reason)
         };
         let rule = match decide() {
             Ok(rule) => rule,
@@ -189,6 +195,7 @@ impl Secrets for SecretsService {
             header: self.context.header_now(),
             plaintext: plaintext.into_exposed().into(),
             entry: Some(entry),
+            reason_is_generated: request.reason_is_generated,
         }))
     }
 

@@ -55,6 +55,22 @@ impl State {
         current.into_iter().chain(older).collect()
     }
 
+    /// The keys of a range that were missing at a revision, with their deletions, as far as the history knows them.
+    pub fn deletions_at<'a>(
+        &'a self,
+        range: &KeyRange,
+        revision: u64,
+    ) -> impl Iterator<Item = (&'a Key, &'a VersionMeta)> + use<'a> {
+        self.keys
+            .histories(range)
+            .filter_map(move |(key, history)| {
+                let last = history.at(revision).filter(|meta| meta.is_deletion())?;
+                let current = self.get(key.as_bytes());
+                let is_back = current.is_some_and(|entry| entry.meta.revision.get() <= revision);
+                (!is_back).then_some((key, &**last))
+            })
+    }
+
     /// Changes of a range from revision `from` up to but excluding `below`, reconstructed from older versions.
     /// Returns whole revisions with about `limit` events in total, and at least one revision if there is one.
     /// O(n) in the range and its history.

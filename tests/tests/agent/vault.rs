@@ -3,6 +3,7 @@
 mod clients;
 mod differential;
 mod kv;
+mod rights;
 mod transit;
 
 use std::{fs, os::unix::fs::MetadataExt as _};
@@ -14,6 +15,7 @@ use holdfast_tests::{
     recovery,
 };
 use serde_json::{Value as Json, json};
+use tokio::net::TcpStream;
 
 use super::TIMEOUT;
 
@@ -210,14 +212,12 @@ async fn only_a_token_gets_what_its_entry_allows() {
             "transit",
         )
         .await;
-    for path in ["shop/db", "holdfast/transit/billing-data/versions"] {
+    for (path, words) in [
+        ("shop/db", "needs a prefix"),
+        ("holdfast/transit/billing-data/versions", "a named key"),
+    ] {
         billing
-            .fails(
-                &format!("GET secret/data/{path}"),
-                none.clone(),
-                403,
-                "needs a prefix",
-            )
+            .fails(&format!("GET secret/data/{path}"), none.clone(), 403, words)
             .await;
     }
     for line in [
@@ -264,4 +264,20 @@ async fn only_a_token_gets_what_its_entry_allows() {
     fs::remove_file(file).unwrap();
     served.start().await;
     billing.fails(read, none, 403, "permission denied").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn silent_connections_neither_grow_without_limit_nor_lock_others_out() {
+    let (cluster, _) = prepared(1).await;
+    let mut served = Served::on(&cluster, "n1").await;
+    let mut silent = Vec::new();
+    for _ in 0..600 {
+        silent.push(TcpStream::connect(&served.address).await.unwrap());
+    }
+    assert_eq!(
+        served.caller("billing").fields("billing/db").await["pool"],
+        20
+    );
+    let descriptors = fs::read_dir(format!("/proc/{}/fd", served.agent.process().pid()));
+    assert!(descriptors.unwrap().count() < silent.len());
 }

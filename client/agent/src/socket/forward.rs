@@ -89,23 +89,22 @@ pub(super) async fn reveal_for(
 ) -> Result<Response<Bytes>, Status> {
     // A specific version is the same everywhere.
     let is_local = request.consistency() == v1::Consistency::Local || request.revision != 0;
-    let permitted = match request.reason.trim() {
-        "" if is_local => {
-            check_reason_is_optional(shared, &request, timeout.min(LOCAL_TIMEOUT)).await
-        }
-        "" => check_reason_is_optional(shared, &request, timeout).await,
-        _ => Ok(()),
-    };
-    let reason = match request.reason.trim() {
+    request.reason_is_generated = request.reason.trim().is_empty();
+    request.reason = match request.reason.trim() {
         "" => caller.to_owned(),
         reason => format!("{caller}: {reason}"),
     };
-    request.reason = reason;
     let message = request.encode_to_vec().into();
-    let response = match permitted {
-        Ok(()) => send_unless_offline(shared, path, message, is_local, timeout).await,
-        Err(error) => Err(error),
+    let mut response = send_unless_offline(shared, path, message, is_local, timeout).await;
+    let has_checked = |response: &Response<Bytes>| {
+        v1::RevealResponse::decode(response.get_ref().clone())
+            .is_ok_and(|it| it.reason_is_generated)
     };
+    if request.reason_is_generated && response.as_ref().is_ok_and(|it| !has_checked(it)) {
+        response = check_reason_is_optional(shared, &request, timeout)
+            .await
+            .and(response);
+    }
     match response {
         Ok(response) => Ok(response),
         Err(NotForwarded::Refused(status)) => Err(server_error(&status)),
@@ -127,15 +126,12 @@ pub(super) async fn reveal_for(
     }
 }
 
-/// Fails if the policy requires a reason. The caller's name, which the agent adds, does not count as one.
+/// Fails if the policy requires a reason. Nodes of earlier releases take the caller's name, which the agent adds, for one.
 async fn check_reason_is_optional(
     shared: &Shared,
     request: &v1::RevealRequest,
     timeout: Duration,
 ) -> Result<(), NotForwarded> {
-    if shared.reachability.is_unreachable() {
-        return Err(NotForwarded::Unreachable(String::new()));
-    }
     let question = v1::CanRequest {
         capability: v1::Capability::Reveal.into(),
         range: Some(v1::KeyRange {

@@ -23,6 +23,8 @@ pub(crate) struct Gateway(pub(super) Arc<Shared>);
 pub(crate) struct Snapshot {
     pub(crate) entries: Vec<v1::Entry>,
     pub(crate) revision: u64,
+    /// Of a key directly below the prefix. Mirrors and nodes of earlier releases know none.
+    pub(crate) last_deletion: Option<v1::Entry>,
     /// Whether no quorum has confirmed it.
     pub(crate) is_stale: bool,
 }
@@ -85,8 +87,8 @@ impl Gateway {
         let request = v1::RevealRequest {
             key: entry.key.clone(),
             revision: entry.modified,
-            reason: String::new(),
             consistency: consistency(is_stale),
+            ..v1::RevealRequest::default()
         };
         let path = PathAndQuery::from_static("/holdfast.v1.Secrets/Reveal");
         let response = forward::reveal_for(&self.0, &path, request, caller, TIMEOUT).await?;
@@ -101,9 +103,10 @@ impl Gateway {
         is_stale: bool,
     ) -> Result<Snapshot, Status> {
         let path = PathAndQuery::from_static("/holdfast.v1.Kv/Range");
-        let (mut range, entries) = (range.clone(), Vec::new());
+        let mut range = range.clone();
         let mut snapshot = Snapshot {
-            entries,
+            entries: Vec::new(),
+            last_deletion: None,
             revision,
             is_stale,
         };
@@ -111,6 +114,7 @@ impl Gateway {
             let request = v1::RangeRequest {
                 range: Some(range.clone().into()),
                 keys_only,
+                last_deletion: snapshot.entries.is_empty(),
                 revision: snapshot.revision,
                 consistency: consistency(is_stale),
                 ..v1::RangeRequest::default()
@@ -120,6 +124,7 @@ impl Gateway {
             )?;
             snapshot.entries.extend(page.entries);
             snapshot.revision = page.revision;
+            snapshot.last_deletion = snapshot.last_deletion.or(page.last_deletion);
             if !page.more {
                 return Ok(snapshot);
             }

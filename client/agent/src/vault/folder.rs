@@ -3,17 +3,22 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use holdfast_client::{Value, formats};
+use holdfast_client::{Key, Value, formats};
 use holdfast_model::layer::{Layer, Selector, split_name};
 use holdfast_proto::v1;
 use serde_json::{Value as Json, json};
 
+use super::reply::Failure;
+use crate::socket::Snapshot;
+
 /// The fields by their parts of the keys.
 pub(super) struct Folder {
     pub(super) fields: BTreeMap<String, Field>,
-    /// The newest revision among the keys of all layers, so that it is the same on every node; 0 if there are none.
+    /// The last revision that wrote or deleted a key of any layer, so that it is the same on every node; 0 if no key is left.
     pub(super) version: u64,
-    at_ms: u64,
+    pub(super) at_ms: u64,
+    /// Whether no quorum has confirmed it.
+    pub(super) is_stale: bool,
 }
 
 /// The keys of one name.
@@ -29,13 +34,14 @@ pub(super) struct Field {
 
 impl Folder {
     /// Leaves out deeper keys, and those that are no names.
-    pub(super) fn of(prefix: &str, entries: Vec<v1::Entry>, selector: &Selector) -> Self {
+    pub(super) fn of(prefix: &str, snapshot: Snapshot, selector: &Selector) -> Self {
         let mut folder = Self {
             fields: BTreeMap::new(),
             version: 0,
             at_ms: 0,
+            is_stale: snapshot.is_stale,
         };
-        for entry in entries {
+        for entry in snapshot.entries {
             let name = str::from_utf8(&entry.key)
                 .ok()
                 .and_then(|key| key.strip_prefix(prefix));
@@ -43,8 +49,7 @@ impl Folder {
             else {
                 continue;
             };
-            (folder.version, folder.at_ms) =
-                (folder.version, folder.at_ms).max((entry.modified, entry.at_ms));
+            folder.note_change(&entry);
             let field = folder.fields.entry(name.to_owned()).or_default();
             let candidate = selector
                 .rank(&layer, false)
@@ -54,7 +59,14 @@ impl Folder {
             }
             field.entries.push(entry);
         }
+        if let Some(deletion) = snapshot.last_deletion.filter(|_| folder.version > 0) {
+            folder.note_change(&deletion);
+        }
         folder
+    }
+
+    fn note_change(&mut self, entry: &v1::Entry) {
+        (self.version, self.at_ms) = (self.version, self.at_ms).max((entry.modified, entry.at_ms));
     }
 
     /// The fields that this node sees.
@@ -87,6 +99,10 @@ pub(super) fn name(part: &str) -> String {
         .ok()
         .and_then(|mut names| names.pop())
         .unwrap_or_else(|| part.to_owned())
+}
+
+pub(super) fn key_of(entry: &v1::Entry) -> Result<Key, Failure> {
+    Key::new(entry.key.clone()).map_err(Failure::invalid)
 }
 
 /// `None` for a secret.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use holdfast_client::{HistoryOptions, Key, KeyRange};
-use holdfast_model::{layer::split_name, record::Record};
+use holdfast_model::{layer::split_name, record::Record, transit};
 use holdfast_proto::v1;
 use serde_json::{Map, Value as Json, json};
 
@@ -77,6 +77,11 @@ pub(super) async fn route(
 impl Call<'_> {
     pub(super) fn require(&self, is_allowed: bool, needs: &str) -> Result<(), Failure> {
         is_allowed.then_some(()).ok_or_else(|| {
+            if self.prefix.starts_with(transit::FOLDER) {
+                return Failure::denied(
+                    "no token reads or writes a named key; use transit/encrypt and transit/decrypt",
+                );
+            }
             Failure::denied(format_args!(
                 "the [[vault.allow]] of this token needs a prefix that contains {:?}{needs}",
                 self.prefix
@@ -106,9 +111,17 @@ impl Call<'_> {
     }
 
     /// `version` 0 is the newest.
+    async fn folder(&self, version: u64, keys_only: bool) -> Result<Folder, Failure> {
+        let snapshot = self
+            .api
+            .gateway
+            .read(&self.range, version, keys_only)
+            .await?;
+        Ok(Folder::of(&self.prefix, snapshot, &self.api.selector))
+    }
+
     async fn read(&self, version: u64) -> Result<Reply, Failure> {
-        let snapshot = self.api.gateway.read(&self.range, version, false).await?;
-        let folder = Folder::of(&self.prefix, snapshot.entries, &self.api.selector);
+        let folder = self.folder(version, false).await?;
         if folder.visible().next().is_none() || ![0, folder.version].contains(&version) {
             return Err(Failure::not_found());
         }
@@ -125,7 +138,7 @@ impl Call<'_> {
             fields.push(async move {
                 Ok::<_, Failure>((
                     folder::name(part),
-                    self.value(part, entry, snapshot.is_stale).await?,
+                    self.value(part, entry, folder.is_stale).await?,
                 ))
             });
         }
@@ -135,7 +148,7 @@ impl Call<'_> {
             .await?;
         Ok(
             Reply::data(json!({ "data": data, "metadata": folder.metadata() }))
-                .stale_if(snapshot.is_stale),
+                .stale_if(folder.is_stale),
         )
     }
 
@@ -166,30 +179,30 @@ impl Call<'_> {
 
     /// The latest revisions at which the present fields were written. Without servers, only the newest.
     async fn versions(&self) -> Result<Reply, Failure> {
-        let snapshot = self.api.gateway.read(&self.range, 0, true).await?;
-        let folder = Folder::of(&self.prefix, snapshot.entries, &self.api.selector);
+        let folder = self.folder(0, true).await?;
         let mut times = BTreeMap::new();
         for entry in folder.fields.values().flat_map(|field| &field.entries) {
-            times.insert(entry.modified, entry.at_ms);
+            times.extend([
+                (entry.modified, entry.at_ms),
+                (folder.version, folder.at_ms),
+            ]);
+            if folder.is_stale || entry.version == 1 {
+                continue;
+            }
             let options = HistoryOptions {
                 limit: MAX_VERSIONS as u64,
                 ..HistoryOptions::default()
             };
-            if let (false, Ok(key)) = (
-                snapshot.is_stale || entry.version == 1,
-                Key::new(entry.key.clone()),
-            ) {
-                let versions = self
-                    .api
-                    .client
-                    .history(key, options)
-                    .await?
-                    .versions
-                    .into_iter();
-                let written =
-                    versions.filter(|it| !it.deleted && it.entry.modified.get() <= folder.version);
-                times.extend(written.map(|it| (it.entry.modified.get(), it.entry.at.as_millis())));
-            }
+            let history = self
+                .api
+                .client
+                .history(folder::key_of(entry)?, options)
+                .await?;
+            let older = history
+                .versions
+                .into_iter()
+                .filter(|it| !it.deleted && it.entry.modified.get() < entry.modified);
+            times.extend(older.map(|it| (it.entry.modified.get(), it.entry.at.as_millis())));
         }
         let latest = times.iter().skip(times.len().saturating_sub(MAX_VERSIONS));
         let latest: Vec<Json> = latest
@@ -207,7 +220,7 @@ impl Call<'_> {
             "created_time": oldest["created_time"], "updated_time": newest["created_time"],
             "cas_required": false, "custom_metadata": null, "delete_version_after": "0s", "max_versions": 0,
         });
-        Ok(Reply::data(data).stale_if(snapshot.is_stale))
+        Ok(Reply::data(data).stale_if(folder.is_stale))
     }
 }
 

@@ -92,7 +92,11 @@ impl IntoResponse for Failure {
 impl From<Status> for Failure {
     fn from(status: Status) -> Self {
         let why = status.message();
+        let reason = status.metadata().get("holdfast-reason");
         match status.code() {
+            _ if reason.is_some_and(|reason| reason == "destroyed") => {
+                Self::new(StatusCode::NOT_FOUND, why)
+            }
             Code::PermissionDenied | Code::Unauthenticated => Self::denied(why),
             Code::Unavailable | Code::DeadlineExceeded | Code::Aborted => Self::unavailable(why),
             Code::NotFound | Code::OutOfRange => Self::not_found(),

@@ -9,7 +9,7 @@ use holdfast_proto::{Backoff, v1};
 use serde_json::{Map, Value as Json};
 
 use super::{
-    folder::{self, Field, Folder, JSON_FIELDS},
+    folder::{self, Field, Folder, JSON_FIELDS, key_of},
     kv::Call,
     reply::{Failure, Reply},
     request::Operation,
@@ -31,8 +31,6 @@ struct Plan {
     secrets: Vec<(Key, Secret)>,
     /// The secrets that are no text.
     json_fields: Vec<String>,
-    /// Whether it writes a field, which gives the folder a new version.
-    has_put: bool,
 }
 
 pub(super) async fn apply_body(
@@ -75,7 +73,8 @@ pub(super) async fn apply(
     let (api, mut pause) = (call.api, BACKOFF.pauses());
     for _ in 0..MAX_ATTEMPTS {
         let snapshot = api.gateway.read_current(&call.range).await?;
-        let folder = Folder::of(&call.prefix, snapshot.entries, &api.selector);
+        let revision = snapshot.revision;
+        let folder = Folder::of(&call.prefix, snapshot, &api.selector);
         if matches!(change, Change::Merge(_)) && folder.visible().next().is_none() {
             return Err(Failure::not_found());
         }
@@ -85,6 +84,7 @@ pub(super) async fn apply(
             ));
         }
         let plan = Plan::of(call, &folder, change).await?;
+        let is_needless = plan.steps.is_empty() && plan.secrets.is_empty();
         let mut note = format!("through the agent, with the {}", call.token.caller);
         if !plan.json_fields.is_empty() {
             note += &format!("{JSON_FIELDS}{}", Json::from(plan.json_fields));
@@ -97,7 +97,7 @@ pub(super) async fn apply(
         let nothing_newer = Condition::new(
             call.range.clone(),
             Relation::Less,
-            Target::Modified(snapshot.revision + 1),
+            Target::Modified(revision + 1),
         );
         let mut transaction = Transaction::new().when(nothing_newer);
         // The first condition does not notice a deletion.
@@ -114,6 +114,7 @@ pub(super) async fn apply(
         match change {
             _ if !done.succeeded => tokio::time::sleep(pause()).await,
             Change::Delete => return Ok(Reply::empty()),
+            _ if is_needless => return Ok(Reply::data(folder.metadata())),
             _ => return Ok(Reply::data(folder::metadata(done.revision, now_ms))),
         }
     }
@@ -130,7 +131,6 @@ impl Plan {
             Change::Merge(data) => (data, true),
             Change::Delete => (&empty, false),
         };
-        let mut kept = Vec::new();
         for (part, field) in &folder.fields {
             let is_removed = match data.get(&folder::name(part)) {
                 Some(json) => is_merge && json.is_null(),
@@ -140,8 +140,6 @@ impl Plan {
                 for entry in &field.entries {
                     plan.steps.push(Step::delete(&key_of(entry)?));
                 }
-            } else {
-                kept.extend(field.chosen().map(|entry| (part, entry)));
             }
         }
         for (name, json) in data.iter().filter(|(_, json)| !is_merge || !json.is_null()) {
@@ -163,29 +161,6 @@ impl Plan {
                 json = merged;
             }
             plan.set(call, &part, field, json).await?;
-        }
-        // Without a write, the version would stay or go back.
-        if let Some((part, entry)) = kept
-            .iter()
-            .max_by_key(|(_, entry)| folder::plain(entry).is_some())
-            .filter(|_| !plan.has_put)
-        {
-            match folder::plain(entry) {
-                Some(value) => plan.steps.push(Step::put(&key_of(entry)?, value)),
-                None => {
-                    let plaintext = call
-                        .api
-                        .gateway
-                        .reveal(entry, false, &call.token.caller)
-                        .await?;
-                    plan.json_fields.extend(
-                        (!folder::secret_json(part, entry, &plaintext).is_string())
-                            .then(|| (*part).clone()),
-                    );
-                    plan.secrets
-                        .push((key_of(entry)?, Secret::from(plaintext.to_vec())));
-                }
-            }
         }
         Ok(plan)
     }
@@ -239,7 +214,6 @@ impl Plan {
                 ));
             }
         }
-        self.has_put = true;
         Ok(())
     }
 }
@@ -306,10 +280,6 @@ fn merge(target: &mut Json, patch: Json) {
         }
     }
     *target = fields.into();
-}
-
-fn key_of(entry: &v1::Entry) -> Result<Key, Failure> {
-    Key::new(entry.key.clone()).map_err(Failure::invalid)
 }
 
 const MAX_ATTEMPTS: usize = 50;

@@ -220,6 +220,7 @@ impl SecretsClient {
             key: read::parse_key(key)?.to_bytes(),
             revision: options.revision.map_or(0, Revision::get),
             reason: options.reason,
+            reason_is_generated: false,
             consistency: match options.consistency {
                 Consistency::Linearizable => v1::Consistency::Linearizable,
                 Consistency::Local => v1::Consistency::Local,

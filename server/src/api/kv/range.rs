@@ -34,6 +34,7 @@ pub(super) async fn range(
         limit: request.limit,
         keys_only: request.keys_only,
         count_only: request.count_only,
+        last_deletion: request.last_deletion,
     };
     context.freshen(request.consistency, deadline).await?;
     let capability = if wanted.keys_only || wanted.count_only {
@@ -102,6 +103,7 @@ struct Wanted {
     limit: u64,
     keys_only: bool,
     count_only: bool,
+    last_deletion: bool,
     shown: Shown,
 }
 
@@ -226,7 +228,7 @@ impl Page {
         }
     }
 
-    /// Adds the number of keys in the whole range.
+    /// Adds what is about the whole range.
     fn finish(
         mut self,
         context: &NodeContext,
@@ -234,6 +236,18 @@ impl Page {
         range: &KeyRange,
         wanted: Wanted,
     ) -> Result<v1::RangeResponse, Status> {
+        if wanted.last_deletion && wanted.shown != Shown::OnlySchemas {
+            let is_direct = |key: &Key| {
+                key.as_bytes()
+                    .strip_prefix(&range.start()[..])
+                    .is_some_and(|name| !name.contains(&b'/'))
+            };
+            let deletions = state
+                .deletions_at(range, self.answer.revision)
+                .filter(|(key, _)| is_direct(key));
+            let last = deletions.max_by_key(|(_, meta)| meta.revision);
+            self.answer.last_deletion = last.map(|(key, meta)| meta.to_wire(key));
+        }
         self.answer.count = self.answer.entries.len() as u64;
         if self.answer.more || wanted.count_only {
             let visible = Visible {

@@ -85,6 +85,53 @@ async fn a_path_is_written_in_one_revision_and_keeps_parameters_and_overrides() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_or_destroyed_field_makes_a_new_version() {
+    let (cluster, operator) = prepared(1).await;
+    for key in ["host", "port", "replica/host"] {
+        operator.ok(&format!("put billing/db/{key} a")).await;
+    }
+    let served = Served::on(&cluster, "n1").await;
+    let (caller, patch) = (served.caller("billing"), "PATCH secret/data/billing/db");
+    let version = async || {
+        let about = caller
+            .ok("GET secret/metadata/billing/db", Json::Null)
+            .await;
+        assert!(about["versions"][about["current_version"].to_string()].is_object());
+        about["current_version"].as_u64().unwrap()
+    };
+    let first = version().await;
+    operator.ok("delete billing/db/replica/host").await;
+    let unchanged = json!({ "data": { "pool": 20 }, "options": { "cas": first } });
+    assert_eq!(caller.ok(patch, unchanged).await["version"], first);
+
+    let mut last = first;
+    for command in [
+        "delete billing/db/host",
+        "secret destroy billing/db/password --yes",
+    ] {
+        operator.ok(command).await;
+        let outdated = json!({ "data": { "host": "b" }, "options": { "cas": last } });
+        caller.fails(patch, outdated, 400, "check-and-set").await;
+        assert!(version().await > last);
+        last = version().await;
+    }
+    let deletion = json!({ "data": { "port": null }, "options": { "cas": last } });
+    assert_eq!(caller.ok(patch, deletion).await["version"], version().await);
+    assert_eq!(
+        caller.fields(&format!("billing/db?version={last}")).await,
+        json!({ "pool": 20, "port": "a" })
+    );
+    caller
+        .fails(
+            &format!("GET secret/data/billing/db?version={first}"),
+            Json::Null,
+            404,
+            "destroyed",
+        )
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_secret_that_is_no_text_survives_being_written_back() {
     let (cluster, _) = prepared(1).await;
     let (secrets, keytab) = (

@@ -11,7 +11,7 @@ use holdfast_tests::{
 };
 use serde_json::json;
 
-use super::{Served, TOKENS, prepared};
+use super::{Served, prepared};
 use crate::TIMEOUT;
 
 async fn piped(operator: &Operator, action: &str, input: &str) -> String {
@@ -138,37 +138,6 @@ async fn a_version_encrypts_only_when_every_agent_has_it_and_no_key_reaches_a_di
         "{:?}",
         searched.leaks
     );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
-async fn an_agent_uses_a_key_only_while_its_role_allows_it() {
-    let (cluster, operator) = prepared(1).await;
-    let rule = |capabilities| {
-        format!("role set node --allow {capabilities}:holdfast/transit/billing-data/")
-    };
-    operator.ok(&rule("read,reveal")).await;
-    let identity = operator.create("identity issue a1 --role node").await;
-    let mut served = Served::on(&cluster, "n1").await;
-    let settings = format!("[vault]\nlisten = '{}'\n{TOKENS}", served.address);
-    served.agent.set(&identity.context, &settings).unwrap();
-    served.start().await;
-    let caller = served.caller("billing");
-    let body = json!({ "ciphertext": caller.encrypt("iban").await });
-    for (command, expected) in [
-        (rule("read"), 403),
-        (rule("read,reveal"), 200),
-        ("identity revoke a1 --yes".to_owned(), 403),
-    ] {
-        operator.ok(&command).await;
-        let answers = || async {
-            let (status, _) = caller
-                .call("POST transit/decrypt/billing-data", body.clone())
-                .await;
-            (status == expected).then_some(())
-        };
-        wait::until(&command, TIMEOUT, answers).await.unwrap();
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -37,6 +37,7 @@ impl v1::kv_server::Kv for Context {
         };
         Ok(Response::new(v1::RangeResponse {
             header,
+            last_deletion: None,
             more: all.len() > limit,
             next_key: all
                 .get(limit)

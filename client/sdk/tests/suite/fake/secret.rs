@@ -91,6 +91,7 @@ impl v1::secrets_server::Secrets for Context {
         Ok(Response::new(v1::RevealResponse {
             header,
             plaintext,
+            reason_is_generated: false,
             entry: Some(v1::Entry {
                 modified: revision,
                 ..entry

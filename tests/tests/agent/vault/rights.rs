@@ -1,0 +1,89 @@
+//! An agent that loses its rights, and gets them back.
+
+use std::fs;
+
+use holdfast_tests::harness::wait;
+use serde_json::{Value as Json, json};
+
+use super::{Served, TOKENS, prepared};
+use crate::{TIMEOUT, until};
+
+/// Counts a kind of files in the caches with secrets.
+fn files(served: &Served, extension: &str) -> usize {
+    let folders =
+        ["revealed", "transit"].map(|name| served.agent.join(format!("state/cache/{name}")));
+    let files = folders
+        .iter()
+        .flat_map(|folder| fs::read_dir(folder).into_iter().flatten());
+    files
+        .filter(|file| {
+            file.as_ref()
+                .unwrap()
+                .path()
+                .extension()
+                .is_some_and(|it| it == extension)
+        })
+        .count()
+}
+
+/// After `command`, the agent serves neither secrets nor keys, also without servers, until `undo`.
+async fn denies_until(command: &str, undo: Option<&str>) {
+    let (mut cluster, operator) = prepared(1).await;
+    operator.ok(ALLOW).await;
+    let identity = operator.create("identity issue a1 --role node").await;
+    let mut served = Served::on(&cluster, "n1").await;
+    let settings = format!("[vault]\nlisten = '{}'\n{TOKENS}", served.address);
+    served.agent.kill();
+    fs::remove_dir_all(served.agent.join("state")).unwrap();
+    served.agent.set(&identity.context, &settings).unwrap();
+    served.start().await;
+    let caller = served.caller("billing");
+    let body = json!({ "ciphertext": caller.encrypt("iban").await });
+    let statuses = || async {
+        let (key, secret) = tokio::join!(
+            caller.call("POST transit/decrypt/billing-data", body.clone()),
+            caller.call("GET secret/data/billing/db", Json::Null),
+        );
+        [key.0, secret.0]
+    };
+    let becomes = async |expected: [u16; 2]| {
+        let answers = || async { (statuses().await == expected).then_some(()) };
+        wait::until(&format!("{expected:?}"), TIMEOUT, answers)
+            .await
+            .unwrap();
+    };
+    becomes([200, 200]).await;
+    until("the caches", || files(&served, "mark") == 2).await;
+
+    operator.ok(command).await;
+    becomes([403, 403]).await;
+    until("the marks", || files(&served, "denied") == 2).await;
+    cluster.kill_all();
+    assert_eq!(statuses().await, [403, 503]);
+    served.start().await;
+    assert_eq!(statuses().await, [503, 503]);
+
+    let Some(undo) = undo else { return };
+    cluster.repair().unwrap();
+    operator.ok(undo).await;
+    becomes([200, 200]).await;
+    until("the end of the marks", || files(&served, "denied") == 0).await;
+    cluster.kill_all();
+    served.start().await;
+    assert_eq!(statuses().await, [200, 200]);
+}
+
+const ALLOW: &str =
+    "role set node --allow read,reveal:billing/ --allow read,reveal:holdfast/transit/billing-data/";
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn secrets_and_keys_are_served_only_while_the_role_reveals_them() {
+    denies_until(&ALLOW.replace(",reveal", ""), Some(ALLOW)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_revoked_agent_does_not_return_to_its_caches() {
+    denies_until("identity revoke a1 --yes", None).await;
+}
