@@ -20,6 +20,7 @@ mod secrets;
 mod services;
 mod simulation;
 mod throughput;
+mod vault;
 mod watching;
 
 use clap::{Parser, ValueEnum};
@@ -74,7 +75,9 @@ enum Bench {
     Machines,
     /// A client's gap when a service moves, beside keepalived. Needs root, nginx and keepalived.
     Services,
-    /// Everything but `services`.
+    /// The agent's API for Vault's clients, beside Vault. Needs `vault`.
+    Vault,
+    /// Everything but `services` and `vault`.
     All,
 }
 
@@ -138,6 +141,9 @@ async fn main() -> anyhow::Result<()> {
     }
     if what.contains(&Bench::Services) {
         services::measure(rounds / 2).await?;
+    }
+    if what.contains(&Bench::Vault) {
+        vault::measure(seconds).await?;
     }
     Ok(())
 }
