@@ -13,7 +13,7 @@ use crate::{
 /// | version | adds |
 /// |---|---|
 /// | 1 | [`Body::AuthorityWanted`](crate::Body::AuthorityWanted) without a member |
-/// | 2 | the stored version, [guards](crate::Guard), compaction only for etcd clients, rollouts of proposals, options of certificates, standbys, recoveries, enrolment, certificates of identities, `create` and `{identity}` in rules, higher limits for identities and reports |
+/// | 2 | the stored version, [guards](crate::Guard), compaction only for etcd clients, rollouts of proposals, options of certificates, standbys, recoveries, enrolment, certificates of identities, `create` and `{identity}` in rules, higher limits for identities and reports, the deletion of a key whose current secret is destroyed |
 pub const COMMANDS_VERSION: u32 = 2;
 
 impl State {

@@ -138,6 +138,12 @@ impl TransitKey {
         if !known.versions.contains_key(&known.active) {
             known = self.newest(known.active).await?;
         }
+        if !known.versions.contains_key(&known.active) {
+            let name = &self.name;
+            return Err(TransitError::NotPossible(format!(
+                "the active version of the key {name} was destroyed; add one with `kvctl transit rotate {name}`"
+            )));
+        }
         let (version, key) = (known.active, self.secret(known.active).await?);
         let sealed = transit::seal(
             &mut OsRandom,

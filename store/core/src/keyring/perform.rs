@@ -83,7 +83,7 @@ fn set_recovery(state: &mut State, stamp: &Stamp, wanted: RecoverySet) -> Result
     Ok(())
 }
 
-/// Destroys data keys. If all versions are destroyed and the current value is a secret, also deletes the key.
+/// Destroys data keys. If the current value is among them, also deletes the key, so that mirrors drop its plaintext.
 fn destroy(
     state: &mut State,
     stamp: &Stamp,
@@ -94,7 +94,9 @@ fn destroy(
     let current = state.get(key.as_bytes()).map(|entry| entry.meta.revision);
     let sealed = current.filter(|&now| state.sealed_version(key.as_bytes(), now).is_some());
     let deleted = state.destroy_wraps(key, revision);
-    let deletes_key = revision.is_none() && sealed.is_some();
+    // Version 1 kept a key whose current version alone was destroyed.
+    let is_current = revision == sealed && state.cluster_version() >= 2;
+    let deletes_key = sealed.is_some() && (revision.is_none() || is_current);
     if deleted == 0 && !deletes_key {
         let message = match revision {
             Some(revision) => format!(

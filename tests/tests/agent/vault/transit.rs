@@ -265,6 +265,19 @@ async fn no_ordinary_command_and_no_restore_loses_a_key() {
         Err(TransitError::TooLarge)
     ));
 
+    operator
+        .ok("secret destroy holdfast/transit/billing-data/versions/2 --yes")
+        .await;
+    let advice = || async {
+        key.encrypt(b"", b"")
+            .await
+            .err()
+            .filter(|error| error.to_string().contains("transit rotate"))
+    };
+    wait::until("the end of version 2", TIMEOUT, advice)
+        .await
+        .unwrap();
+
     operator.ok("transit retire billing-data all --yes").await;
     assert_eq!(operator.json("transit list").await, json!({ "keys": [] }));
 }

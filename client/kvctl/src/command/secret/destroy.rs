@@ -26,7 +26,7 @@ pub(crate) struct Destroy {
     #[arg(value_parser = parse_key)]
     key: Key,
 
-    /// Destroy only the version written at this revision [default: all versions and the key]
+    /// Destroy only the version written at this revision, and the key if it is the current one [default: all versions and the key]
     #[arg(long, value_parser = parse_revision)]
     revision: Option<Revision>,
 
