@@ -88,7 +88,7 @@ impl Socket {
     ) -> Result<Self, SocketError> {
         let listener = Arc::new(Listener::bind(&settings)?);
         let mut tasks = JoinSet::new();
-        let shared = Gateway::open(client, mirrors, &settings.allow, &mut tasks).0;
+        let shared = Gateway::open(client, mirrors, &settings.allow, &mut tasks).shared;
         let incoming = Arc::clone(&listener).connections(settings.allow);
         let path = settings.path;
         tasks.spawn(async move {

@@ -39,6 +39,7 @@ pub struct Client {
     timeout: Duration,
     pub(crate) ignores_schemas: bool,
     pub(crate) hides_records: bool,
+    pub(crate) skips_refused_secrets: bool,
     /// Selects the secrets that the mirrors of this handle reveal.
     pub(crate) needs_secret: fn(&holdfast_proto::Key) -> bool,
 }
@@ -186,6 +187,7 @@ impl Client {
         Self {
             timeout: inner.options.request_timeout.min(MAX_TIMEOUT),
             ignores_schemas: false,
+            skips_refused_secrets: false,
             hides_records: false,
             needs_secret: |_| true,
             inner,
@@ -217,6 +219,16 @@ impl Client {
     pub fn without_records(&self) -> Self {
         Self {
             hides_records: true,
+            ..self.clone()
+        }
+    }
+
+    /// The same client, but its mirrors do without the secrets that are denied or destroyed, and drop those to which they
+    /// lose the right. For programs that pass secrets on to others; see [`crate::Mirror::refusal`].
+    #[must_use]
+    pub fn skipping_refused_secrets(&self) -> Self {
+        Self {
+            skips_refused_secrets: true,
             ..self.clone()
         }
     }

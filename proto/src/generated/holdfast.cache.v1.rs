@@ -34,6 +34,9 @@ pub struct SecretHead {
     /// length of the plaintext that follows, in bytes
     #[prost(uint32, tag = "3")]
     pub length: u32,
+    /// the policy requires a reason for it
+    #[prost(bool, tag = "4")]
+    pub needs_reason: bool,
 }
 /// A separate small file next to the cache, which is updated far more often.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6195,7 +6195,7 @@ pub struct SecretDestroyRequest {
     pub request: ::core::option::Option<RequestId>,
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
-    /// destroy only this version; 0: all versions and the key
+    /// destroy only this version, and the key if it is the current one; 0: all versions and the key
     #[prost(uint64, tag = "3")]
     pub revision: u64,
     #[prost(string, tag = "4")]
@@ -8594,6 +8594,9 @@ pub struct CanResponse {
     /// all keys for which it has the capability; sorted and disjoint
     #[prost(message, repeated, tag = "9")]
     pub ranges: ::prost::alloc::vec::Vec<KeyRange>,
+    /// the keys that it reveals only with a reason, if at all
+    #[prost(message, repeated, tag = "10")]
+    pub reason_ranges: ::prost::alloc::vec::Vec<KeyRange>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

@@ -349,6 +349,7 @@ impl Access for AccessService {
             reason_required: decision.reason_required,
             revoked: rights.is_revoked(),
             identity: identity.to_owned(),
+            reason_ranges: rights.reason_ranges().cloned().map(Into::into).collect(),
             ranges: rights
                 .ranges(capability)
                 .into_iter()

@@ -199,7 +199,7 @@ async fn only_a_token_gets_what_its_entry_allows() {
     viewer
         .fails(
             "PUT secret/data/billing/ui",
-            json!({ "data": {} }),
+            json!({ "data": { "colour": "blue" } }),
             403,
             "write = true",
         )

@@ -151,13 +151,13 @@ async fn check_reason_is_optional(
     let response = send(shared, &path, question.encode_to_vec().into(), how).await?;
     match v1::CanResponse::decode(response.into_inner()) {
         Ok(response) if !response.reason_required => Ok(()),
-        _ => Err(NotForwarded::Refused(refusal(
-            Code::FailedPrecondition,
-            "reason_required",
-            "this secret needs a reason, because a rule that allows the agent of this node to open secrets \
-             requires one",
-        ))),
+        _ => Err(NotForwarded::Refused(reason_required())),
     }
+}
+
+pub(super) fn reason_required() -> Status {
+    let why = "this secret needs a reason, because a rule that allows the agent of this node to open secrets requires one";
+    refusal(Code::FailedPrecondition, "reason_required", why)
 }
 
 /// Sends a read to a server. If local consistency suffices, it fails fast, so that a mirror can be used instead.

@@ -6,18 +6,22 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_client::Client;
+use holdfast_client::{Capability, Client, ReadError};
 use holdfast_proto::{KeyRange, v1};
 use http::uri::PathAndQuery;
 use prost::Message;
-use tokio::{task::JoinSet, time::sleep};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tonic::{Code, Response, Status};
 
 use super::{PreloadedMirrors, Reachability, Shared, forward};
 use crate::{settings::AllowEntry, values::MirrorPool};
 
 /// The servers, or else the agent's mirrors. It authorizes nothing.
-pub(crate) struct Gateway(pub(super) Arc<Shared>);
+pub(crate) struct Gateway {
+    pub(super) shared: Arc<Shared>,
+    /// Set from a read that found no quorum until one is seen again, so that only the first reads wait.
+    lacks_quorum: Arc<watch::Sender<bool>>,
+}
 
 /// The entries of a range at one revision.
 pub(crate) struct Snapshot {
@@ -48,7 +52,12 @@ impl Gateway {
         }
         let probing = Arc::clone(&shared);
         tasks.spawn(async move { probing.reachability.probe(&probing.client).await });
-        Self(shared)
+        let lacks_quorum = Arc::new(watch::Sender::new(false));
+        tasks.spawn(await_quorum(client.clone(), Arc::clone(&lacks_quorum)));
+        Self {
+            shared,
+            lacks_quorum,
+        }
     }
 
     /// Reads linearizably, and without a quorum what is left. `revision` 0 is the newest.
@@ -58,15 +67,17 @@ impl Gateway {
         revision: u64,
         keys_only: bool,
     ) -> Result<Snapshot, Status> {
-        if !self.0.reachability.is_unreachable() {
+        if !self.shared.reachability.is_unreachable() && !*self.lacks_quorum.borrow() {
             match self.read_pages(range, revision, keys_only, false).await {
-                Err(status) if status.code() == Code::Unavailable => {}
+                Err(status) if status.code() == Code::Unavailable => {
+                    _ = self.lacks_quorum.send_replace(true)
+                }
                 result => return result,
             }
         }
         // After a start without servers, the mirrors take a moment to turn to their caches.
-        let limit = self.0.reachability.started + START_TIME;
-        while self.0.mirrors.covering(range).is_none() && Instant::now() < limit {
+        let limit = self.shared.reachability.started + START_TIME;
+        while self.shared.mirrors.covering(range).is_none() && Instant::now() < limit {
             sleep(POLL_INTERVAL).await;
         }
         self.read_pages(range, revision, keys_only, true).await
@@ -74,7 +85,9 @@ impl Gateway {
 
     /// Reads only with a quorum.
     pub(crate) async fn read_current(&self, range: &KeyRange) -> Result<Snapshot, Status> {
-        self.read_pages(range, 0, false, false).await
+        let snapshot = self.read_pages(range, 0, false, false).await?;
+        self.lacks_quorum.send_if_modified(std::mem::take);
+        Ok(snapshot)
     }
 
     /// Opens exactly this version of a secret, in the name of `caller`.
@@ -91,7 +104,7 @@ impl Gateway {
             ..v1::RevealRequest::default()
         };
         let path = PathAndQuery::from_static("/holdfast.v1.Secrets/Reveal");
-        let response = forward::reveal_for(&self.0, &path, request, caller, TIMEOUT).await?;
+        let response = forward::reveal_for(&self.shared, &path, request, caller, TIMEOUT).await?;
         Ok(decode::<v1::RevealResponse>(response)?.plaintext)
     }
 
@@ -120,7 +133,8 @@ impl Gateway {
                 ..v1::RangeRequest::default()
             };
             let page: v1::RangeResponse = decode(
-                forward::range(&self.0, &path, request.encode_to_vec().into(), TIMEOUT).await?,
+                forward::range(&self.shared, &path, request.encode_to_vec().into(), TIMEOUT)
+                    .await?,
             )?;
             snapshot.entries.extend(page.entries);
             snapshot.revision = page.revision;
@@ -129,6 +143,24 @@ impl Gateway {
                 return Ok(snapshot);
             }
             range = range.continue_from(page.next_key);
+        }
+    }
+}
+
+/// Ends each lack of a quorum. Never returns.
+async fn await_quorum(client: Client, lacks_quorum: Arc<watch::Sender<bool>>) {
+    let (mut lacks, access) = (
+        lacks_quorum.subscribe(),
+        client.with_timeout(TIMEOUT).access(),
+    );
+    while lacks.wait_for(|lacks| *lacks).await.is_ok() {
+        // It is linearizable, and needs no right.
+        match access
+            .can("", Capability::Read, Some(KeyRange::all()))
+            .await
+        {
+            Err(ReadError::Unreachable { .. }) => sleep(POLL_INTERVAL).await,
+            _ => _ = lacks_quorum.send_replace(false),
         }
     }
 }

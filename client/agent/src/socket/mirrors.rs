@@ -26,7 +26,7 @@ impl PreloadedMirrors {
     pub(super) async fn open(&self, mirrors: &Arc<MirrorPool>, prefix: String, reveals: bool) {
         let mut delay = BACKOFF.pauses();
         loop {
-            match mirrors.mirror(&prefix, reveals).await {
+            match mirrors.partial_mirror(&prefix, reveals).await {
                 Ok(mirror) => {
                     tracing::info!(prefix, reveals, "a prefix is available to services");
                     self.mirrors.write().insert((prefix, reveals), mirror);
@@ -34,7 +34,7 @@ impl PreloadedMirrors {
                 }
                 Err(error) => {
                     tracing::warn!(prefix, %error, "cannot open a prefix for services yet");
-                    // Without access to secrets, the other values are still useful.
+                    // While secrets cannot be opened, the other values are still useful.
                     if reveals && let Ok(mirror) = mirrors.mirror(&prefix, false).await {
                         let plain = (prefix.clone(), false);
                         self.mirrors.write().insert(plain, mirror);

@@ -13,7 +13,7 @@ use holdfast_proto::{KeyRange, v1};
 use prost::Message as _;
 use tonic::{Code, Status};
 
-use super::{Shared, access::shown, mirrors::Freshness, reachability::show_age};
+use super::{Shared, access::shown, forward, mirrors::Freshness, reachability::show_age};
 
 /// Reads a range.
 pub(super) fn range(
@@ -90,6 +90,9 @@ pub(super) fn reveal(
     };
     if !is_requested {
         return Err(none());
+    }
+    if request.reason_is_generated && cached.needs_reason() {
+        return Err(forward::reason_required());
     }
     tracing::info!(
         key = shown(&key),

@@ -59,7 +59,7 @@ impl MirrorPool {
     /// Neither reads nor writes a cache.
     pub(crate) fn in_memory(client: Client) -> Self {
         Self {
-            client,
+            client: client.skipping_refused_secrets(),
             state: None,
             mirrors: Mutex::default(),
         }
@@ -74,6 +74,25 @@ impl MirrorPool {
 
     /// The same, with the time that a server has before the cache is used.
     pub(super) async fn mirror_within(
+        &self,
+        prefix: &str,
+        reveals: bool,
+        wait: Duration,
+    ) -> Result<Mirror, ReadError> {
+        let mirror = self.shared(prefix, reveals, wait).await?;
+        mirror.refusal().map_or(Ok(mirror), Err)
+    }
+
+    /// Like [`Self::mirror`], but it may lack secrets that are denied or destroyed.
+    pub(crate) async fn partial_mirror(
+        &self,
+        prefix: &str,
+        reveals: bool,
+    ) -> Result<Mirror, ReadError> {
+        self.shared(prefix, reveals, SERVER_TIMEOUT).await
+    }
+
+    async fn shared(
         &self,
         prefix: &str,
         reveals: bool,

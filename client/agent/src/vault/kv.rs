@@ -186,7 +186,7 @@ impl Call<'_> {
                 (entry.modified, entry.at_ms),
                 (folder.version, folder.at_ms),
             ]);
-            if folder.is_stale || entry.version == 1 {
+            if folder.is_stale {
                 continue;
             }
             let options = HistoryOptions {

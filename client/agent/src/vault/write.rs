@@ -48,6 +48,11 @@ pub(super) async fn apply_body(
             limits::TRANSACTION_OPERATIONS
         )));
     }
+    if data.is_empty() && operation == Operation::Write {
+        return Err(Failure::invalid(
+            "a path needs a field; use DELETE to remove it",
+        ));
+    }
     let cas = body
         .get("options")
         .and_then(|options| options.get("cas"))

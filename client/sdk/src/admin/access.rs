@@ -316,7 +316,7 @@ impl AccessClient {
         Ok(parts.collect())
     }
 
-    async fn ask(
+    pub(crate) async fn ask(
         &self,
         identity: String,
         capability: Capability,

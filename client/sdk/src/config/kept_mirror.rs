@@ -325,15 +325,17 @@ async fn cache_states(
     requests: watch::Sender<Option<SaveRequest>>,
 ) {
     let mut changes = mirror.watch_from(0);
-    let mut newest = None;
+    let mut newest: Option<MirrorSnapshot> = None;
     loop {
         let now = mirror.snapshot();
-        let content = now.view.content_id();
+        let is_saved = newest.as_ref().is_some_and(|saved| {
+            saved.view.content_id() == now.view.content_id() && saved.secrets.is_same(&now.secrets)
+        });
         // A state from a server is written even if it equals the cached one, since it is then
         // confirmed.
-        if !std::mem::take(&mut is_kept) && newest != Some(content) && now.is_complete() {
+        if !std::mem::take(&mut is_kept) && !is_saved && now.is_complete() {
             requests.send_replace(Some(SaveRequest::of(&now)));
-            newest = Some(content);
+            newest = Some(now);
         }
         if !changes.changed().await {
             return;

@@ -24,10 +24,12 @@ use tokio::{
 
 pub use self::view::{MirrorRead, MirrorView};
 pub(crate) use self::{
-    secret_fetcher::{RevealedSecret, Secrets},
+    secret_fetcher::{Refusals, RevealedSecret, Secrets},
     snapshot::{ChangeReceiver, MirrorSnapshot, SecretSnapshot},
 };
-use crate::{Entry, Origin, Reason, Secret, WatchError, transport::response_meta::ResponseMeta};
+use crate::{
+    Entry, Origin, ReadError, Reason, Secret, WatchError, transport::response_meta::ResponseMeta,
+};
 
 /// The keys with one prefix, in memory. Clones share the data; updates stop when the last one is
 /// dropped.
@@ -130,6 +132,8 @@ struct Shared {
     reveal_problem: Mutex<Option<RevealProblem>>,
     /// Which secret the policy no longer allows to reveal.
     lost_right: Mutex<Option<String>>,
+    /// The secrets that it does without.
+    refused: ArcSwap<Refusals>,
     /// Notified after each attempt to reveal secrets, and when a revert is noticed.
     secrets_checked: watch::Sender<()>,
 }
@@ -203,6 +207,7 @@ impl Mirror {
     fn secrets(&self) -> SecretSnapshot {
         SecretSnapshot {
             revealed: self.shared.secrets.load_full(),
+            refused: self.shared.refused.load_full(),
             reveals: self._secret_fetcher.is_some(),
         }
     }
@@ -261,7 +266,21 @@ impl Mirror {
             .map(ToString::to_string);
         let opening = self.shared.reveal_problem.lock();
         let opening = opening.as_ref().map(|problem| problem.text.clone());
-        following.or(opening).or_else(|| self.denial())
+        let refusal = || Some(self.refusal()?.to_string());
+        following
+            .or(opening)
+            .or_else(|| self.denial())
+            .or_else(refusal)
+    }
+
+    /// Why it lacks a secret, with [`crate::Client::skipping_refused_secrets`].
+    pub fn refusal(&self) -> Option<ReadError> {
+        Some(self.shared.refused.load().get_min()?.1.error())
+    }
+
+    /// Whether the last answer of a server has allowed it to follow the cluster. A server checks that before the history.
+    pub(crate) fn is_allowed(&self) -> bool {
+        self.denial().is_none() && (self.shared.problem.borrow().is_none() || self.is_reverted())
     }
 
     /// What the policy denies. Unlike a failed authentication, it is the cluster's decision, and only a server ends it.
@@ -332,6 +351,11 @@ impl MirroredSecret {
         &self.revealed.secret
     }
 
+    /// Whether the policy requires a reason for it, as far as the mirror knows.
+    pub fn needs_reason(&self) -> bool {
+        self.revealed.needs_reason.load(Ordering::Relaxed)
+    }
+
     /// The version that it belongs to.
     pub fn entry(&self) -> &Entry {
         &self.revealed.entry
@@ -382,6 +406,7 @@ impl Shared {
             secrets: ArcSwap::default(),
             reveal_problem: Mutex::new(None),
             lost_right: Mutex::new(None),
+            refused: ArcSwap::default(),
             secrets_checked: watch::Sender::new(()),
         }
     }

@@ -158,6 +158,15 @@ impl Rights {
         ranges
     }
 
+    /// The keys that are revealed only with a reason, if at all.
+    pub fn reason_ranges(&self) -> impl Iterator<Item = &KeyRange> {
+        let rules = self
+            .rules
+            .iter()
+            .filter(|granted| granted.rule.is_reason_required());
+        rules.map(|granted| &granted.range)
+    }
+
     /// Whether nothing at all is allowed.
     pub fn are_empty(&self) -> bool {
         self.somewhere.is_empty()

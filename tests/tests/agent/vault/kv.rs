@@ -99,16 +99,20 @@ async fn a_deleted_or_destroyed_field_makes_a_new_version() {
         assert!(about["versions"][about["current_version"].to_string()].is_object());
         about["current_version"].as_u64().unwrap()
     };
+    let password = operator
+        .json("secret generate billing/db/password --replace")
+        .await;
+    let destroy = format!(
+        "secret destroy billing/db/password --yes --revision {}",
+        password["revision"]
+    );
     let first = version().await;
     operator.ok("delete billing/db/replica/host").await;
     let unchanged = json!({ "data": { "pool": 20 }, "options": { "cas": first } });
     assert_eq!(caller.ok(patch, unchanged).await["version"], first);
 
     let mut last = first;
-    for command in [
-        "delete billing/db/host",
-        "secret destroy billing/db/password --yes",
-    ] {
+    for command in ["delete billing/db/host", &destroy] {
         operator.ok(command).await;
         let outdated = json!({ "data": { "host": "b" }, "options": { "cas": last } });
         caller.fails(patch, outdated, 400, "check-and-set").await;
@@ -264,4 +268,30 @@ async fn reads_and_encryption_outlast_the_leader_all_servers_and_a_restart() {
             "",
         )
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn reads_are_marked_while_there_is_no_quorum_and_no_longer() {
+    let (mut cluster, _) = prepared(3).await;
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let is_marked = || async {
+        let (status, answer) = caller.call("GET secret/data/billing/db", Json::Null).await;
+        assert!(
+            status == 200 && answer["data"]["data"]["password"] == PASSWORD,
+            "{answer}"
+        );
+        answer["warnings"].is_array()
+    };
+    assert!(!is_marked().await);
+    cluster.kill(0);
+    cluster.kill(1);
+    assert!(is_marked().await && is_marked().await);
+    cluster.repair().unwrap();
+    wait::until("current reads", TIMEOUT, || async {
+        (!is_marked().await).then_some(())
+    })
+    .await
+    .unwrap();
 }

@@ -2,11 +2,27 @@
 
 use std::fs;
 
-use holdfast_tests::harness::wait;
+use holdfast_tests::{
+    harness::{Cluster, wait},
+    operator::Operator,
+};
 use serde_json::{Value as Json, json};
 
-use super::{Served, TOKENS, prepared};
+use super::{PASSWORD, Served, TOKENS, prepared};
 use crate::{TIMEOUT, until};
+
+/// The encrypted cache of `billing/`.
+fn cached(served: &Served) -> Vec<u8> {
+    let mut paths = fs::read_dir(served.agent.join("state/cache/revealed"))
+        .unwrap()
+        .map(|file| file.unwrap().path());
+    fs::read(
+        paths
+            .find(|path| path.extension().is_some_and(|it| it == "cache"))
+            .unwrap(),
+    )
+    .unwrap()
+}
 
 /// Counts a kind of files in the caches with secrets.
 fn files(served: &Served, extension: &str) -> usize {
@@ -26,17 +42,24 @@ fn files(served: &Served, extension: &str) -> usize {
         .count()
 }
 
-/// After `command`, the agent serves neither secrets nor keys, also without servers, until `undo`.
-async fn denies_until(command: &str, undo: Option<&str>) {
-    let (mut cluster, operator) = prepared(1).await;
-    operator.ok(ALLOW).await;
+/// An agent with the role `node`.
+async fn restricted(cluster: &Cluster, operator: &Operator, role: &str) -> Served {
+    operator.ok(role).await;
     let identity = operator.create("identity issue a1 --role node").await;
-    let mut served = Served::on(&cluster, "n1").await;
+    let mut served = Served::on(cluster, "n1").await;
     let settings = format!("[vault]\nlisten = '{}'\n{TOKENS}", served.address);
     served.agent.kill();
     fs::remove_dir_all(served.agent.join("state")).unwrap();
     served.agent.set(&identity.context, &settings).unwrap();
     served.start().await;
+    until("the caches", || files(&served, "mark") == 2).await;
+    served
+}
+
+/// After `command`, the agent serves neither secrets nor keys, also without servers, until `undo`.
+async fn denies_until(command: &str, undo: Option<&str>) {
+    let (mut cluster, operator) = prepared(1).await;
+    let mut served = restricted(&cluster, &operator, ALLOW).await;
     let caller = served.caller("billing");
     let body = json!({ "ciphertext": caller.encrypt("iban").await });
     let statuses = || async {
@@ -53,11 +76,13 @@ async fn denies_until(command: &str, undo: Option<&str>) {
             .unwrap();
     };
     becomes([200, 200]).await;
-    until("the caches", || files(&served, "mark") == 2).await;
 
+    let complete = cached(&served).len();
     operator.ok(command).await;
     becomes([403, 403]).await;
-    until("the marks", || files(&served, "denied") == 2).await;
+    // While it may read, it drops the secret and keeps the rest.
+    let is_noted = || files(&served, "denied") + usize::from(cached(&served).len() < complete) == 2;
+    until("the caches to follow", is_noted).await;
     cluster.kill_all();
     assert_eq!(statuses().await, [403, 503]);
     served.start().await;
@@ -67,7 +92,10 @@ async fn denies_until(command: &str, undo: Option<&str>) {
     cluster.repair().unwrap();
     operator.ok(undo).await;
     becomes([200, 200]).await;
-    until("the end of the marks", || files(&served, "denied") == 0).await;
+    until("the caches to return", || {
+        files(&served, "denied") == 0 && cached(&served).len() >= complete
+    })
+    .await;
     cluster.kill_all();
     served.start().await;
     assert_eq!(statuses().await, [200, 200]);
@@ -86,4 +114,42 @@ async fn secrets_and_keys_are_served_only_while_the_role_reveals_them() {
 #[ignore = "ci: slow"]
 async fn a_revoked_agent_does_not_return_to_its_caches() {
     denies_until("identity revoke a1 --yes", None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn without_servers_each_secret_keeps_its_own_rule() {
+    let (mut cluster, operator) = prepared(1).await;
+    for path in ["denied", "guarded"] {
+        operator
+            .ok(&format!("secret generate billing/{path}/key"))
+            .await;
+    }
+    let role = format!("{ALLOW} --deny reveal:billing/denied/");
+    let mut served = restricted(&cluster, &operator, &role).await;
+    let before = cached(&served).len();
+    operator
+        .ok(&format!("{role} --allow reveal+reason:billing/guarded/"))
+        .await;
+    until("the cache to have the rule", || {
+        cached(&served).len() > before
+    })
+    .await;
+    cluster.kill_all();
+    for _ in 0..2 {
+        let caller = served.caller("billing");
+        assert_eq!(caller.fields("billing/db").await["password"], PASSWORD);
+        caller
+            .fails(
+                "GET secret/data/billing/guarded",
+                Json::Null,
+                400,
+                "needs a reason",
+            )
+            .await;
+        caller
+            .fails("GET secret/data/billing/denied", Json::Null, 503, "no copy")
+            .await;
+        served.start().await;
+    }
 }

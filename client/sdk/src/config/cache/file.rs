@@ -178,6 +178,7 @@ impl Cache {
             let head = wire::SecretHead {
                 key: revealed.entry.key.to_bytes(),
                 revision: revealed.entry.modified.get(),
+                needs_reason: revealed.needs_reason.load(Ordering::Relaxed),
                 length: u32::try_from(plaintext.len()).map_err(io::Error::other)?,
             };
             write_record(&mut stream, &head)?;
@@ -212,6 +213,7 @@ impl Cache {
             let entry = entry.ok_or_else(|| invalid_data("a secret has no matching entry"))?;
             let revealed = RevealedSecret {
                 secret: Secret::from(plaintext),
+                needs_reason: head.needs_reason.into(),
                 entry: Arc::clone(&entry),
             };
             secrets.insert(entry.key.clone(), Arc::new(revealed));

@@ -88,6 +88,7 @@ fn state(serial: u64) -> CachedState {
     let closed = entry("shop/password", serial, sealed);
     let revealed = RevealedSecret {
         entry: Arc::clone(&closed),
+        needs_reason: false.into(),
         secret: Secret::from(format!("hunter{serial}")),
     };
     CachedState {
@@ -327,7 +328,7 @@ proptest! {
             }
             let closed = entry(&key, 2, v1::value::Kind::Sealed(v1::Sealed::default()));
             let secret = Secret::from(bytes);
-            let revealed = RevealedSecret { entry: Arc::clone(&closed), secret };
+            let revealed = RevealedSecret { entry: Arc::clone(&closed), secret, needs_reason: false.into() };
             secrets.insert(closed.key.clone(), Arc::new(revealed));
             entries.push(closed);
         }

@@ -112,9 +112,7 @@ impl CacheWriter {
     /// Keeps the cluster's last word on the disk. `noted` is what is there, if it is known.
     async fn note_denial(&self, noted: &mut Option<bool>) -> Result<(), CacheError> {
         let is_denied = self.mirror.denial().is_some();
-        // A server checks the rights before the history.
-        let is_allowed = self.mirror.problem().is_none() || self.mirror.is_reverted();
-        if (is_denied || is_allowed) && *noted != Some(is_denied) {
+        if (is_denied || self.mirror.is_allowed()) && *noted != Some(is_denied) {
             self.blocking(move |cache| cache.set_denied(is_denied))
                 .await?;
             *noted = Some(is_denied);

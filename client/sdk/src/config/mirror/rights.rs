@@ -1,54 +1,79 @@
-//! Notices that a mirror has lost the right to its secrets. Its watch does not, since it needs only the right to read.
+//! Follows what the policy says about the secrets that a mirror has. Its watch does not, since it needs only the right to read.
 
-use std::time::Duration;
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
-use holdfast_proto::KeyRange;
+use holdfast_proto::{Key, KeyRange, v1};
+use tokio::sync::Notify;
 
-use super::Shared;
-use crate::{Capability, Client, ReadError};
+use super::{Secrets, Shared};
+use crate::{Capability, Client};
 
-/// Asks regularly. Never returns.
-pub(super) async fn follow(client: &Client, shared: &Shared) {
+/// Asks regularly, and notifies `dropped` if it has taken secrets away. Never returns.
+pub(super) async fn follow(client: &Client, shared: &Shared, dropped: &Notify) {
     // The agent holds the rights, and asks for itself.
     if client.uses_agent() {
         return std::future::pending().await;
     }
+    let mut pause = FIRST_DELAY;
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(std::mem::replace(&mut pause, INTERVAL)).await;
         // Only a server begins or ends a denial.
-        let Ok(lost) = lost(client, shared).await else {
+        let Some((allowed, with_reason)) = ask(client, shared).await else {
             continue;
         };
+        let is_in = |ranges: &[KeyRange], key: &Key| {
+            ranges.iter().any(|range| range.contains(key.as_bytes()))
+        };
+        let (secrets, mut has_changed) = (shared.secrets.load_full(), false);
+        let (mut kept, mut lost) = (Secrets::clone(&secrets), None);
+        for (key, secret) in secrets.iter() {
+            let needs_reason = is_in(&with_reason, key);
+            has_changed |=
+                secret.needs_reason.swap(needs_reason, Ordering::Relaxed) != needs_reason;
+            if is_in(&allowed, key) {
+                continue;
+            }
+            if client.skips_refused_secrets {
+                kept.remove(key);
+                has_changed = true;
+                dropped.notify_one();
+            } else {
+                lost.get_or_insert_with(|| format!("this identity may no longer reveal {key}; give its role the right again (`kvctl role set`)"));
+            }
+        }
         if std::mem::replace(&mut *shared.lost_right.lock(), lost.clone()) != lost {
             lost.inspect(|problem| tracing::warn!(problem, "the mirror has lost a right"));
+            has_changed = true;
+        }
+        if has_changed {
+            shared.secrets.store(Arc::new(kept));
             shared.secrets_checked.send_replace(());
         }
     }
 }
 
-async fn lost(client: &Client, shared: &Shared) -> Result<Option<String>, ReadError> {
-    let (secrets, access) = (shared.secrets.load_full(), client.access());
-    let (Some((first, _)), Some((last, _))) = (secrets.get_min(), secrets.get_max()) else {
-        return Ok(None);
+/// The keys that may be revealed, and those that need a reason.
+async fn ask(client: &Client, shared: &Shared) -> Option<(Vec<KeyRange>, Vec<KeyRange>)> {
+    let Some(key) = shared.secrets.load().keys().next().cloned() else {
+        return Some((vec![KeyRange::all()], Vec::new()));
     };
-    let all = KeyRange::between(
-        first.to_bytes(),
-        Some([last.as_bytes(), b"\0"].concat().into()),
-    );
-    let parts = access.allowed(Capability::Reveal, all).await?;
-    let outside = secrets
-        .keys()
-        .find(|key| !parts.iter().any(|part| part.contains(key.as_bytes())));
-    let Some(key) = outside else {
-        return Ok(None);
+    let asked = Some(KeyRange::single(&key));
+    let answer = client
+        .access()
+        .ask(String::new(), Capability::Reveal, asked)
+        .await
+        .ok()?;
+    let parse = |ranges: Vec<v1::KeyRange>| ranges.into_iter().map(KeyRange::from).collect();
+    // Earlier releases name no ranges.
+    let allowed = match answer.allowed && answer.ranges.is_empty() {
+        true => vec![KeyRange::all()],
+        false => parse(answer.ranges),
     };
-    // Earlier releases do not name the parts.
-    let allowed = access
-        .allowed(Capability::Reveal, KeyRange::single(key))
-        .await?;
-    Ok(allowed.is_empty().then(|| {
-        format!("this identity may no longer reveal {key}; give its role the right again (`kvctl role set`)")
-    }))
+    Some((allowed, parse(answer.reason_ranges)))
 }
 
+const FIRST_DELAY: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(4);

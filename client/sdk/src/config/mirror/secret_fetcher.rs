@@ -4,12 +4,18 @@
 //! 1. Each version is revealed once, by its revision, even if the mirror has newer entries by then.
 //! 2. Secrets that no longer exist are removed before others are revealed.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use futures::StreamExt as _;
 use holdfast_proto::Key;
 use imbl::OrdMap;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::{MirrorView, RevealProblem, Shared, rights};
 use crate::{Client, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret};
@@ -20,6 +26,46 @@ pub(crate) struct RevealedSecret {
     /// The version that was revealed.
     pub(crate) entry: Arc<Entry>,
     pub(crate) secret: Secret,
+    /// Whether the policy requires a reason for it.
+    pub(crate) needs_reason: AtomicBool,
+}
+
+/// Why a mirror does without a version of a secret.
+#[derive(Clone, Debug)]
+pub(crate) struct Refusal {
+    pub(super) entry: Arc<Entry>,
+    /// Otherwise it is denied, which may end.
+    pub(super) is_destroyed: bool,
+    pub(super) message: String,
+}
+
+pub(crate) type Refusals = OrdMap<Key, Refusal>;
+
+impl Refusal {
+    /// `None` if the error may pass by itself.
+    fn of(entry: Arc<Entry>, error: &ReadError) -> Option<Self> {
+        let (is_destroyed, message) = match error {
+            ReadError::Denied { message } => (false, message.clone()),
+            ReadError::Refused {
+                reason: Reason::Destroyed,
+                message,
+            } => (true, message.clone()),
+            _ => return None,
+        };
+        Some(Self {
+            entry,
+            is_destroyed,
+            message,
+        })
+    }
+
+    pub(super) fn error(&self) -> ReadError {
+        let (reason, message) = (Reason::Destroyed, self.message.clone());
+        match self.is_destroyed {
+            true => ReadError::Refused { reason, message },
+            false => ReadError::Denied { message },
+        }
+    }
 }
 
 /// The revealed secrets by key.
@@ -43,13 +89,14 @@ impl SecretFetcher {
 
     /// Follows the mirror's changes and its rights. `first` receives the result for the initial state.
     pub(super) async fn run(self, first: oneshot::Sender<Result<(), ReadError>>) {
+        let dropped = Notify::new();
         tokio::select! {
-            () = self.follow(first) => {}
-            () = rights::follow(&self.client, &self.shared) => {}
+            () = self.follow(first, &dropped) => {}
+            () = rights::follow(&self.client, &self.shared, &dropped) => {}
         }
     }
 
-    async fn follow(&self, first: oneshot::Sender<Result<(), ReadError>>) {
+    async fn follow(&self, first: oneshot::Sender<Result<(), ReadError>>, dropped: &Notify) {
         let mut first = Some(first);
         let mut changed = self.shared.changed.subscribe();
         loop {
@@ -66,22 +113,23 @@ impl SecretFetcher {
             if let Some(problem) = &problem {
                 tracing::warn!(problem = problem.text, "the mirror cannot reveal a secret");
             }
-            let again = problem.is_some();
+            let again = problem.is_some()
+                || self
+                    .shared
+                    .refused
+                    .load()
+                    .values()
+                    .any(|it| !it.is_destroyed);
             *self.shared.reveal_problem.lock() = problem;
             self.shared.secrets_checked.send_replace(());
             if let Some(first) = first.take() {
                 // If the receiver is gone, the mirror's `problem` has the error.
                 let _ = first.send(opened);
             }
-            let next = changed.changed();
-            let ended = match again {
-                true => tokio::time::timeout(RETRY_DELAY, next)
-                    .await
-                    .unwrap_or(Ok(())),
-                false => next.await,
-            };
-            if ended.is_err() {
-                return;
+            tokio::select! {
+                next = changed.changed() => if next.is_err() { return },
+                () = tokio::time::sleep(RETRY_DELAY), if again => {}
+                () = dropped.notified() => {}
             }
         }
     }
@@ -91,24 +139,47 @@ impl SecretFetcher {
     async fn update(&self, view: &MirrorView) -> Result<(), ReadError> {
         self.remove_deleted(view);
         let revealed = self.shared.secrets.load_full();
+        let before = self.shared.refused.load_full();
+        let is_destroyed = |entry: &Entry| {
+            before
+                .get(&entry.key)
+                .is_some_and(|it| it.is_destroyed && it.entry.is_same_version(entry))
+        };
         let missing: Vec<Arc<Entry>> = view
             .iter()
-            .filter(|entry| self.is_needed(entry) && !contains_version(&revealed, entry))
+            .filter(|entry| {
+                self.is_needed(entry) && !contains_version(&revealed, entry) && !is_destroyed(entry)
+            })
             .cloned()
             .collect();
+        // A dropped secret must not stay in memory while a server is slow.
+        drop(revealed);
         let mut opening = futures::stream::iter(missing)
-            .map(|entry| self.open(entry))
+            .map(|entry| async { (Arc::clone(&entry), self.open(entry).await) })
             .buffer_unordered(MAX_CONCURRENT);
         let mut failed = Ok(());
-        while let Some(opened) = opening.next().await {
+        while let Some((entry, opened)) = opening.next().await {
+            let key = entry.key.clone();
             match opened {
                 Ok(revealed) => {
-                    let mut secrets = Secrets::clone(&self.shared.secrets.load());
-                    secrets.insert(revealed.entry.key.clone(), Arc::new(revealed));
-                    self.shared.secrets.store(Arc::new(secrets));
+                    self.shared
+                        .secrets
+                        .rcu(|all| all.update(key.clone(), Arc::clone(&revealed)));
+                    self.shared.refused.rcu(|all| all.without(&key));
                 }
-                Err(error) if failed.is_ok() => failed = Err(error),
-                Err(_) => {}
+                Err(error) => {
+                    match Refusal::of(entry, &error).filter(|_| self.client.skips_refused_secrets) {
+                        Some(refusal) => {
+                            if !before.contains_key(&key) {
+                                tracing::warn!(%error, "the mirror does without a secret");
+                            }
+                            self.shared
+                                .refused
+                                .rcu(|all| all.update(key.clone(), refusal.clone()));
+                        }
+                        None => failed = failed.and(Err(error)),
+                    }
+                }
             }
         }
         failed
@@ -118,7 +189,7 @@ impl SecretFetcher {
         entry.is_secret() && (self.client.needs_secret)(&entry.key)
     }
 
-    async fn open(&self, entry: Arc<Entry>) -> Result<RevealedSecret, ReadError> {
+    async fn open(&self, entry: Arc<Entry>) -> Result<Arc<RevealedSecret>, ReadError> {
         let options = RevealOptions {
             revision: Some(entry.modified),
             reason: self.reveal.reason.clone(),
@@ -135,14 +206,28 @@ impl SecretFetcher {
                 ),
             });
         }
-        Ok(RevealedSecret {
+        let previous = self.shared.secrets.load().get(&entry.key).cloned();
+        Ok(Arc::new(RevealedSecret {
             entry,
             secret: revealed.secret,
-        })
+            needs_reason: previous
+                .is_some_and(|it| it.needs_reason.load(Ordering::Relaxed))
+                .into(),
+        }))
     }
 
     /// Removes secrets that no longer exist. They are wiped when the last reader drops them.
     fn remove_deleted(&self, view: &MirrorView) {
+        let is_current = |(key, refusal): &(Key, Refusal)| {
+            view.get(key.as_bytes())
+                .is_some_and(|entry| entry.is_same_version(&refusal.entry))
+        };
+        self.shared.refused.rcu(|all| {
+            Refusals::clone(all)
+                .into_iter()
+                .filter(is_current)
+                .collect::<Refusals>()
+        });
         let revealed = self.shared.secrets.load_full();
         let deleted = |key: &&Key| {
             !view
@@ -212,6 +297,7 @@ mod tests {
         let revealed = Arc::new(RevealedSecret {
             entry: Arc::clone(&sealed),
             secret: Secret::from(b"hunter2".to_vec()),
+            needs_reason: false.into(),
         });
         let watched = Arc::downgrade(&revealed);
         let secrets = Secrets::unit(sealed.key.clone(), revealed);

@@ -5,12 +5,13 @@ use std::{sync::Arc, time::SystemTime};
 use holdfast_proto::Key;
 use tokio::sync::watch;
 
-use super::{MirrorView, RevealedSecret, Secrets};
+use super::{MirrorView, Refusals, RevealedSecret, Secrets};
 use crate::{Entry, Secret};
 
 /// The revealed secrets of a mirror at one time.
 pub(crate) struct SecretSnapshot {
     pub(super) revealed: Arc<Secrets>,
+    pub(super) refused: Arc<Refusals>,
     /// Whether the mirror reveals secrets at all.
     pub(super) reveals: bool,
 }
@@ -41,6 +42,11 @@ impl SecretSnapshot {
             .then_some(&revealed.secret)
     }
 
+    /// Whether no secret was revealed, dropped or marked in between.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.revealed, &other.revealed)
+    }
+
     /// The secrets that match the versions in a view.
     pub(crate) fn of(&self, view: &MirrorView) -> Secrets {
         let belongs = |(key, revealed): (&Key, &Arc<RevealedSecret>)| {
@@ -54,7 +60,14 @@ impl SecretSnapshot {
 
     /// Whether secrets of a view have yet to be revealed.
     pub(crate) fn has_missing(&self, view: &MirrorView) -> bool {
-        let is_closed = |entry: &Arc<Entry>| entry.is_secret() && self.get(entry).is_none();
+        let is_refused = |entry: &Entry| {
+            self.refused
+                .get(&entry.key)
+                .is_some_and(|it| it.entry.is_same_version(entry))
+        };
+        let is_closed = |entry: &Arc<Entry>| {
+            entry.is_secret() && self.get(entry).is_none() && !is_refused(entry)
+        };
         self.reveals && view.iter().any(is_closed)
     }
 }
