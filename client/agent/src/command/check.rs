@@ -1,8 +1,8 @@
 //! `kvagent check`: validates everything that does not require a server and, on request, what the cluster contains.
 
-use std::{process::ExitCode, sync::Arc};
+use std::{collections::BTreeSet, process::ExitCode, sync::Arc};
 
-use holdfast_client::guarded_fs;
+use holdfast_client::{Capability, Client, KeyRange, guarded_fs};
 
 use crate::{
     agent::Agent,
@@ -48,6 +48,7 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
         let sets = std::mem::take(&mut settings.sets);
         let mut agent = Agent::new(&settings, true)?;
         agent.supervisor.mirrors = Arc::new(MirrorPool::in_memory(agent.client.clone()));
+        warn_of_unreadable_prefixes(&settings, &agent.client).await;
         for set in sets.into_iter().map(Arc::new) {
             let built = super::render::build(&agent, &set, &Record::default()).await?;
             super::render::print_warnings(&set, &built);
@@ -70,6 +71,33 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
         settings.sets.len() - certificates
     );
     Ok(ExitCode::SUCCESS)
+}
+
+/// The agent keeps a copy only of a prefix that it may read as a whole, which nobody notices while servers answer.
+async fn warn_of_unreadable_prefixes(settings: &Settings, client: &Client) {
+    let users = settings
+        .socket
+        .iter()
+        .flat_map(|socket| &socket.allow)
+        .flat_map(|allow| allow.prefixes.clone());
+    let tokens = settings
+        .vault
+        .iter()
+        .flat_map(|vault| &vault.allow)
+        .flat_map(|allow| allow.access().prefixes);
+    for prefix in users.chain(tokens).collect::<BTreeSet<_>>() {
+        let range = Some(KeyRange::prefix(prefix.clone()));
+        if client
+            .access()
+            .can("", Capability::Read, range)
+            .await
+            .is_ok_and(|decision| !decision.allowed)
+        {
+            anstream::eprintln!(
+                "warning: the agent may not read all of {prefix:?}, so it serves none of it without servers; narrow the prefix, or give its role read:{prefix}"
+            );
+        }
+    }
 }
 
 /// Templates that do not parse, missing files, and users and groups that do not exist.

@@ -46,13 +46,18 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
         place.clone(),
         exec.settle.get(),
     );
-    let (watcher, first) = tokio::select! {
-        opened = opening => opened.map_err(not_started)?,
+    let opened = tokio::select! {
+        opened = opening => opened,
         signal = signals.next_stop() => {
             let code = 128 + signal.as_raw();
             return Ok(ExitCode::from(u8::try_from(code).unwrap_or(1)));
         }
     };
+    if opened.is_err() {
+        // Otherwise a secret that is now denied or gone would stay in the cache.
+        let _ = tokio::time::timeout(CACHE_TIMEOUT, mirrors.until_persisted()).await;
+    }
+    let (watcher, first) = opened.map_err(not_started)?;
     let (running, running_updates) =
         watch::channel(RunningEnvironment::new(Arc::clone(&first.environment)));
     let (state, state_updates) = watch::channel::<EnvironmentState>(first);
@@ -137,5 +142,5 @@ fn instance(exec: &Exec, place: &Place) -> String {
     })
 }
 
-/// How long kvagent waits for the cache to be written after the command has ended.
+/// How long kvagent waits for the cache to be written before it ends.
 const CACHE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -172,6 +172,9 @@ fn readiness_problem(status: &SetStatus) -> Option<String> {
             let end = if *gave_up { ", no more retries" } else { "" };
             Some(format!("hook failed {attempts} time(s){end}: {why}"))
         }
+        _ if status.is_damaged => Some(
+            "files are changed or missing, and cannot be restored; see the agent's log".to_owned(),
+        ),
         _ => None,
     }
 }

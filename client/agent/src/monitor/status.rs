@@ -50,6 +50,8 @@ pub(crate) struct SetStatus {
     pub(crate) is_offline: bool,
     /// Why the set is not up to date.
     pub(crate) problem: Option<String>,
+    /// Whether files are changed or missing, and cannot be restored because of `problem`.
+    pub(crate) is_damaged: bool,
     /// The node that installs a new certificate first.
     pub(crate) waits_for: Option<String>,
     /// Installations since the agent started.

@@ -129,6 +129,20 @@ impl Reconciler {
         is_correct
     }
 
+    /// While the set has a problem, finds out whether at least its earlier files are there.
+    pub(super) async fn note_damage(&mut self) {
+        let (installed, settings) = (self.record.installed.clone(), Arc::clone(&self.settings));
+        let is_damaged = match installed.filter(|_| self.status.problem.is_some()) {
+            Some(installed) => blocking(move || install::find_drift(&settings, &installed))
+                .await
+                .is_ok_and(|differences| !differences.is_empty()),
+            None => false,
+        };
+        if std::mem::replace(&mut self.status.is_damaged, is_damaged) != is_damaged {
+            self.publish();
+        }
+    }
+
     async fn try_repair(&mut self) -> bool {
         let Some(installed) = self.record.installed.clone() else {
             return true;

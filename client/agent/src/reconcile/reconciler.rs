@@ -106,6 +106,7 @@ impl Reconciler {
             self.publish_progress(|progress| progress.busy_since = Some(Instant::now()));
             self.reconcile(&mut feed).await;
             self.publish_progress(|progress| progress.busy_since = None);
+            self.note_damage().await;
             if *stop.borrow() {
                 return;
             }
@@ -177,6 +178,7 @@ impl Reconciler {
                 Ok(feed) => return Some(feed),
                 Err(error) => self.report_problem(0, chain(&error)),
             }
+            self.note_damage().await;
             tokio::select! {
                 () = tokio::time::sleep(FEED_RETRY_DELAY) => {}
                 () = stopped(stop) => return None,

@@ -3,10 +3,11 @@
 use std::fs;
 
 use holdfast_tests::{
-    harness::{Cluster, wait},
+    harness::{Agent, Cluster, binaries, http, ports, program::run, wait},
     operator::Operator,
 };
 use serde_json::{Value as Json, json};
+use tokio::process::Command;
 
 use super::{PASSWORD, Served, TOKENS, prepared};
 use crate::{TIMEOUT, until};
@@ -152,4 +153,67 @@ async fn without_servers_each_secret_keeps_its_own_rule() {
             .await;
         served.start().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_refused_secret_leaves_the_cache_of_a_short_command_and_its_missing_file_is_reported() {
+    let (mut cluster, operator) = prepared(1).await;
+    operator.ok(ALLOW).await;
+    let identity = operator.create("identity issue a1 --role node").await;
+    let [http] = ports::free().map(|port| format!("127.0.0.1:{port}"));
+    let mut agent = Agent::new(&cluster, "agent", "").unwrap();
+    let settings = format!(
+        "http.listen = '{http}'
+        socket = {{ path = 's.sock', allow = [{{ user = 0, prefixes = ['bill'] }}] }}
+        set = [{{ name = 'db', folder = 'db', prefixes = ['billing/db/'], secrets = true, file = [{{ path = 'a', format = 'env' }}] }}]"
+    );
+    agent.set(&identity.context, &settings).unwrap();
+    let mut check = Command::new(binaries::kvagent());
+    let checked = run(check
+        .args(["check", "--online", "--config"])
+        .arg(agent.config()))
+    .await;
+    assert!(
+        checked.stderr.contains("may not read all of \"bill\""),
+        "{checked:?}"
+    );
+    agent.render(&["--once"]).await.success();
+    let exec = async |prefix: &str| {
+        let mut exec = Command::new(binaries::kvagent());
+        exec.args(["exec", "--reveal", "--prefix", prefix, "--context"])
+            .arg(&identity.context);
+        run(exec
+            .arg("--state")
+            .arg(agent.join("exec"))
+            .args(["--", "true"]))
+        .await
+    };
+    operator.ok("secret generate billing/api/key").await;
+    let prefixes = ["billing/db/", "billing/api/"];
+    for prefix in prefixes {
+        exec(prefix).await.success();
+    }
+
+    operator
+        .ok(&format!("{ALLOW} --deny reveal:billing/db/password"))
+        .await;
+    operator.ok("secret destroy billing/api/key --yes").await;
+    for _ in 0..2 {
+        for ran in futures::future::join_all(prefixes.map(exec)).await {
+            assert!(ran.stderr.contains("not started"), "{ran:?}");
+        }
+        cluster.kill_all();
+    }
+    fs::remove_file(agent.join("db/current/a")).unwrap();
+    agent.start().unwrap();
+    let is_reported = || async {
+        http::page(&http, "/readyz")
+            .await
+            .ok()
+            .filter(|page| page.contains("cannot be restored"))
+    };
+    wait::until("the report", TIMEOUT, is_reported)
+        .await
+        .unwrap();
 }

@@ -56,7 +56,7 @@ impl Destroy {
         let client = session.connect().await?;
         let secrets = client.secrets();
         let destroyed = secrets.destroy(self.key.clone(), options).await?;
-        self.warn_of_plain_versions(session, &client).await?;
+        self.warn_of_leftovers(session, &client).await?;
         if session.is_json() {
             let mut fields = entry::key_fields(&self.key);
             fields.insert("destroyed".to_owned(), json!(destroyed));
@@ -70,8 +70,9 @@ impl Destroy {
         Ok(())
     }
 
-    /// Values from before the key was a secret are not encrypted, so they stay readable.
-    async fn warn_of_plain_versions(
+    /// Values from before the key was a secret are not encrypted, so they stay readable. Older nodes keep a key whose
+    /// current version is destroyed.
+    async fn warn_of_leftovers(
         &self,
         session: &Session,
         client: &Client,
@@ -84,6 +85,16 @@ impl Destroy {
         let Ok(history) = client.history(self.key.clone(), options).await else {
             return Ok(());
         };
+        if history
+            .versions
+            .first()
+            .is_some_and(|newest| Some(newest.entry.modified) == self.revision)
+        {
+            session.output.warn(format_args!(
+                "until all nodes are upgraded, agents and services keep this version; write or delete {}",
+                self.key
+            ));
+        }
         let is_plain = |version: &&Version| !version.deleted && !version.entry.is_secret();
         let plain = history.versions.iter().filter(is_plain).count();
         if plain > 0 {
