@@ -438,9 +438,9 @@ mod tests {
         };
         let message = Bytes::from(request.encode_to_vec());
         let told = act.tell(Entry::by("client/admin", act.name), message);
-        let record = told.into_record(5, 77);
+        let record = told.into_record(77);
         assert_eq!(&record.target[..], b"member 3");
         assert_eq!(record.request, format!("{}:9", "07".repeat(16)));
-        assert_eq!((record.sequence, record.at_ms), (5, 77));
+        assert_eq!(record.at_ms, 77);
     }
 }

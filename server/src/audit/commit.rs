@@ -23,8 +23,14 @@ pub(super) enum Job {
     },
     /// Records an entry if possible.
     Note(Entry),
-    /// Continues after an anchored record.
-    ContinueAfter { sequence: u64, hash: Hash },
+    /// Continues after an anchored record, and reports whether the log contains it or the notice of its loss.
+    ContinueAfter {
+        anchor: (u64, Hash),
+        confirmed: Option<Head>,
+        done: oneshot::Sender<Result<(), Refused>>,
+    },
+    /// Appends nothing more to this segment.
+    Close(u64),
 }
 
 /// Why an entry was not recorded.
@@ -71,10 +77,15 @@ impl Writer {
                         waiting.push(done);
                     }
                     Job::Note(entry) => entries.push(entry),
-                    Job::ContinueAfter { sequence, hash } => {
-                        let went_on = self.journal.continue_after(sequence, hash, now_ms());
-                        drop(self.settle(went_on));
+                    Job::ContinueAfter {
+                        anchor,
+                        confirmed,
+                        done,
+                    } => {
+                        let went_on = self.journal.continue_after(anchor, confirmed, now_ms());
+                        drop(done.send(self.settle(went_on)));
                     }
+                    Job::Close(segment) => self.journal.close(segment),
                 }
             }
             if entries.is_empty() {

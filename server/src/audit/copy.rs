@@ -185,6 +185,11 @@ impl Source {
         }
     }
 
+    /// Whether the copy has other bytes in this segment, so that it can only continue with the next.
+    pub(super) fn differs_in(&self, segment: u64) -> bool {
+        self.segment == segment && self.offset.is_none() && self.expected.is_none()
+    }
+
     /// The next part up to `head`, if there is one.
     pub(crate) fn read(&mut self, head: Head) -> io::Result<Option<AuditCopyPart>> {
         while self.segment <= head.segment {

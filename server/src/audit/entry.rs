@@ -107,10 +107,9 @@ impl Entry {
         self.record.act == act
     }
 
-    /// Converts the entry to a record at a position of the chain.
-    pub(super) fn into_record(self, sequence: u64, at_ms: u64) -> AuditRecord {
+    /// Converts the entry to a record, which has no sequence number yet.
+    pub(super) fn into_record(self, at_ms: u64) -> AuditRecord {
         AuditRecord {
-            sequence,
             at_ms,
             ..self.record
         }

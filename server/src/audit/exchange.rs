@@ -93,15 +93,17 @@ pub(crate) async fn serve<F: Fn() -> bool + Send + 'static>(
     request: AuditCopyRequest,
     may_read: F,
 ) -> Result<impl Stream<Item = Result<AuditCopyPart, Status>> + Send + use<F>, Status> {
-    let log = match NodeId(request.member) {
-        own if own == context.id => context.audit.log(),
-        other => copy_of(&context, other).await?,
+    let is_own = NodeId(request.member) == context.id;
+    let log = match is_own {
+        true => context.audit.log(),
+        false => copy_of(&context, NodeId(request.member)).await?,
     };
     let (source, follow) = (Source::new(&log.folder, &request), request.follow);
-    let state = (source, log.heads, context.closing.clone(), may_read);
+    let state = (source, log.heads, context, may_read);
     Ok(stream::try_unfold(
         state,
-        move |(mut source, mut heads, closing, may_read)| async move {
+        move |(mut source, mut heads, context, may_read)| async move {
+            let closing = context.closing.clone();
             loop {
                 let head = *heads.borrow_and_update();
                 let part;
@@ -110,7 +112,10 @@ pub(crate) async fn serve<F: Fn() -> bool + Send + 'static>(
                     return Ok(None);
                 }
                 if let Some(part) = part {
-                    return Ok(Some((part, (source, heads, closing, may_read))));
+                    return Ok(Some((part, (source, heads, context, may_read))));
+                }
+                if is_own && source.differs_in(head.segment) {
+                    context.audit.close(head.segment);
                 }
                 // Under load, the copy syncs many records at once.
                 let changed = async { tokio::join!(heads.changed(), tokio::time::sleep(PAUSE)).0 };

@@ -12,7 +12,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_proto::{NodeId, v1::audit_damage::Kind};
+use holdfast_proto::{
+    NodeId,
+    v1::{AuditRecord, audit_damage::Kind},
+};
 
 use super::{
     entry::Entry,
@@ -55,6 +58,10 @@ pub(super) struct Journal {
     /// The newest segment, or `None` if it has to be opened first.
     open: Option<SegmentFile>,
     head: Head,
+    /// Where the records of earlier processes end. `None` until the log was read.
+    inherited: Option<Head>,
+    /// A segment to which nothing more is appended.
+    closed: Option<u64>,
     /// The time of the first record in the newest segment.
     begun_ms: Option<u64>,
     /// Entries about the log itself, to be written with the next append.
@@ -69,6 +76,8 @@ impl Journal {
             retention,
             open: None,
             head: Head::default(),
+            inherited: None,
+            closed: None,
             begun_ms: None,
             notices: Vec::new(),
         }
@@ -89,20 +98,31 @@ impl Journal {
 
     /// Appends and syncs records. After an error none of them counts.
     pub(super) fn append(&mut self, entries: Vec<Entry>, at_ms: u64) -> Result<(), JournalError> {
+        let records = entries.into_iter().map(|entry| entry.into_record(at_ms));
+        self.write(records, at_ms)
+    }
+
+    /// Appends the notices and these records under the next sequence numbers.
+    fn write(
+        &mut self,
+        records: impl Iterator<Item = AuditRecord>,
+        at_ms: u64,
+    ) -> Result<(), JournalError> {
         // The file may have been deleted or truncated from outside.
         self.open.take_if(|file| file.is_short_of(self.head.length));
         self.reopen()?;
         let age = self.begun_ms.map_or(0, |begun| at_ms.saturating_sub(begun));
         let is_full =
             self.head.length >= self.retention.segment_bytes || age >= self.retention.segment_ms;
-        if self.open.is_none() || is_full {
+        if self.open.is_none() || is_full || self.closed == Some(self.head.segment) {
             self.start_segment(at_ms)?;
         }
         let mut bytes = Vec::new();
         let mut head = self.head;
-        for entry in self.notices.iter().cloned().chain(entries) {
+        let notices = self.notices.iter().cloned();
+        for mut record in notices.map(|entry| entry.into_record(at_ms)).chain(records) {
             head.sequence += 1;
-            let record = entry.into_record(head.sequence, at_ms);
+            record.sequence = head.sequence;
             head.hash = encode_record(&record, &head.hash, &mut bytes);
         }
         let Some(file) = &self.open else {
@@ -121,27 +141,59 @@ impl Journal {
         Ok(())
     }
 
-    /// Continues after an anchored record that this log does not contain, and records a notice.
+    /// Lets the next record begin a new segment, if this is the newest one and has records.
+    pub(super) fn close(&mut self, segment: u64) {
+        if self.head.sequence >= segment {
+            self.closed = Some(segment);
+        }
+    }
+
+    /// Continues after an anchored record that the log lacks, and records a notice.
+    ///
+    /// What was recorded since `confirmed`, the last anchor of this process, or else since its start, has the numbers of
+    /// lost records. Copies refuse it, and it would hide their originals from reports. So it is moved behind the notice.
     pub(super) fn continue_after(
         &mut self,
-        anchored: u64,
-        hash: Hash,
+        (anchored, hash): (u64, Hash),
+        confirmed: Option<Head>,
         at_ms: u64,
     ) -> Result<(), JournalError> {
         self.reopen()?;
-        if self.head.sequence >= anchored {
+        let sound = confirmed.or(self.inherited);
+        let Some(sound) = sound.filter(|head| head.sequence < anchored) else {
             return Ok(());
-        }
+        };
+        let mut misplaced = segment::list(&self.folder)?;
+        misplaced.retain(|(first, _)| *first >= sound.segment);
         let message = format!(
             "the cluster has an anchor of record {anchored}, but the newest record here was {}; the \
              records in between are lost",
-            self.head.sequence
+            sound.sequence
         );
-        (self.head.sequence, self.head.hash) = (anchored, hash);
-        self.open = None;
+        (self.head.sequence, self.head.hash) = (anchored.max(self.head.sequence), hash);
         self.notice(LOST, message);
         self.start_segment(at_ms)?;
-        self.append(Vec::new(), at_ms)
+        self.append(Vec::new(), at_ms)?;
+        self.inherited = Some(Head {
+            sequence: anchored,
+            ..sound
+        });
+        for (first, path) in misplaced {
+            let records = segment::read(first, &fs::read(&path)?).records.into_iter();
+            let records = records.map(|(record, _)| record);
+            let mut own = records
+                .filter(|record| record.sequence > sound.sequence)
+                .peekable();
+            if own.peek().is_none() {
+                continue;
+            }
+            self.write(own, at_ms)?;
+            match first == sound.segment {
+                true => drop(SegmentFile::open(&path)?.cut(sound.length)?),
+                false => fs::remove_file(path)?,
+            }
+        }
+        Ok(())
     }
 
     /// Opens the newest segment. If it is damaged, the next append starts a new one.
@@ -155,6 +207,7 @@ impl Journal {
             self.head = known;
             return Err(error);
         }
+        self.inherited.get_or_insert(self.head);
         if self.head.sequence < known.sequence {
             let message = format!(
                 "records up to {} were written, but the newest record here was {}; the records in \

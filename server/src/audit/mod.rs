@@ -53,6 +53,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use holdfast_core::Anchor;
 use holdfast_proto::NodeId;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -70,7 +71,6 @@ use self::{
     commit::{Job, WriterStatus},
     copy::LogCopy,
     denials::Denials,
-    format::Hash,
     journal::Journal,
     retention::Retention,
 };
@@ -183,10 +183,25 @@ impl Audit {
         }
     }
 
-    /// Continues after an anchor in the replicated state that is newer than this log.
-    pub(crate) fn continue_after(&self, sequence: u64, hash: Hash) {
+    /// Continues after an anchor that this process has not proposed, if the log lacks that record. `confirmed` is the
+    /// last one that it has proposed. Returns whether the log was read and, if necessary, written.
+    pub(crate) async fn continue_after(&self, anchor: Anchor, confirmed: Option<Head>) -> bool {
+        let anchor = (anchor.sequence, *anchor.hash.as_bytes());
+        let (done, answer) = oneshot::channel();
         if let Some(jobs) = &*self.jobs.lock() {
-            drop(jobs.try_send(Job::ContinueAfter { sequence, hash }));
+            drop(jobs.try_send(Job::ContinueAfter {
+                anchor,
+                confirmed,
+                done,
+            }));
+        }
+        matches!(answer.await, Ok(Ok(())))
+    }
+
+    /// Lets the log continue in a new segment, because a copy has other bytes in this one.
+    fn close(&self, segment: u64) {
+        if let Some(jobs) = &*self.jobs.lock() {
+            drop(jobs.try_send(Job::Close(segment)));
         }
     }
 

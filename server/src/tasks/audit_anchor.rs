@@ -9,11 +9,13 @@ use bytes::Bytes;
 use holdfast_core::Anchor;
 use holdfast_proto::log::v1 as log;
 
-use crate::{admission::Body, audit::Head, context::NodeContext};
+use crate::{admission::Body, audit::Head, context::NodeContext, tasks};
 
 /// Runs until the node stops. Anchors after [`MAX_RECORDS`] records or [`INTERVAL`].
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let mut heads = context.audit.log().heads;
+    let checking = context.closing.run_until_cancelled(check_log(&context));
+    checking.await;
+    let (mut heads, mut confirmed) = (context.audit.log().heads, None);
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -26,21 +28,41 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
             () = context.closing.cancelled() => return,
         };
         let head = *heads.borrow_and_update();
-        let anchored = context.read(|state| state.anchors(context.id).next_back().copied());
+        let anchored = newest(&context);
         let known = anchored.map_or(0, |anchor| anchor.sequence);
-        match anchored {
-            Some(Anchor { sequence, hash, .. }) if sequence > head.sequence => {
-                context.audit.continue_after(sequence, *hash.as_bytes());
-            }
-            _ if head.sequence >= known + MAX_RECORDS || (at_once && head.sequence > known) => {
-                propose(&context, head).await;
-            }
-            _ => {}
+        let is_due = head.sequence >= known + MAX_RECORDS || (at_once && head.sequence > known);
+        // A machine can be put back together with its memory.
+        if let Some(anchor) = anchored.filter(|_| known > head.sequence) {
+            let continuing = context.audit.continue_after(anchor, confirmed);
+            context.closing.run_until_cancelled(continuing).await;
+        } else if is_due && propose(&context, head).await {
+            confirmed = Some(head);
         }
     }
 }
 
-async fn propose(context: &NodeContext, head: Head) {
+/// Compares the log with the anchors of earlier processes, until the state is known to have the newest of them.
+async fn check_log(context: &NodeContext) {
+    let (mut is_current, mut ticks) = (false, tasks::ticks(RETRY_INTERVAL));
+    loop {
+        let is_settled = match newest(context) {
+            Some(anchor) => context.audit.continue_after(anchor, None).await,
+            None => true,
+        };
+        if is_current && is_settled {
+            return;
+        }
+        ticks.tick().await;
+        let deadline = Instant::now() + INTERVAL;
+        is_current = is_current || context.replica.barrier(deadline.into()).await.is_ok();
+    }
+}
+
+fn newest(context: &NodeContext) -> Option<Anchor> {
+    context.read(|state| state.anchors(context.id).next_back().copied())
+}
+
+async fn propose(context: &NodeContext, head: Head) -> bool {
     let body = Body::AuditAnchor(log::AuditAnchor {
         member: context.id.0,
         sequence: head.sequence,
@@ -48,15 +70,15 @@ async fn propose(context: &NodeContext, head: Head) {
     });
     let deadline = Instant::now() + INTERVAL;
     let proposed = context.propose_own(context.author(), String::new(), body, deadline);
-    tokio::select! {
-        proposed = proposed => if let Err(status) = proposed {
-            tracing::debug!(%status, "could not anchor the audit log yet");
-        },
-        () = context.closing.cancelled() => {}
+    let proposed = context.closing.run_until_cancelled(proposed).await;
+    if let Some(Err(status)) = &proposed {
+        tracing::debug!(%status, "could not anchor the audit log yet");
     }
+    matches!(proposed, Some(Ok(_)))
 }
 
 /// The maximum number of records without an anchor.
 const MAX_RECORDS: u64 = 256;
 /// The maximum time without an anchor for a new record.
 const INTERVAL: Duration = Duration::from_secs(3);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);

@@ -37,6 +37,48 @@ async fn reveal_at(cluster: &Cluster, node: usize, reason: &str) {
     secrets.reveal_with("app/s", options).await.unwrap();
 }
 
+/// Reveals at the third node, which needs no majority for it.
+async fn reveal_alone(cluster: &Cluster, reason: &str) {
+    wait::until("a reveal", TIMEOUT, || async {
+        let options = holdfast_client::RevealOptions {
+            consistency: Consistency::Local,
+            reason: reason.to_owned(),
+            ..Default::default()
+        };
+        let secrets = cluster.client_of(2).unwrap().secrets();
+        secrets.reveal_with("app/s", options).await.ok()
+    })
+    .await
+    .unwrap();
+}
+
+/// Waits until the newest record of the third node is anchored.
+async fn anchored(admin: &Operator) {
+    wait::until("an anchor", TIMEOUT, || async {
+        let verified = admin.json("audit verify --node n3").await["members"][0].clone();
+        (verified["anchored"] == verified["last"]).then_some(())
+    })
+    .await
+    .unwrap();
+}
+
+async fn is_reported(cluster: &Cluster, node: usize, reason: &str) -> Option<()> {
+    let audit = cluster.client_of(node).unwrap().audit();
+    let mut search = audit.search(Default::default()).await.ok()?;
+    while let Some(records) = search.next().await.ok()? {
+        if records.iter().any(|record| record.reason == reason) {
+            return Some(());
+        }
+    }
+    None
+}
+
+/// Waits until a node finds a record with this reason.
+async fn reported(cluster: &Cluster, node: usize, reason: &str) {
+    let found = wait::until(reason, TIMEOUT, || is_reported(cluster, node, reason));
+    found.await.unwrap();
+}
+
 /// A field of each record of a report.
 fn column<'a>(report: &'a Json, field: &str) -> Vec<&'a str> {
     let records = report["records"].as_array().unwrap().iter();
@@ -127,27 +169,11 @@ async fn records_outlive_a_dead_node_its_removal_and_the_whole_cluster() {
 async fn a_wiped_log_is_read_from_its_copies_and_lost_records_are_named() {
     let (mut cluster, admin, _) = start(3).await;
     reveal_at(&cluster, 2, "to be hidden").await;
-    wait::until("copies and an anchor", TIMEOUT, || async {
-        let verified = admin.json("audit verify --node n3").await["members"][0].clone();
-        (verified["anchored"] == verified["last"]).then_some(())
-    })
-    .await
-    .unwrap();
+    anchored(&admin).await;
     cluster.stop(2).unwrap();
     fs::remove_dir_all(cluster.dir(2).join("audit")).unwrap();
     cluster.run(2).unwrap();
-    wait::until("its own node to find the record", TIMEOUT, || async {
-        let audit = cluster.client_of(2).unwrap().audit();
-        let mut search = audit.search(Default::default()).await.ok()?;
-        while let Some(records) = search.next().await.ok()? {
-            if records.iter().any(|record| record.reason == "to be hidden") {
-                return Some(());
-            }
-        }
-        None
-    })
-    .await
-    .unwrap();
+    reported(&cluster, 2, "to be hidden").await;
 
     cluster.kill(2);
     for node in 0..2 {
@@ -168,6 +194,51 @@ async fn a_wiped_log_is_read_from_its_copies_and_lost_records_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reveal_before_a_node_knows_that_it_was_put_back_is_reported_with_the_lost_ones() {
+    let (mut cluster, admin, _) = start(3).await;
+    reveal_at(&cluster, 2, "kept").await;
+    anchored(&admin).await;
+    let snapshot = cluster.vm_snapshot(2).await.unwrap();
+    reveal_at(&cluster, 2, "lost").await;
+    anchored(&admin).await;
+    cluster.kill_all();
+    snapshot.revert().unwrap();
+    cluster.run(2).unwrap();
+    reveal_alone(&cluster, "early").await;
+    (0..2).for_each(|node| cluster.run(node).unwrap());
+    for node in [0, 2] {
+        reported(&cluster, node, "lost").await;
+        reported(&cluster, node, "early").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn copies_follow_a_log_that_lost_records_after_its_last_anchor() {
+    let (mut cluster, admin, _) = start(3).await;
+    reveal_at(&cluster, 2, "kept").await;
+    anchored(&admin).await;
+    cluster.kill_all();
+    let segment = cluster.dir(2).join("audit/00000000000000000001.audit");
+    let kept = fs::read(&segment).unwrap();
+    // Without a majority, nothing is anchored.
+    cluster.run(2).unwrap();
+    reveal_alone(&cluster, "lost").await;
+    cluster.kill(2);
+    for node in 0..2 {
+        let copy = "audit/copies/3/00000000000000000001.audit";
+        fs::copy(&segment, cluster.dir(node).join(copy)).unwrap();
+    }
+    fs::write(&segment, kept).unwrap();
+    (0..3).for_each(|node| cluster.run(node).unwrap());
+    wait::until("a copy of a new record", TIMEOUT, || async {
+        reveal_alone(&cluster, "later").await;
+        is_reported(&cluster, 0, "later").await
+    })
+    .await
+    .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn damaged_and_incomplete_copies_are_mended_from_other_members() {
     let (mut cluster, admin, _) = start(3).await;
     for reason in ["first", "second"] {
@@ -181,12 +252,7 @@ async fn damaged_and_incomplete_copies_are_mended_from_other_members() {
     })
     .await
     .unwrap();
-    wait::until("an anchor", TIMEOUT, || async {
-        let verified = admin.json("audit verify --node n3").await["members"][0].clone();
-        (verified["anchored"] == verified["last"]).then_some(())
-    })
-    .await
-    .unwrap();
+    anchored(&admin).await;
 
     let damaged = fs::File::options()
         .write(true)

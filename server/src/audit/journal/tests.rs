@@ -121,7 +121,11 @@ fn an_incomplete_record_is_removed_with_a_notice() {
     let (_, path) = log.segments().pop().unwrap();
     let whole = fs::read(&path).unwrap();
     let mut unfinished = Vec::new();
-    encode_record(&entry().into_record(4, NOW), &hashes[2].1, &mut unfinished);
+    let record = AuditRecord {
+        sequence: 4,
+        ..entry().into_record(NOW)
+    };
+    encode_record(&record, &hashes[2].1, &mut unfinished);
     // A write can be interrupted anywhere, and the file can be longer than its content.
     for torn in [
         unfinished[..3].to_vec(),
@@ -190,13 +194,58 @@ fn a_log_that_lost_records_continues_after_their_numbers() {
     let hashes = log.filled(4);
     fs::remove_dir_all(log.folder()).unwrap();
     let mut journal = log.open();
-    journal.continue_after(4, hashes[3].1, NOW).unwrap();
-    journal.continue_after(4, hashes[3].1, NOW).unwrap();
+    journal.continue_after(hashes[3], None, NOW).unwrap();
+    journal.continue_after(hashes[3], None, NOW).unwrap();
     assert_eq!(journal.head().sequence, 5, "once");
     assert_eq!(log.records()[0].act, LOST);
     let report = log.check(&hashes, (5, journal.head().hash));
     assert_eq!(kinds(&report), [(Kind::Missing, 5)], "that stays known");
     assert_eq!(report.first, 5);
+}
+
+#[test]
+fn records_from_before_a_loss_was_known_move_behind_the_lost_numbers() {
+    for (kept, early, anchors) in [
+        (0, 1, &[1][..]),
+        (0, 5, &[3]),
+        (1, 1, &[6]),
+        (3, 4, &[4, 6]),
+    ] {
+        let log = Log::small();
+        let before = log.filled(kept);
+        let mut journal = log.open();
+        for count in 0..early {
+            journal
+                .append(vec![entry().reason("early")], NOW + count)
+                .unwrap();
+        }
+        let written = journal.head().sequence;
+        for anchored in anchors {
+            journal
+                .continue_after((*anchored, [9; 32]), None, NOW + 99)
+                .unwrap();
+        }
+        let case = format!("{kept} {early} {anchors:?}");
+        let (old, new): (Vec<_>, Vec<_>) =
+            (log.records().into_iter()).partition(|record| record.sequence <= kept);
+        assert_eq!(old.len() as u64, kept, "{case}");
+        assert_eq!(new[0].act, LOST, "{case}");
+        assert!(
+            new[0].sequence > written.max(anchors[anchors.len() - 1]),
+            "{case}"
+        );
+        let moved = new.iter().filter(|record| record.reason == "early");
+        assert!(
+            moved.map(|record| record.at_ms - NOW).eq(0..early),
+            "{case}"
+        );
+        let report = log.check(&before, (journal.head().sequence, journal.head().hash));
+        let damages = kinds(&report);
+        assert!(
+            !damages.is_empty() && damages.iter().all(|(kind, _)| *kind == Kind::Missing),
+            "{case}: {report:?}"
+        );
+    }
 }
 
 #[test]
