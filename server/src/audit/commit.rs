@@ -82,8 +82,13 @@ impl Writer {
                         confirmed,
                         done,
                     } => {
+                        let before = self.journal.head();
                         let went_on = self.journal.continue_after(anchor, confirmed, now_ms());
-                        drop(done.send(self.settle(went_on)));
+                        // Only a write shows that the disk works again.
+                        drop(done.send(match went_on {
+                            Ok(()) if self.journal.head() == before => Ok(()),
+                            went_on => self.settle(went_on),
+                        }));
                     }
                     Job::Close(segment) => self.journal.close(segment),
                 }
