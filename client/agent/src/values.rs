@@ -13,7 +13,7 @@ use holdfast_client::{Chosen, Entry, InvalidKey, MirroredSecret, Place, Secret, 
 
 pub(crate) use self::{
     feed::{Feed, NotReady},
-    mirrors::{MirrorCounts, MirrorPool},
+    mirrors::{MirrorCounts, MirrorPool, secret_of},
 };
 
 /// Values at one revision, by complete key without the `@` part of overrides.

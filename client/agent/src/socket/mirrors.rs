@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use holdfast_client::{Mirror, Origin};
+use holdfast_client::{Mirror, MirrorView, Origin};
 use holdfast_proto::{Backoff, KeyRange, v1};
 use parking_lot::RwLock;
 
-use crate::values::MirrorPool;
+use crate::values::{MirrorPool, secret_of};
 
 /// The open mirrors, by prefix and by whether they contain plaintext secrets.
 #[derive(Default)]
@@ -53,6 +53,37 @@ impl PreloadedMirrors {
     /// The most current mirror that contains a range with plaintext secrets.
     pub(super) fn revealing(&self, range: &KeyRange) -> Option<Mirror> {
         self.find(range, true)
+    }
+
+    /// The state of a range at a revision. For 0, the newest one whose secrets in that range have all arrived.
+    pub(super) fn copy(
+        &self,
+        range: &KeyRange,
+        revision: u64,
+    ) -> Option<(Arc<MirrorView>, Freshness)> {
+        let mirror = self.covering(range)?;
+        let (freshness, view) = (Freshness::of(&mirror), mirror.view());
+        // The range has not changed between these revisions.
+        let has_revision = |view: &MirrorView| {
+            revision == 0 || (view.changed()..=view.revision()).contains(&revision)
+        };
+        let is_needed = |revealing: &Mirror| match revision {
+            0 => view
+                .range(range)
+                .any(|entry| entry.is_secret() && secret_of(revealing, entry).is_none()),
+            _ => !has_revision(&view),
+        };
+        let complete = self
+            .revealing(range)
+            .filter(is_needed)
+            .and_then(|revealing| {
+                let origin = revealing.origin();
+                let (view, age) = revealing.complete_view()?;
+                Some((view, Freshness { age, origin }))
+            });
+        complete
+            .or(Some((view, freshness)))
+            .filter(|(view, _)| has_revision(view))
     }
 
     fn find(&self, range: &KeyRange, must_reveal: bool) -> Option<Mirror> {

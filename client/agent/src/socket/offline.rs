@@ -4,6 +4,8 @@
 //! 1. A response never claims to be newer than it is: the age of a mirror is read before its contents.
 //! 2. The caller was authorized before.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use holdfast_client::{
     Entry, Mirror,
@@ -14,6 +16,7 @@ use prost::Message as _;
 use tonic::{Code, Status};
 
 use super::{Shared, access::shown, forward, mirrors::Freshness, reachability::show_age};
+use crate::values::secret_of;
 
 /// Reads a range.
 pub(super) fn range(
@@ -21,19 +24,19 @@ pub(super) fn range(
     request: &v1::RangeRequest,
 ) -> Result<v1::RangeResponse, Status> {
     let range = KeyRange::from(request.range.clone().unwrap_or_default());
-    let Some(mirror) = shared.mirrors.covering(&range) else {
-        return Err(unavailable(shared, &shown(&range)));
-    };
-    let freshness = Freshness::of(&mirror);
-    let view = mirror.view();
+    let (view, freshness) = shared
+        .mirrors
+        .copy(&range, request.revision)
+        .ok_or_else(|| match request.revision {
+            0 => unavailable(shared, &shown(&range)),
+            requested => unavailable(
+                shared,
+                &format!("{} as of revision {requested}", shown(&range)),
+            ),
+        })?;
     let revision = match request.revision {
         0 => view.revision(),
-        // The range has not changed between these revisions.
-        requested if (view.changed()..=view.revision()).contains(&requested) => requested,
-        requested => {
-            let what = format!("{} as of revision {requested}", shown(&range));
-            return Err(unavailable(shared, &what));
-        }
+        requested => requested,
     };
     let mut entries = view.range(&range);
     let mut response = v1::RangeResponse {
@@ -77,21 +80,18 @@ pub(super) fn reveal(
     });
     let none = || unavailable(shared, &format!("that version of {}", shown(&key)));
     let mirror = shared.mirrors.revealing(&key).ok_or_else(none)?;
-    let freshness = Freshness::of(&mirror);
-    let revision = mirror.revision();
-    let cached = mirror.secret(&request.key).ok_or_else(none)?;
-    let is_requested = match request.revision {
-        0 => cached.is_newest,
-        requested => {
-            cached.entry().modified.get() == requested
-                || cached.is_newest
-                    && (cached.entry().modified.get()..=revision).contains(&requested)
-        }
+    let (view, freshness) = shared.mirrors.copy(&key, 0).ok_or_else(none)?;
+    let revision = view.revision();
+    let is_requested = |entry: &&Arc<Entry>| {
+        request.revision == 0 || (entry.modified.get()..=revision).contains(&request.revision)
     };
-    if !is_requested {
-        return Err(none());
-    }
-    if request.reason_is_generated && cached.needs_reason() {
+    let versions = || mirror.secret_versions(&request.key);
+    let cached = match view.get(&request.key).filter(is_requested) {
+        Some(entry) => secret_of(&mirror, entry),
+        None => versions().find(|it| it.entry().modified.get() == request.revision),
+    };
+    let cached = cached.ok_or_else(none)?;
+    if request.reason_is_generated && versions().any(|it| it.needs_reason()) {
         return Err(forward::reason_required());
     }
     tracing::info!(

@@ -22,7 +22,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use super::{Shared, forward::LOCAL_TIMEOUT, mirrors::Freshness, offline};
+use super::{Shared, forward::LOCAL_TIMEOUT, offline};
 
 /// The responses to the caller.
 pub(super) type Responses = ReceiverStream<Result<Bytes, Status>>;
@@ -173,11 +173,9 @@ impl WatchSession {
 
     /// Sends the agent's copy as the snapshot, because no server has responded in time.
     async fn send_local_copy(&mut self) {
-        let Some(mirror) = self.shared.mirrors.covering(&self.range) else {
+        let Some((view, freshness)) = self.shared.mirrors.copy(&self.range, 0) else {
             return;
         };
-        let freshness = Freshness::of(&mirror);
-        let view = mirror.view();
         let revision = view.revision();
         let header = freshness.header(self.shared.client.cluster_name(), revision);
         let entries = view.range(&self.range).map(|entry| &**entry);

@@ -1,14 +1,17 @@
 //! Follows the mirrors of several prefixes and reads them at a common revision.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::future;
 use holdfast_client::{
-    Entry, Mirror, MirrorChanges, Origin, Place, ReadError,
+    Entry, Mirror, MirrorChanges, MirrorView, Origin, Place, ReadError,
     certificates::{CertificateName, CertificatePart},
 };
 
-use super::{Extent, Item, MirrorPool, Values, mirrors::SERVER_TIMEOUT};
+use super::{
+    Extent, Item, MirrorPool, Values,
+    mirrors::{SERVER_TIMEOUT, secret_of},
+};
 use crate::certificate::{OTHER_VERSIONS, is_for_encryption};
 
 /// The mirrors of a set's prefixes.
@@ -168,11 +171,16 @@ impl Feed {
         mirrors.all(|(_, mirror)| mirror.is_confirmed())
     }
 
-    /// Returns the current values; waits briefly if some are still being transferred.
+    /// Returns values that are at least as new as the mirrors at the call; waits briefly if some are still being transferred.
     pub(crate) async fn values(&self) -> Result<Values, NotReady> {
         let deadline = tokio::time::Instant::now() + TRANSFER_TIMEOUT;
+        let at_call: Vec<_> = self
+            .mirrors
+            .iter()
+            .map(|(_, mirror)| mirror.view())
+            .collect();
         loop {
-            let not_ready = match self.read() {
+            let not_ready = match self.read(&at_call) {
                 Err(
                     not_ready @ (NotReady::DifferentRevisions(_) | NotReady::SecretPending { .. }),
                 ) => not_ready,
@@ -187,19 +195,26 @@ impl Feed {
                     .iter()
                     .map(|(_, mirror)| mirror.wait_for(revision, TRANSFER_TIMEOUT));
                 future::join_all(reached).await;
-            } else {
-                tokio::time::sleep(POLL_INTERVAL).await;
             }
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    fn read(&self) -> Result<Values, NotReady> {
+    fn read(&self, at_call: &[Arc<MirrorView>]) -> Result<Values, NotReady> {
         let reverted = self.reverted();
-        let views: Vec<_> = self
-            .mirrors
-            .iter()
-            .map(|(_, mirror)| mirror.view())
-            .collect();
+        // While secrets keep changing, the current view always lacks one.
+        let view = |((_, mirror), at_call): (&(String, Mirror), &Arc<MirrorView>)| match (
+            mirror.complete_view(),
+            mirror.view(),
+        ) {
+            (Some((complete, _)), now)
+                if complete.continues(at_call) && now.continues(&complete) =>
+            {
+                complete
+            }
+            (_, now) => now,
+        };
+        let views: Vec<_> = self.mirrors.iter().zip(at_call).map(view).collect();
         // Checked before and after the views were read, since mirrors change their history one by one.
         if let Some(why) = reverted.or_else(|| self.reverted())
             && !self.mirrors.iter().all(|(_, mirror)| mirror.is_reverted())
@@ -237,11 +252,8 @@ impl Feed {
         if !self.reveals {
             return Ok(Item::Sealed);
         }
-        let found = mirror.secret(entry.key.as_bytes());
-        let this = found.filter(|found| {
-            (found.entry().modified, found.entry().at) == (entry.modified, entry.at)
-        });
-        this.map(Item::Revealed)
+        secret_of(mirror, entry)
+            .map(Item::Revealed)
             .ok_or_else(|| NotReady::SecretPending {
                 key: entry.key.to_string(),
                 why: mirror

@@ -11,8 +11,8 @@ use std::{
 };
 
 use holdfast_client::{
-    Client, FleetEntry, HistoryOptions, KeptMirror, KeptMirrorError, Key, Mirror, MirrorOptions,
-    MirrorReveal, ReadError, StartPolicy, guarded_fs,
+    Client, Entry, FleetEntry, HistoryOptions, KeptMirror, KeptMirrorError, Key, Mirror,
+    MirrorOptions, MirrorReveal, MirroredSecret, ReadError, StartPolicy, guarded_fs,
 };
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -222,6 +222,12 @@ impl PooledMirror {
             Self::InMemory(mirror) => mirror,
         }
     }
+}
+
+/// The plaintext of exactly this version.
+pub(crate) fn secret_of(mirror: &Mirror, entry: &Entry) -> Option<MirroredSecret> {
+    let mut versions = mirror.secret_versions(entry.key.as_bytes());
+    versions.find(|found| (found.entry().modified, found.entry().at) == (entry.modified, entry.at))
 }
 
 /// Reason in the audit log.

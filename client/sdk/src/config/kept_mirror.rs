@@ -13,6 +13,7 @@ use crate::{
             StateSource,
         },
         mirror::MirrorSnapshot,
+        rate_limit::RateLimit,
     },
 };
 
@@ -20,9 +21,9 @@ use crate::{
 /// longer updated, but clones of its [`KeptMirror::mirror`] continue.
 ///
 /// [`crate::Config`] converts a prefix into a service's own type. A [`KeptMirror`] is for programs
-/// that generate something else from it, such as files or environment variables. It caches each
+/// that generate something else from it, such as files or environment variables. It caches the newest
 /// complete state: with revealed secrets, only after all of them are available. An empty prefix is
-/// a valid state, too.
+/// a valid state, too. While keys change without a pause, it writes four times a second.
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -318,7 +319,7 @@ impl StartError for KeptMirrorError {
     }
 }
 
-/// Passes each complete state to the cache writer.
+/// Passes the newest complete state to the cache writer.
 async fn cache_states(
     mirror: Mirror,
     mut is_kept: bool,
@@ -326,19 +327,28 @@ async fn cache_states(
 ) {
     let mut changes = mirror.watch_from(0);
     let mut newest: Option<MirrorSnapshot> = None;
+    let mut limit = RateLimit::new(SAVE_INTERVAL);
     loop {
-        let now = mirror.snapshot();
-        let is_saved = newest.as_ref().is_some_and(|saved| {
-            saved.view.content_id() == now.view.content_id() && saved.secrets.is_same(&now.secrets)
-        });
+        let is_new = |now: &MirrorSnapshot| {
+            newest.as_ref().is_none_or(|saved| {
+                saved.view.content_id() != now.view.content_id()
+                    || !saved.secrets.is_same(&now.secrets)
+            })
+        };
         // A state from a server is written even if it equals the cached one, since it is then
         // confirmed.
-        if !std::mem::take(&mut is_kept) && !is_saved && now.is_complete() {
+        if !std::mem::take(&mut is_kept)
+            && let Some(now) = mirror.complete_snapshot().filter(is_new)
+        {
             requests.send_replace(Some(SaveRequest::of(&now)));
             newest = Some(now);
+            limit.wait().await;
         }
         if !changes.changed().await {
             return;
         }
     }
 }
+
+/// While keys change without a pause. Each save writes the whole prefix.
+const SAVE_INTERVAL: Duration = Duration::from_millis(250);

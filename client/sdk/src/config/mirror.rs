@@ -1,5 +1,6 @@
 //! Mirrors: a copy of all keys with a prefix in memory, always at exactly one revision.
 
+mod complete;
 mod follower;
 mod rights;
 mod secret_fetcher;
@@ -128,6 +129,8 @@ struct Shared {
     problem: watch::Sender<Option<Arc<WatchError>>>,
     /// The revealed secrets.
     secrets: ArcSwap<Secrets>,
+    /// The newest state that was seen with all its secrets.
+    complete: Mutex<Option<MirrorSnapshot>>,
     /// Why a secret cannot be revealed.
     reveal_problem: Mutex<Option<RevealProblem>>,
     /// Which secret the policy no longer allows to reveal.
@@ -185,13 +188,7 @@ impl Mirror {
 
     /// Returns the current view with its revealed secrets.
     pub(crate) fn snapshot(&self) -> MirrorSnapshot {
-        // Read before the view, so that the data is at least as recent as reported.
-        let confirmed_at = self.shared.confirmed_at();
-        MirrorSnapshot {
-            view: self.view(),
-            secrets: Arc::new(self.secrets()),
-            confirmed_at,
-        }
+        self.shared.snapshot(self._secret_fetcher.is_some())
     }
 
     /// Whether the data comes from an agent that reached no server.
@@ -202,14 +199,6 @@ impl Mirror {
     /// When the state before the last change was last known to be current; `None`: never.
     pub(crate) fn superseded(&self) -> Option<SystemTime> {
         *self.shared.superseded.lock()
-    }
-
-    fn secrets(&self) -> SecretSnapshot {
-        SecretSnapshot {
-            revealed: self.shared.secrets.load_full(),
-            refused: self.shared.refused.load_full(),
-            reveals: self._secret_fetcher.is_some(),
-        }
     }
 
     /// The revision of the last change.
@@ -404,6 +393,7 @@ impl Shared {
             progress_wanted: Notify::new(),
             problem: watch::Sender::new(None),
             secrets: ArcSwap::default(),
+            complete: Mutex::new(None),
             reveal_problem: Mutex::new(None),
             lost_right: Mutex::new(None),
             refused: ArcSwap::default(),

@@ -10,6 +10,7 @@ pub(crate) mod figment_provider;
 pub(crate) mod kept_mirror;
 pub(crate) mod mirror;
 pub(crate) mod overrides;
+mod rate_limit;
 pub(crate) mod rollout;
 pub(crate) mod schema;
 pub(crate) mod typed;

@@ -2,7 +2,8 @@
 //!
 //! Invariants:
 //! 1. Each version is revealed once, by its revision, even if the mirror has newer entries by then.
-//! 2. Secrets that no longer exist are removed before others are revealed.
+//! 2. Secrets that no longer exist are removed before others are revealed. The [complete](super::complete) state
+//!    keeps them until the next one replaces it.
 
 use std::{
     sync::{
@@ -17,8 +18,11 @@ use holdfast_proto::Key;
 use imbl::OrdMap;
 use tokio::sync::{Notify, oneshot};
 
-use super::{MirrorView, RevealProblem, Shared, rights};
-use crate::{Client, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret};
+use super::{MirrorSnapshot, MirrorView, RevealProblem, Shared, rights};
+use crate::{
+    Client, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret,
+    config::rate_limit::RateLimit,
+};
 
 /// A revealed secret.
 #[derive(Debug)]
@@ -99,10 +103,17 @@ impl SecretFetcher {
     async fn follow(&self, first: oneshot::Sender<Result<(), ReadError>>, dropped: &Notify) {
         let mut first = Some(first);
         let mut changed = self.shared.changed.subscribe();
+        let mut limit = RateLimit::new(UPDATE_INTERVAL);
         loop {
+            limit.wait().await;
             changed.mark_unchanged();
-            let view = self.shared.view.load_full();
+            let (confirmed_at, view) = (self.shared.confirmed_at(), self.shared.view.load_full());
             let opened = self.update(&view).await;
+            self.shared.record_if_complete(MirrorSnapshot {
+                view,
+                confirmed_at,
+                ..self.shared.snapshot(true)
+            });
             let problem = opened.as_ref().err().map(|error| RevealProblem {
                 text: error.to_string(),
                 is_denied: matches!(
@@ -254,6 +265,8 @@ fn contains_version(revealed: &Secrets, entry: &Entry) -> bool {
 }
 
 const MAX_CONCURRENT: usize = 8;
+/// While keys change without a pause. Each update looks at all of them.
+const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 #[cfg(test)]

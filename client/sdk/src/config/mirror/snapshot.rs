@@ -5,7 +5,7 @@ use std::{sync::Arc, time::SystemTime};
 use holdfast_proto::Key;
 use tokio::sync::watch;
 
-use super::{MirrorView, Refusals, RevealedSecret, Secrets};
+use super::{MirrorView, Refusals, RevealedSecret, Secrets, Shared};
 use crate::{Entry, Secret};
 
 /// The revealed secrets of a mirror at one time.
@@ -30,6 +30,22 @@ pub(crate) struct MirrorSnapshot {
 pub(crate) struct ChangeReceiver {
     pub(super) changed: watch::Receiver<u64>,
     pub(super) secrets_checked: watch::Receiver<()>,
+}
+
+impl Shared {
+    pub(super) fn snapshot(&self, reveals: bool) -> MirrorSnapshot {
+        // Read before the view, so that the data is at least as recent as reported.
+        let confirmed_at = self.confirmed_at();
+        MirrorSnapshot {
+            view: self.view.load_full(),
+            secrets: Arc::new(SecretSnapshot {
+                revealed: self.secrets.load_full(),
+                refused: self.refused.load_full(),
+                reveals,
+            }),
+            confirmed_at,
+        }
+    }
 }
 
 impl SecretSnapshot {

@@ -67,6 +67,7 @@ impl Client {
         };
         initial.view.store(Arc::new(saved.view.clone()));
         initial.secrets.store(Arc::new(saved.secrets.clone()));
+        *initial.complete.lock() = Some(initial.snapshot(options.reveal.is_some()));
         initial.problem.send_replace(problem.map(Arc::new));
         let (mut mirror, _) = self.start_mirror(prefix, &options, initial, Some(saved.seen()));
         drop(mirror.reveal_secrets(self, options.reveal));

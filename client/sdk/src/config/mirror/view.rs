@@ -46,6 +46,12 @@ impl MirrorView {
         (self.resets, self.changed)
     }
 
+    /// Whether its content is that of `earlier`, or has resulted from it by changes. For the agent.
+    #[doc(hidden)]
+    pub fn continues(&self, earlier: &Self) -> bool {
+        self.resets == earlier.resets && self.changed >= earlier.changed
+    }
+
     /// What a server compares with its history, for a range of a view of this age. For the agent.
     #[doc(hidden)]
     pub fn seen(&self, range: &KeyRange, age: Duration) -> v1::WatchSeen {

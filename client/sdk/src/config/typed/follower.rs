@@ -96,6 +96,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
         let active = self.active();
         // Wait for secrets that are still being revealed: another notification will follow.
         if !now.is_complete() && self.mirror.problem().is_none() {
+            self.accept_complete(&now, active.as_ref());
             self.shared.mark_outdated(&self.mirror);
             self.shared.pending.send_replace(now.view.revision());
         } else {
@@ -124,6 +125,20 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
                 Err(error) if active.is_none() => self.keep_expired(&error),
                 Err(error) => self.reject_override(&error),
             }
+        }
+    }
+
+    /// Accepts the last complete state before `now`, so that steady changes of secrets do not hold back all others.
+    fn accept_complete(&mut self, now: &MirrorSnapshot, active: Option<&Arc<Override>>) {
+        let processed = *self.shared.processed.borrow();
+        if let Some(complete) = self.mirror.complete_snapshot()
+            && complete.view.changed() > processed
+            && now.view.continues(&complete.view)
+            && let Ok(loaded) = self.build(&complete, active)
+        {
+            let confirmed_at = complete.confirmed_at.unwrap_or(SystemTime::UNIX_EPOCH);
+            self.accept(loaded, complete);
+            *self.shared.outdated.lock() = Some(confirmed_at);
         }
     }
 

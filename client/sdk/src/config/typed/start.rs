@@ -109,7 +109,9 @@ impl<T: DeserializeOwned + Send + Sync + 'static> StateSource for ConfigSource<'
     ) -> Result<InitialConfig<T>, ConfigError> {
         let mirror = requirements.mirror(self.client, &self.loader.prefix, self.options.clone());
         let mirror = mirror.await.map_err(|error| self.read_error(error))?;
-        let snapshot = mirror.snapshot();
+        let snapshot = mirror
+            .complete_snapshot()
+            .unwrap_or_else(|| mirror.snapshot());
         self.seen_revision
             .store(snapshot.view.revision(), Ordering::Relaxed);
         let first = self.build(&snapshot.view, &snapshot.secrets)?;
