@@ -46,10 +46,13 @@ const ETCD_FILES: [&str; 5] = [
 ];
 
 /// Messages that may contain a user's value or password. Their `Debug` is written by hand.
-const REDACTED: [&str; 12] = [
+const REDACTED: [&str; 15] = [
     ".holdfast.v1.Value",
     ".holdfast.v1.SecretPutRequest",
+    ".holdfast.v1.SecretTransactRequest",
+    ".holdfast.v1.SecretValue",
     ".holdfast.v1.RevealResponse",
+    ".holdfast.v1.RevealFolderResponse",
     ".holdfast.v1.CertificateImportRequest",
     ".mvccpb.KeyValue",
     ".etcdserverpb.PutRequest",

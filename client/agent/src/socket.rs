@@ -39,7 +39,7 @@ use tonic::transport::Server;
 
 pub(crate) use self::{
     access::Grants,
-    gateway::{Gateway, Snapshot},
+    gateway::{Gateway, Query, Snapshot},
 };
 use self::{
     listener::Listener, mirrors::PreloadedMirrors, reachability::Reachability,

@@ -15,6 +15,7 @@
 //!
 //! Not here: dynamic secrets, policies, namespaces, login methods, TLS.
 
+mod conditions;
 mod folder;
 mod kv;
 mod listener;

@@ -199,9 +199,9 @@ pub struct RangeRequest {
     /// leave out the records of Holdfast, unless the range is within their folder
     #[prost(bool, tag = "7")]
     pub without_records: bool,
-    /// also report the last deletion, if the range is a prefix
-    #[prost(bool, tag = "8")]
-    pub last_deletion: bool,
+    /// a prefix: leave out the keys with a `/` after it. `count` may include them
+    #[prost(bytes = "bytes", tag = "9")]
+    pub folder: ::prost::bytes::Bytes,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RangeResponse {
@@ -221,7 +221,7 @@ pub struct RangeResponse {
     /// the revision that was read
     #[prost(uint64, tag = "6")]
     pub revision: u64,
-    /// Of the missing keys that have no `/` after the prefix, the one that was deleted last, as far as the history knows.
+    /// With `folder`: of its missing keys, the one that was deleted last, as far as the history knows.
     #[prost(message, optional, tag = "7")]
     pub last_deletion: ::core::option::Option<Entry>,
 }
@@ -6144,6 +6144,7 @@ pub struct SecretPutResponse {
     pub version: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct SecretTransactRequest {
     #[prost(message, optional, tag = "1")]
     pub plain: ::core::option::Option<TransactRequest>,
@@ -6152,6 +6153,7 @@ pub struct SecretTransactRequest {
     pub secrets: ::prost::alloc::vec::Vec<SecretValue>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct SecretValue {
     #[prost(bytes = "bytes", tag = "1")]
     pub key: ::prost::bytes::Bytes,
@@ -6188,6 +6190,27 @@ pub struct RevealResponse {
     /// as in the request; earlier releases do not know it
     #[prost(bool, tag = "4")]
     pub reason_is_generated: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevealFolderRequest {
+    /// as in RangeRequest
+    #[prost(bytes = "bytes", tag = "1")]
+    pub folder: ::prost::bytes::Bytes,
+    /// it is recorded, but does not count where the policy requires one
+    #[prost(string, tag = "2")]
+    pub generated_reason: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct RevealFolderResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// the first page
+    #[prost(message, optional, tag = "2")]
+    pub range: ::core::option::Option<RangeResponse>,
+    /// Without those that are denied, need a reason, have overrides or exceed 1 MiB together. Use Reveal for them.
+    #[prost(message, repeated, tag = "3")]
+    pub secrets: ::prost::alloc::vec::Vec<SecretValue>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretDestroyRequest {
@@ -6369,6 +6392,31 @@ pub mod secrets_client {
                 .insert(GrpcMethod::new("holdfast.v1.Secrets", "Reveal"));
             self.inner.unary(req, path, codec).await
         }
+        /// A linearizable Kv.Range of a folder and the Reveal of its secrets, in one round trip and one sync of the audit log.
+        pub async fn reveal_folder(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevealFolderRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevealFolderResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Secrets/RevealFolder",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Secrets", "RevealFolder"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Destroys the data keys of versions, so that they can never be decrypted again.
         pub async fn destroy(
             &mut self,
@@ -6430,6 +6478,14 @@ pub mod secrets_server {
             &self,
             request: tonic::Request<super::RevealRequest>,
         ) -> std::result::Result<tonic::Response<super::RevealResponse>, tonic::Status>;
+        /// A linearizable Kv.Range of a folder and the Reveal of its secrets, in one round trip and one sync of the audit log.
+        async fn reveal_folder(
+            &self,
+            request: tonic::Request<super::RevealFolderRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevealFolderResponse>,
+            tonic::Status,
+        >;
         /// Destroys the data keys of versions, so that they can never be decrypted again.
         async fn destroy(
             &self,
@@ -6631,6 +6687,51 @@ pub mod secrets_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RevealSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Secrets/RevealFolder" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevealFolderSvc<T: Secrets>(pub Arc<T>);
+                    impl<
+                        T: Secrets,
+                    > tonic::server::UnaryService<super::RevealFolderRequest>
+                    for RevealFolderSvc<T> {
+                        type Response = super::RevealFolderResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevealFolderRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Secrets>::reveal_folder(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevealFolderSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -94,6 +94,7 @@ pub(crate) const METHODS: &[(&str, Required)] = &[
     ("holdfast.v1.Keyring/Rotate", cluster(AdminKeyring)),
     ("holdfast.v1.Secrets/Put", keys(&[Write, Create])),
     ("holdfast.v1.Secrets/Reveal", keys(&[Reveal])),
+    ("holdfast.v1.Secrets/RevealFolder", keys(&[Read])),
     ("holdfast.v1.Secrets/Transact", keys(&[Write, Delete])),
     ("holdfast.v1.Secrets/Destroy", keys(&[Delete])),
     ("holdfast.v1.Certificates/Import", keys(&[Write])),

@@ -4,7 +4,7 @@
 //! local read. Older values are read from disk, on a blocking thread.
 
 pub(crate) mod history;
-mod range;
+pub(super) mod range;
 pub(crate) mod rollback;
 
 pub(crate) use self::history::{on_blocking_thread, value};

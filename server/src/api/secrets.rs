@@ -4,6 +4,8 @@
 //! version and the newest epoch; if either has changed when it is applied, it is refused and encrypted
 //! again. Each reveal is in the audit log before it is answered.
 
+mod folder;
+
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{Reply, State, ValueLocation, VersionId};
@@ -175,28 +177,25 @@ impl Secrets for SecretsService {
                 decide().map_err(|refusal| self.context.audit.note_failure(act.clone(), refusal))?
             }
         };
-        let (id, mut entry) = self.find(&key, request.revision)?;
-        // Record the version before anything is decrypted.
-        let act = act.revision(id.revision.get()).allowed(rule);
-        self.context.audit.record(act).await?;
-        let payload = self.payload(&id).await?;
-        let patience = deadline.min(Instant::now() + OPENS_SOON);
-        let plaintext = loop {
-            match self.open(&id, entry.version, &payload) {
-                // A node opens a new epoch shortly after it started.
-                Err(status) if Reason::KeyringClosed.is_of(&status) => {
-                    pause(patience, status).await?
-                }
-                done => break done?,
-            }
-        };
-        entry.value = None;
+        let (entry, plaintext) = self
+            .record_and_open(&key, request.revision, act.allowed(rule), deadline)
+            .await?;
         Ok(Response::new(v1::RevealResponse {
             header: self.context.header_now(),
             plaintext: plaintext.into_exposed().into(),
             entry: Some(entry),
             reason_is_generated: request.reason_is_generated,
         }))
+    }
+
+    async fn reveal_folder(
+        &self,
+        request: Request<v1::RevealFolderRequest>,
+    ) -> Result<Response<v1::RevealFolderResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        folder::reveal(self, request.into_inner(), &caller, deadline)
+            .await
+            .map(Response::new)
     }
 
     async fn destroy(
@@ -283,6 +282,32 @@ impl SecretsService {
                 result => return result,
             }
         }
+    }
+
+    /// Decrypts the version of a secret at a revision, after `act` is in the audit log.
+    async fn record_and_open(
+        &self,
+        key: &Key,
+        revision: u64,
+        act: Entry,
+        deadline: Instant,
+    ) -> Result<(v1::Entry, SecretBytes), Status> {
+        let (id, mut entry) = self.find(key, revision)?;
+        let act = act.revision(id.revision.get());
+        self.context.audit.record(act).await?;
+        let payload = self.payload(&id).await?;
+        let patience = deadline.min(Instant::now() + OPENS_SOON);
+        let plaintext = loop {
+            match self.open(&id, entry.version, &payload) {
+                // A node opens a new epoch shortly after it started.
+                Err(status) if Reason::KeyringClosed.is_of(&status) => {
+                    pause(patience, status).await?
+                }
+                done => break done?,
+            }
+        };
+        entry.value = None;
+        Ok((entry, plaintext))
     }
 
     /// Returns the version of a secret at a revision, or the current one for 0.

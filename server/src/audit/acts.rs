@@ -273,6 +273,11 @@ const DESCRIBED: &[Act] = &[
         |entry, it| entry.target(it.key).reason(it.reason)
     ),
     act!(
+        "holdfast.v1.Secrets/RevealFolder",
+        v1::RevealFolderRequest,
+        |entry, it| entry.target(it.folder).reason(it.generated_reason)
+    ),
+    act!(
         "holdfast.v1.Secrets/Put",
         v1::SecretPutRequest,
         |entry, it| entry.target(it.key)

@@ -13,7 +13,7 @@ impl Traffic {
     /// Counts a request by the path of its method, in Holdfast's or etcd's API.
     pub(crate) fn count(&self, path: &str) {
         let counter = match path.rsplit('/').next() {
-            Some("Range" | "History" | "Diff" | "Reveal") => &self.reads,
+            Some("Range" | "History" | "Diff" | "Reveal" | "RevealFolder") => &self.reads,
             Some(
                 "Put" | "Delete" | "DeleteRange" | "Transact" | "Txn" | "Rollback" | "Approve",
             ) => &self.writes,

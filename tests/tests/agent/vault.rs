@@ -3,6 +3,7 @@
 mod clients;
 mod differential;
 mod kv;
+mod links;
 mod rights;
 mod transit;
 
@@ -104,8 +105,13 @@ struct Served {
 
 impl Served {
     async fn on(cluster: &Cluster, node: &str) -> Self {
+        Self::with(cluster, node, "").await
+    }
+
+    /// With further tables in its settings.
+    async fn with(cluster: &Cluster, node: &str, tables: &str) -> Self {
         let [address] = ports::free().map(|port| format!("127.0.0.1:{port}"));
-        let settings = format!("[vault]\nlisten = '{address}'\n{TOKENS}");
+        let settings = format!("[vault]\nlisten = '{address}'\n{TOKENS}{tables}");
         let agent = Agent::on_node(cluster, &format!("agent-{node}"), node, &settings).unwrap();
         let mut this = Self { agent, address };
         this.start().await;
@@ -149,7 +155,10 @@ prefixes = ['billing/']
 
 /// With the key `billing-data`, and a parameter and a secret in `billing/db`.
 async fn prepared(nodes: usize) -> (Cluster, Operator) {
-    let cluster = Cluster::of(nodes).await.unwrap();
+    prepare(Cluster::of(nodes).await.unwrap()).await
+}
+
+async fn prepare(cluster: Cluster) -> (Cluster, Operator) {
     recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
         .await
         .unwrap();

@@ -75,20 +75,30 @@ pub(super) async fn reveal(
     caller: &AuthenticatedPeer,
     timeout: Duration,
 ) -> Result<Response<Bytes>, Status> {
-    let request = access::decode(&message).map_err(|denial| denial.status(caller))?;
-    reveal_for(shared, path, request, &caller.peer.to_string(), timeout).await
+    let request: v1::RevealRequest =
+        access::decode(&message).map_err(|denial| denial.status(caller))?;
+    // A specific version is the same everywhere.
+    let is_local = request.consistency() == v1::Consistency::Local || request.revision != 0;
+    reveal_for(
+        shared,
+        path,
+        request,
+        &caller.peer.to_string(),
+        is_local,
+        timeout,
+    )
+    .await
 }
 
-/// Like [`reveal`], for a caller with this description.
+/// Like [`reveal`], for a caller with this description. `is_local`: a mirror may answer.
 pub(super) async fn reveal_for(
     shared: &Shared,
     path: &PathAndQuery,
     mut request: v1::RevealRequest,
     caller: &str,
+    is_local: bool,
     timeout: Duration,
 ) -> Result<Response<Bytes>, Status> {
-    // A specific version is the same everywhere.
-    let is_local = request.consistency() == v1::Consistency::Local || request.revision != 0;
     request.reason_is_generated = request.reason.trim().is_empty();
     request.reason = match request.reason.trim() {
         "" => caller.to_owned(),

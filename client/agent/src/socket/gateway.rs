@@ -1,19 +1,20 @@
 //! Reads as the socket does them, with its audit and its behaviour without servers, for callers of another API.
 
 use std::{
+    collections::BTreeMap,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use bytes::Bytes;
-use holdfast_client::{Capability, Client, ReadError};
+use holdfast_client::{Capability, Client, MirrorView, ReadError};
 use holdfast_proto::{KeyRange, v1};
 use http::uri::PathAndQuery;
 use prost::Message;
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 use tonic::{Code, Response, Status};
 
-use super::{PreloadedMirrors, Reachability, Shared, forward};
+use super::{PreloadedMirrors, Reachability, Shared, access::Route, forward, offline};
 use crate::{settings::AllowEntry, values::MirrorPool};
 
 /// The servers, or else the agent's mirrors. It authorizes nothing.
@@ -23,12 +24,37 @@ pub(crate) struct Gateway {
     lacks_quorum: Arc<watch::Sender<bool>>,
 }
 
+/// What to read below a prefix.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Query<'a> {
+    pub(crate) prefix: &'a str,
+    /// 0 is the newest.
+    pub(crate) revision: u64,
+    pub(crate) keys_only: bool,
+    /// Whether keys in deeper folders are needed. Mirrors and nodes of earlier releases always return them.
+    pub(crate) is_recursive: bool,
+    /// Also reveal the secrets, in the name of this caller, as far as that needs no further call.
+    pub(crate) reveal_for: Option<&'a str>,
+}
+
+/// Who answers a read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Quorum,
+    /// Or else a mirror.
+    AnyNode,
+    Mirror,
+}
+
 /// The entries of a range at one revision.
+#[derive(Default)]
 pub(crate) struct Snapshot {
     pub(crate) entries: Vec<v1::Entry>,
     pub(crate) revision: u64,
     /// Of a key directly below the prefix. Mirrors and nodes of earlier releases know none.
     pub(crate) last_deletion: Option<v1::Entry>,
+    /// By key, see [`Query::reveal_for`].
+    pub(crate) plaintexts: BTreeMap<Bytes, Bytes>,
     /// Whether no quorum has confirmed it.
     pub(crate) is_stale: bool,
 }
@@ -60,15 +86,10 @@ impl Gateway {
         }
     }
 
-    /// Reads linearizably, and without a quorum what is left. `revision` 0 is the newest.
-    pub(crate) async fn read(
-        &self,
-        range: &KeyRange,
-        revision: u64,
-        keys_only: bool,
-    ) -> Result<Snapshot, Status> {
+    /// Reads linearizably, and without a quorum the newest state that is left.
+    pub(crate) async fn read(&self, query: Query<'_>) -> Result<Snapshot, Status> {
         if !self.shared.reachability.is_unreachable() && !*self.lacks_quorum.borrow() {
-            match self.read_pages(range, revision, keys_only, false).await {
+            match self.read_pages(query, Source::Quorum).await {
                 Err(status) if status.code() == Code::Unavailable => {
                     _ = self.lacks_quorum.send_replace(true)
                 }
@@ -77,17 +98,29 @@ impl Gateway {
         }
         // After a start without servers, the mirrors take a moment to turn to their caches.
         let limit = self.shared.reachability.started + START_TIME;
-        while self.shared.mirrors.covering(range).is_none() && Instant::now() < limit {
+        while self.mirrored(query.prefix).is_none() && Instant::now() < limit {
             sleep(POLL_INTERVAL).await;
         }
-        self.read_pages(range, revision, keys_only, true).await
+        let known = self.mirrored(query.prefix).map_or(0, |view| view.changed());
+        let snapshot = self.read_pages(query, Source::AnyNode).await?;
+        // The node that is left may have missed what this agent has already served.
+        match query.revision == 0 && snapshot.revision < known {
+            true => self.read_pages(query, Source::Mirror).await,
+            false => Ok(snapshot),
+        }
     }
 
     /// Reads only with a quorum.
-    pub(crate) async fn read_current(&self, range: &KeyRange) -> Result<Snapshot, Status> {
-        let snapshot = self.read_pages(range, 0, false, false).await?;
+    pub(crate) async fn read_current(&self, query: Query<'_>) -> Result<Snapshot, Status> {
+        let snapshot = self.read_pages(query, Source::Quorum).await?;
         self.lacks_quorum.send_if_modified(std::mem::take);
         Ok(snapshot)
+    }
+
+    /// The view of a mirror that contains the prefix.
+    pub(crate) fn mirrored(&self, prefix: &str) -> Option<Arc<MirrorView>> {
+        let range = KeyRange::prefix(prefix.to_owned());
+        Some(self.shared.mirrors.covering(&range)?.view())
     }
 
     /// Opens exactly this version of a secret, in the name of `caller`.
@@ -97,45 +130,76 @@ impl Gateway {
         is_stale: bool,
         caller: &str,
     ) -> Result<Bytes, Status> {
-        let request = v1::RevealRequest {
+        let mut request = v1::RevealRequest {
             key: entry.key.clone(),
             revision: entry.modified,
             consistency: consistency(is_stale),
             ..v1::RevealRequest::default()
         };
         let path = PathAndQuery::from_static("/holdfast.v1.Secrets/Reveal");
-        let response = forward::reveal_for(&self.shared, &path, request, caller, TIMEOUT).await?;
-        Ok(decode::<v1::RevealResponse>(response)?.plaintext)
+        let response = match forward::reveal_for(
+            &self.shared,
+            &path,
+            request.clone(),
+            caller,
+            is_stale,
+            TIMEOUT,
+        )
+        .await
+        {
+            // The node that is left has not received this version.
+            Err(status) if is_stale && status.code() == Code::OutOfRange => {
+                (request.reason, request.reason_is_generated) = (caller.to_owned(), true);
+                offline::reveal(&self.shared, &request)?
+            }
+            Err(status) if status.code() == Code::Unavailable => {
+                self.lacks_quorum.send_replace(true);
+                return Err(status);
+            }
+            response => decode(response?)?,
+        };
+        Ok(response.plaintext)
     }
 
-    async fn read_pages(
-        &self,
-        range: &KeyRange,
-        revision: u64,
-        keys_only: bool,
-        is_stale: bool,
-    ) -> Result<Snapshot, Status> {
+    async fn read_pages(&self, query: Query<'_>, source: Source) -> Result<Snapshot, Status> {
         let path = PathAndQuery::from_static("/holdfast.v1.Kv/Range");
-        let mut range = range.clone();
+        let prefix = Bytes::from(query.prefix.to_owned());
+        let mut range = KeyRange::prefix(prefix.clone());
         let mut snapshot = Snapshot {
-            entries: Vec::new(),
-            last_deletion: None,
-            revision,
-            is_stale,
+            revision: query.revision,
+            is_stale: source != Source::Quorum,
+            ..Snapshot::default()
+        };
+        let mut first_page = None;
+        if let (Some(caller), 0, Source::Quorum) = (query.reveal_for, query.revision, source) {
+            let folder = self.reveal_folder(prefix.clone(), caller).await?;
+            snapshot
+                .plaintexts
+                .extend(folder.secrets.into_iter().map(|it| (it.key, it.plaintext)));
+            first_page = folder.range;
+        }
+        let folder = if query.is_recursive {
+            Bytes::new()
+        } else {
+            prefix
         };
         loop {
             let request = v1::RangeRequest {
                 range: Some(range.clone().into()),
-                keys_only,
-                last_deletion: snapshot.entries.is_empty(),
+                keys_only: query.keys_only,
+                folder: folder.clone(),
                 revision: snapshot.revision,
-                consistency: consistency(is_stale),
+                consistency: consistency(snapshot.is_stale),
                 ..v1::RangeRequest::default()
             };
-            let page: v1::RangeResponse = decode(
-                forward::range(&self.shared, &path, request.encode_to_vec().into(), TIMEOUT)
-                    .await?,
-            )?;
+            let page = match (first_page.take(), source) {
+                (Some(page), _) => page,
+                (None, Source::Mirror) => offline::range(&self.shared, &request)?,
+                (None, _) => decode(
+                    forward::range(&self.shared, &path, request.encode_to_vec().into(), TIMEOUT)
+                        .await?,
+                )?,
+            };
             snapshot.entries.extend(page.entries);
             snapshot.revision = page.revision;
             snapshot.last_deletion = snapshot.last_deletion.or(page.last_deletion);
@@ -143,6 +207,33 @@ impl Gateway {
                 return Ok(snapshot);
             }
             range = range.continue_from(page.next_key);
+        }
+    }
+
+    /// The response is empty for a node of an earlier release.
+    async fn reveal_folder(
+        &self,
+        folder: Bytes,
+        caller: &str,
+    ) -> Result<v1::RevealFolderResponse, Status> {
+        let path = PathAndQuery::from_static("/holdfast.v1.Secrets/RevealFolder");
+        let request = v1::RevealFolderRequest {
+            folder,
+            generated_reason: caller.to_owned(),
+        };
+        match forward::forward(
+            &self.shared,
+            &path,
+            Route::Read,
+            request.encode_to_vec().into(),
+            TIMEOUT,
+        )
+        .await
+        {
+            Err(status) if status.code() == Code::Unimplemented => {
+                Ok(v1::RevealFolderResponse::default())
+            }
+            response => decode(response?),
         }
     }
 }

@@ -98,7 +98,7 @@ pub(super) fn reveal(
         key = shown(&key),
         version = cached.entry().version,
         reason = request.reason,
-        "opened a secret from the local copy, because no server responds"
+        "opened a secret from the local copy, because no server responds with it"
     );
     Ok(v1::RevealResponse {
         header: Some(freshness.header(shared.client.cluster_name(), revision)),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
+use bytes::Bytes;
 use holdfast_client::{Key, Value, formats};
 use holdfast_model::layer::{Layer, Selector, split_name};
 use holdfast_proto::v1;
@@ -17,6 +18,8 @@ pub(super) struct Folder {
     /// The last revision that wrote or deleted a key of any layer, so that it is the same on every node; 0 if no key is left.
     pub(super) version: u64,
     pub(super) at_ms: u64,
+    /// The secrets that came with it, by key.
+    pub(super) plaintexts: BTreeMap<Bytes, Bytes>,
     /// Whether no quorum has confirmed it.
     pub(super) is_stale: bool,
 }
@@ -39,6 +42,7 @@ impl Folder {
             fields: BTreeMap::new(),
             version: 0,
             at_ms: 0,
+            plaintexts: snapshot.plaintexts,
             is_stale: snapshot.is_stale,
         };
         for entry in snapshot.entries {
@@ -67,6 +71,11 @@ impl Folder {
 
     fn note_change(&mut self, entry: &v1::Entry) {
         (self.version, self.at_ms) = (self.version, self.at_ms).max((entry.modified, entry.at_ms));
+    }
+
+    /// The keys of all layers.
+    pub(super) fn entries(&self) -> impl Iterator<Item = &v1::Entry> {
+        self.fields.values().flat_map(|field| &field.entries)
     }
 
     /// The fields that this node sees.

@@ -1,11 +1,15 @@
 //! Version 2 of Vault's key-value engine: routes, and everything that only reads.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
-use holdfast_client::{HistoryOptions, Key, KeyRange};
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use holdfast_client::{HistoryOptions, Key, KeyRange, Revision};
 use holdfast_model::{layer::split_name, record::Record, transit};
 use holdfast_proto::v1;
+use http::StatusCode;
 use serde_json::{Map, Value as Json, json};
 
 use super::{
@@ -16,6 +20,7 @@ use super::{
     token::Token,
     write::{self, Change},
 };
+use crate::socket::Query;
 
 /// One path for one caller.
 pub(super) struct Call<'a> {
@@ -63,8 +68,12 @@ pub(super) async fn route(
         (Operation::List, _) => call.list().await,
         (Operation::Read, "data") => {
             let version = request.parameter("version").unwrap_or("0").parse();
-            call.read(version.map_err(|_| Failure::invalid("the version is no number"))?)
-                .await
+            let version = version.map_err(|_| Failure::invalid("the version is no number"))?;
+            match call.read(version).await {
+                // The servers may have failed between the path and its secrets. A mirror has a state with both.
+                Err(Failure(StatusCode::SERVICE_UNAVAILABLE, _)) => call.read(version).await,
+                result => result,
+            }
         }
         (Operation::Read, _) => call.versions().await,
         (Operation::Delete, _) => write::apply(&call, Change::Delete, None).await,
@@ -110,18 +119,28 @@ impl Call<'_> {
         })
     }
 
-    /// `version` 0 is the newest.
-    async fn folder(&self, version: u64, keys_only: bool) -> Result<Folder, Failure> {
-        let snapshot = self
-            .api
-            .gateway
-            .read(&self.range, version, keys_only)
-            .await?;
+    /// For the current keys directly below the path.
+    pub(super) fn query(&self) -> Query<'_> {
+        Query {
+            prefix: &self.prefix,
+            ..Query::default()
+        }
+    }
+
+    async fn folder(&self, query: Query<'_>) -> Result<Folder, Failure> {
+        let snapshot = self.api.gateway.read(query).await?;
         Ok(Folder::of(&self.prefix, snapshot, &self.api.selector))
     }
 
+    /// `version` 0 is the newest.
     async fn read(&self, version: u64) -> Result<Reply, Failure> {
-        let folder = self.folder(version, false).await?;
+        let reveals = self.token.grants.reveals(&self.range);
+        let query = Query {
+            revision: version,
+            reveal_for: reveals.then_some(&self.token.caller),
+            ..self.query()
+        };
+        let folder = &self.folder(query).await?;
         if folder.visible().next().is_none() || ![0, folder.version].contains(&version) {
             return Err(Failure::not_found());
         }
@@ -129,17 +148,15 @@ impl Call<'_> {
         let has_secrets = folder
             .visible()
             .any(|(_, entry)| folder::plain(entry).is_none());
-        self.require(
-            !has_secrets || self.token.grants.reveals(&self.range),
-            " and reveal = true",
-        )?;
+        self.require(!has_secrets || reveals, " and reveal = true")?;
         let mut fields = Vec::new();
         for (part, entry) in folder.visible() {
             fields.push(async move {
-                Ok::<_, Failure>((
-                    folder::name(part),
-                    self.value(part, entry, folder.is_stale).await?,
-                ))
+                let value = match folder.plaintexts.get(&entry.key) {
+                    Some(plaintext) => folder::secret_json(part, entry, plaintext),
+                    None => self.value(part, entry, folder.is_stale).await?,
+                };
+                Ok::<_, Failure>((folder::name(part), value))
             });
         }
         let data: Map<_, _> = stream::iter(fields)
@@ -154,7 +171,12 @@ impl Call<'_> {
 
     /// `NAME` for a folder with fields, and `NAME/` for one with folders.
     async fn list(&self) -> Result<Reply, Failure> {
-        let snapshot = self.api.gateway.read(&self.range, 0, true).await?;
+        let query = Query {
+            keys_only: true,
+            is_recursive: true,
+            ..self.query()
+        };
+        let snapshot = self.api.gateway.read(query).await?;
         let keys = snapshot.entries.iter().filter(|entry| {
             !matches!(
                 Record::possible_at(&entry.key),
@@ -179,31 +201,24 @@ impl Call<'_> {
 
     /// The latest revisions at which the present fields were written. Without servers, only the newest.
     async fn versions(&self) -> Result<Reply, Failure> {
-        let folder = self.folder(0, true).await?;
-        let mut times = BTreeMap::new();
-        for entry in folder.fields.values().flat_map(|field| &field.entries) {
-            times.extend([
-                (entry.modified, entry.at_ms),
-                (folder.version, folder.at_ms),
-            ]);
-            if folder.is_stale {
-                continue;
-            }
-            let options = HistoryOptions {
-                limit: MAX_VERSIONS as u64,
-                ..HistoryOptions::default()
-            };
-            let history = self
-                .api
-                .client
-                .history(folder::key_of(entry)?, options)
-                .await?;
-            let older = history
-                .versions
-                .into_iter()
-                .filter(|it| !it.deleted && it.entry.modified.get() < entry.modified);
-            times.extend(older.map(|it| (it.entry.modified.get(), it.entry.at.as_millis())));
-        }
+        let query = Query {
+            keys_only: true,
+            ..self.query()
+        };
+        let folder = self.folder(query).await?;
+        let mut entries: Vec<_> = folder.entries().collect();
+        let mut times: BTreeMap<_, _> = entries
+            .iter()
+            .map(|entry| (entry.modified, entry.at_ms))
+            .collect();
+        times.extend((folder.version > 0).then_some((folder.version, folder.at_ms)));
+        // Clients poll this, so it takes one more round trip however many fields there are.
+        entries.retain(|entry| entry.version > 1 && !folder.is_stale);
+        entries.sort_by_key(|entry| Reverse(entry.modified));
+        entries.truncate(MAX_CONCURRENT_CALLS);
+        let older =
+            future::try_join_all(entries.into_iter().map(|entry| self.older_versions(entry)));
+        times.extend(older.await?.concat());
         let latest = times.iter().skip(times.len().saturating_sub(MAX_VERSIONS));
         let latest: Vec<Json> = latest
             .map(|(version, at_ms)| folder::metadata(*version, *at_ms))
@@ -221,6 +236,24 @@ impl Call<'_> {
             "cas_required": false, "custom_metadata": null, "delete_version_after": "0s", "max_versions": 0,
         });
         Ok(Reply::data(data).stale_if(folder.is_stale))
+    }
+
+    /// The revisions and times of the writes before this one.
+    async fn older_versions(&self, entry: &v1::Entry) -> Result<Vec<(u64, u64)>, Failure> {
+        let options = HistoryOptions {
+            limit: MAX_VERSIONS as u64,
+            before: Revision::new(entry.modified),
+            ..HistoryOptions::default()
+        };
+        let history = self
+            .api
+            .client
+            .history(folder::key_of(entry)?, options)
+            .await?;
+        let written = history.versions.into_iter().filter(|it| !it.deleted);
+        Ok(written
+            .map(|it| (it.entry.modified.get(), it.entry.at.as_millis()))
+            .collect())
     }
 }
 

@@ -1,14 +1,13 @@
 //! Writes, patches and deletions of a path, each as one transaction.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use holdfast_client::{
-    Condition, Key, Operation as Step, Relation, Secret, Target, Transaction, Value, limits,
-};
+use holdfast_client::{Key, Operation as Step, Secret, Transaction, Value, limits};
 use holdfast_formats::key_part;
 use holdfast_proto::{Backoff, v1};
 use serde_json::{Map, Value as Json};
 
 use super::{
+    conditions::{MAX_FIELDS, if_unchanged},
     folder::{self, Field, Folder, JSON_FIELDS, key_of},
     kv::Call,
     reply::{Failure, Reply},
@@ -42,10 +41,9 @@ pub(super) async fn apply_body(
         .get("data")
         .and_then(Json::as_object)
         .ok_or_else(|| Failure::invalid("no data provided"))?;
-    if data.len() > limits::TRANSACTION_OPERATIONS {
+    if data.len() > MAX_FIELDS {
         return Err(Failure::invalid(format!(
-            "a path has at most {} fields",
-            limits::TRANSACTION_OPERATIONS
+            "a write has at most {MAX_FIELDS} fields; use several paths"
         )));
     }
     if data.is_empty() && operation == Operation::Write {
@@ -76,8 +74,8 @@ pub(super) async fn apply(
     cas: Option<u64>,
 ) -> Result<Reply, Failure> {
     let (api, mut pause) = (call.api, BACKOFF.pauses());
-    for _ in 0..MAX_ATTEMPTS {
-        let snapshot = api.gateway.read_current(&call.range).await?;
+    for attempt in 0..MAX_ATTEMPTS {
+        let snapshot = api.gateway.read_current(call.query()).await?;
         let revision = snapshot.revision;
         let folder = Folder::of(&call.prefix, snapshot, &api.selector);
         if matches!(change, Change::Merge(_)) && folder.visible().next().is_none() {
@@ -87,6 +85,11 @@ pub(super) async fn apply(
             return Err(Failure::invalid(
                 "check-and-set parameter did not match the current version",
             ));
+        }
+        if cas.is_some() && folder.entries().count() > MAX_FIELDS {
+            return Err(Failure::invalid(format!(
+                "cas needs a path with at most {MAX_FIELDS} fields and overrides; use several paths"
+            )));
         }
         let plan = Plan::of(call, &folder, change).await?;
         let is_needless = plan.steps.is_empty() && plan.secrets.is_empty();
@@ -99,16 +102,11 @@ pub(super) async fn apply(
                 "too many fields are no strings; write them as strings, or in several patches",
             ));
         }
-        let nothing_newer = Condition::new(
-            call.range.clone(),
-            Relation::Less,
-            Target::Modified(revision + 1),
-        );
-        let mut transaction = Transaction::new().when(nothing_newer);
-        // The first condition does not notice a deletion.
-        for entry in folder.fields.values().flat_map(|field| &field.entries) {
-            transaction = transaction.when(Condition::exists(&key_of(entry)?));
-        }
+        // Only a conflict makes it worth looking at the keys of deeper paths.
+        let mirrored = (attempt > 0)
+            .then(|| api.gateway.mirrored(&call.prefix))
+            .flatten();
+        let transaction = if_unchanged(&call.prefix, &folder, revision, mirrored.as_deref())?;
         let transaction = plan.steps.into_iter().fold(transaction, Transaction::then);
         let done = api
             .client

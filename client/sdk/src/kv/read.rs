@@ -64,7 +64,7 @@ impl Client {
         }
         let request = v1::RangeRequest {
             without_records: self.hides_records,
-            last_deletion: false,
+            folder: bytes::Bytes::new(),
             range: Some(range.into()),
             limit: options.limit,
             keys_only: options.keys_only,

@@ -18,13 +18,16 @@ use crate::{
 };
 
 /// `Kv.Range`.
-pub(super) async fn range(
+pub(in crate::api) async fn range(
     context: &Arc<NodeContext>,
     request: v1::RangeRequest,
     caller: &Caller,
     deadline: Instant,
 ) -> Result<v1::RangeResponse, Status> {
     let range = convert::range(request.range)?;
+    if !request.folder.is_empty() && !range.is_within(&KeyRange::prefix(request.folder.clone())) {
+        return Err(status::invalid("the range must be within the folder"));
+    }
     let mut wanted = Wanted {
         shown: if request.without_records {
             Shown::WithoutRecords
@@ -34,7 +37,7 @@ pub(super) async fn range(
         limit: request.limit,
         keys_only: request.keys_only,
         count_only: request.count_only,
-        last_deletion: request.last_deletion,
+        folder: Some(request.folder.len()).filter(|length| *length > 0),
     };
     context.freshen(request.consistency, deadline).await?;
     let capability = if wanted.keys_only || wanted.count_only {
@@ -103,7 +106,8 @@ struct Wanted {
     limit: u64,
     keys_only: bool,
     count_only: bool,
-    last_deletion: bool,
+    /// The length of the prefix after which keys have no `/`.
+    folder: Option<usize>,
     shown: Shown,
 }
 
@@ -118,6 +122,11 @@ enum Shown {
 }
 
 impl Wanted {
+    fn is_in_folder(self, key: &Key) -> bool {
+        let name = self.folder.and_then(|length| key.as_bytes().get(length..));
+        name.is_none_or(|name| !name.contains(&b'/'))
+    }
+
     /// With `keys_only`, secrets still have their kind, so that clients can tell them.
     fn entry(self, key: &Key, entry: &Entry) -> v1::Entry {
         let is_secret = entry.value.kind() == ValueKind::Sealed;
@@ -151,6 +160,7 @@ fn now(
     let mut page = Page::new(state.revision());
     if !wanted.count_only {
         let shown = state.range(range).filter(|(key, _)| match wanted.shown {
+            _ if !wanted.is_in_folder(key) => false,
             Shown::All => true,
             Shown::WithoutRecords => !records::is_left_out(state, range, key),
             Shown::OnlySchemas => records::kind(state, key) == Some(Record::Schema),
@@ -182,6 +192,7 @@ fn then(
             let row = row.map_err(|error| status::not_readable(&error))?;
             let store = context.replica.store();
             let is_shown = match wanted.shown {
+                _ if !wanted.is_in_folder(row.key) => false,
                 Shown::All => true,
                 Shown::WithoutRecords => {
                     !records::was_left_out(store, state, range, row.key, revision)
@@ -236,15 +247,10 @@ impl Page {
         range: &KeyRange,
         wanted: Wanted,
     ) -> Result<v1::RangeResponse, Status> {
-        if wanted.last_deletion && wanted.shown != Shown::OnlySchemas {
-            let is_direct = |key: &Key| {
-                key.as_bytes()
-                    .strip_prefix(&range.start()[..])
-                    .is_some_and(|name| !name.contains(&b'/'))
-            };
+        if wanted.folder.is_some() && wanted.shown != Shown::OnlySchemas {
             let deletions = state
                 .deletions_at(range, self.answer.revision)
-                .filter(|(key, _)| is_direct(key));
+                .filter(|(key, _)| wanted.is_in_folder(key));
             let last = deletions.max_by_key(|(_, meta)| meta.revision);
             self.answer.last_deletion = last.map(|(key, meta)| meta.to_wire(key));
         }

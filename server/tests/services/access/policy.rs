@@ -1,7 +1,7 @@
 //! Changes, explanations and audit records of the policy.
 
 use holdfast_client::{Capability, KeyRange, ReadError, Reason, RevealOptions, WriteError};
-use holdfast_proto::v1::{self, audit_client::AuditClient};
+use holdfast_proto::v1::{self, audit_client::AuditClient, secrets_client::SecretsClient};
 
 use super::{Credentials, allow};
 use crate::{
@@ -183,5 +183,60 @@ async fn a_certificate_needs_proof_of_the_key_and_a_valid_name() {
     let known = access.identities().await.unwrap();
     assert_eq!(known.len(), 1);
     assert_eq!(known[0].expires_at, Some(issued.expires_at));
+    nodes.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_folder_reveals_and_records_only_what_needs_no_further_decision() {
+    let nodes = Nodes::one().await;
+    let admin = with_keyring(&nodes).await.secrets();
+    let names = ["a", "b", "denied", "guarded", "layered", "layered@node:n1"];
+    for name in names.iter().chain(&["deeper/a"]) {
+        admin
+            .put(format!("app/{name}"), format!("{name}!"))
+            .await
+            .unwrap();
+    }
+    for key in ["large/a", "large/b"] {
+        admin.put(key, vec![0_u8; 600_000]).await.unwrap();
+    }
+    let credentials = Credentials::issue(&nodes, "bob").await;
+    let rules = [
+        "allow read,reveal:app/",
+        "allow read,reveal:large/",
+        "deny reveal:app/denied",
+        "allow reveal+reason:app/guarded",
+    ];
+    allow(&nodes, "bob", &rules).await;
+    let mut bob = SecretsClient::new(credentials.channel(&nodes.all[0]));
+    let mut reveal = async |folder: &'static str| {
+        let request = v1::RevealFolderRequest {
+            folder: folder.into(),
+            generated_reason: folder.to_owned(),
+        };
+        bob.reveal_folder(request)
+            .await
+            .map(tonic::Response::into_inner)
+    };
+
+    let folder = reveal("app/").await.unwrap();
+    assert_eq!(folder.range.unwrap().entries.len(), names.len());
+    let plaintexts: Vec<_> = folder.secrets.into_iter().map(|it| it.plaintext).collect();
+    assert_eq!(plaintexts, ["a!", "b!"]);
+    let recorded = records(&nodes)
+        .await
+        .into_iter()
+        .filter(|it| it.reason == "app/");
+    assert_eq!(
+        recorded.map(|it| it.target).collect::<Vec<_>>(),
+        ["app/a", "app/b"]
+    );
+    assert_eq!(reveal("large/").await.unwrap().secrets.len(), 1);
+    for (folder, code) in [
+        ("other/", tonic::Code::PermissionDenied),
+        ("", tonic::Code::InvalidArgument),
+    ] {
+        assert_eq!(reveal(folder).await.err().map(|it| it.code()), Some(code));
+    }
     nodes.shutdown().await;
 }

@@ -1,6 +1,10 @@
 //! Paths as maps of parameters and secrets.
 
-use holdfast_tests::harness::wait;
+use holdfast_tests::{
+    harness::{Cluster, ClusterOptions, wait},
+    recovery,
+    releases::Release,
+};
 use serde_json::{Value as Json, json};
 
 use super::{PASSWORD, Served, prepared};
@@ -294,4 +298,60 @@ async fn reads_are_marked_while_there_is_no_quorum_and_no_longer() {
     })
     .await
     .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_widest_path_can_be_changed_and_deleted() {
+    let (cluster, _) = prepared(1).await;
+    let served = Served::on(&cluster, "n1").await;
+    let (caller, put, patch) = (
+        served.caller("billing"),
+        "PUT secret/data/billing/wide",
+        "PATCH secret/data/billing/wide",
+    );
+    let fields = |numbers: std::ops::Range<u32>| -> Json {
+        numbers.map(|number| (format!("f{number}"), "x")).collect()
+    };
+    caller
+        .fails(put, json!({ "data": fields(0..501) }), 400, "at most 500")
+        .await;
+    let version = caller.ok(put, json!({ "data": fields(0..500) })).await["version"].take();
+    let more = |cas: Json| json!({ "data": fields(500..512), "options": { "cas": cas } });
+    let version = caller.ok(patch, more(version)).await["version"].take();
+    caller.fails(patch, more(version), 400, "cas needs").await;
+    caller.ok(patch, more(Json::Null)).await;
+    assert_eq!(caller.fields("billing/wide").await, fields(0..512));
+    caller
+        .ok("DELETE secret/data/billing/wide", Json::Null)
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn paths_are_read_from_nodes_of_earlier_releases() {
+    for release in Release::all() {
+        let options = ClusterOptions {
+            nodes: 1,
+            program: Some(release.program("kvd")),
+            ..ClusterOptions::default()
+        };
+        let cluster = Cluster::start_with(options).await.unwrap();
+        recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
+            .await
+            .unwrap();
+        let secrets = cluster.client().await.unwrap().secrets();
+        for key in ["billing/db/password", "billing/db/replica/password"] {
+            secrets.put(key, PASSWORD.to_owned()).await.unwrap();
+        }
+        let served = Served::on(&cluster, "n1").await;
+        let (_, answer) = served
+            .caller("billing")
+            .call("GET secret/data/billing/db", Json::Null)
+            .await;
+        assert_eq!(
+            (&answer["data"]["data"], &answer["warnings"]),
+            (&json!({ "password": PASSWORD }), &Json::Null),
+            "{answer}"
+        );
+    }
 }

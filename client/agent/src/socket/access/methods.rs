@@ -164,6 +164,11 @@ pub(super) const METHODS: &[Method] = &[
         keys(authorize::reveal),
     ),
     row(
+        "holdfast.v1.Secrets/RevealFolder",
+        Route::Read,
+        Requirement::Operator("reveals of whole folders"),
+    ),
+    row(
         "holdfast.v1.Secrets/Destroy",
         Route::Write,
         keys(authorize::secret_destroy),

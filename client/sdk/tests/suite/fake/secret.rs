@@ -99,6 +99,13 @@ impl v1::secrets_server::Secrets for Context {
         }))
     }
 
+    async fn reveal_folder(
+        &self,
+        _: Request<v1::RevealFolderRequest>,
+    ) -> Result<Response<v1::RevealFolderResponse>, Status> {
+        Err(Status::unimplemented("as on a node of an earlier release"))
+    }
+
     async fn transact(
         &self,
         _: Request<v1::SecretTransactRequest>,
