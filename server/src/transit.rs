@@ -96,27 +96,32 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
     context.closing.run_until_cancelled(activating).await;
 }
 
-/// Rotations that do not end.
+/// Keys that cannot encrypt, and rotations that do not end.
 pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     let of = |(name, key): (TransitName, Result<KeyVersions, Violation>)| {
         let key = match key {
             Ok(key) => key,
             Err(why) => return Some(invalid_record(&name.active_key(), &why)),
         };
-        let (version, ..) = key
-            .pending()
-            .filter(|(.., at)| now.millis_since(*at) > WAITING_MS)?;
-        let description = format!(
-            "version {version} of the key {name} is not used, because not all who decrypt have it"
-        );
-        let solution = format!("kvctl fleet {}", name.prefix());
-        let finding = Finding::new(
-            "transit-waiting",
-            Severity::Warning,
-            name.as_str(),
-            description,
-            solution,
-        );
+        let finding = match key.pending() {
+            Some((version, _, at)) if now.millis_since(at) > WAITING_MS => Finding::new(
+                "transit-waiting",
+                Severity::Warning,
+                name.as_str(),
+                format!(
+                    "version {version} of the key {name} is not used, because not all who decrypt have it"
+                ),
+                format!("kvctl fleet {}", name.prefix()),
+            ),
+            _ if key.exists() && !key.versions.contains_key(&key.active) => Finding::new(
+                "transit-unusable",
+                Severity::Critical,
+                name.as_str(),
+                format!("the key {name} cannot encrypt, because its active version was destroyed"),
+                format!("kvctl transit rotate {name} --now"),
+            ),
+            _ => return None,
+        };
         Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
     };
     all(state).filter_map(of).collect()

@@ -61,7 +61,9 @@ impl TransitClient {
     /// Adds a version, and returns its number. The cluster activates it when all [holders](Self::holders) have it.
     pub async fn rotate(&self, name: &TransitName, note: &str) -> Result<u32, TransitError> {
         loop {
-            let version = self.get(name).await?.latest().checked_add(1);
+            let key = self.get(name).await?;
+            let page = self.0.range(name.range(), RangeOptions::default()).await?;
+            let version = key.next_version(page.revision);
             let version = version.ok_or_else(|| {
                 TransitError::NotPossible(format!("{name} has no version left; use another key"))
             })?;

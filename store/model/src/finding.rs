@@ -97,5 +97,6 @@ pub const IDS: &[&str] = &[
     "service-failed",
     "service-paused",
     "service-moved",
+    "transit-unusable",
     "transit-waiting",
 ];

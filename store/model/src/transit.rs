@@ -130,6 +130,19 @@ impl KeyVersions {
         self.versions.keys().copied().fold(self.active, u32::max)
     }
 
+    /// The number for a rotation when the store has this revision.
+    ///
+    /// A recovery may have lost versions. Their numbers stay free, so that a backup can bring them back.
+    pub fn next_version(&self, revision: u64) -> Option<u32> {
+        let written = self
+            .versions
+            .last_key_value()
+            .map_or(self.activated, |(_, written)| written.0);
+        let is_recovered = revision.saturating_sub(written) >= RECOVERY_REVISIONS;
+        self.latest()
+            .checked_add(if is_recovered { 100 } else { 1 })
+    }
+
     /// The version that waits to become active, with its revision and time.
     pub fn pending(&self) -> Option<(u32, u64, Timestamp)> {
         let (version, (revision, at)) = self.versions.last_key_value()?;
@@ -166,7 +179,7 @@ impl KeyVersions {
             after.activated == self.activated || is_forward || !after.exists(),
             || {
                 format!(
-                    "the active version must exist and cannot go back; use `kvctl transit rotate {name}`"
+                    "the active version must exist and cannot go back; use `kvctl transit rotate {name}`, or restore only {FOLDER}{name}/versions/"
                 )
             },
         )
@@ -201,3 +214,5 @@ impl fmt::Display for TransitName {
 }
 
 const MAX_NAME_BYTES: usize = 64;
+/// A recovery skips at least this many.
+const RECOVERY_REVISIONS: u64 = 1 << 32;

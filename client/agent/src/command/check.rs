@@ -49,6 +49,7 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
         let mut agent = Agent::new(&settings, true)?;
         agent.supervisor.mirrors = Arc::new(MirrorPool::in_memory(agent.client.clone()));
         warn_of_unreadable_prefixes(&settings, &agent.client).await;
+        warn_of_unusable_keys(&settings, &agent.client).await;
         for set in sets.into_iter().map(Arc::new) {
             let built = super::render::build(&agent, &set, &Record::default()).await?;
             super::render::print_warnings(&set, &built);
@@ -95,6 +96,31 @@ async fn warn_of_unreadable_prefixes(settings: &Settings, client: &Client) {
         {
             anstream::eprintln!(
                 "warning: the agent may not read all of {prefix:?}, so it serves none of it without servers; narrow the prefix, or give its role read:{prefix}"
+            );
+        }
+    }
+}
+
+/// Named keys that are missing or denied.
+async fn warn_of_unusable_keys(settings: &Settings, client: &Client) {
+    let tokens = settings.vault.iter().flat_map(|vault| &vault.allow);
+    for name in tokens
+        .flat_map(|allow| &allow.transit)
+        .collect::<BTreeSet<_>>()
+    {
+        let encrypting = async {
+            let loader = client.transit().key(name.clone(), "kvagent check");
+            loader
+                .without_reports()
+                .open()
+                .await?
+                .encrypt(b"", b"")
+                .await
+        };
+        if let Err(error) = encrypting.await {
+            anstream::eprintln!(
+                "warning: the agent cannot encrypt with {name}: {}",
+                chain(&error)
             );
         }
     }

@@ -134,6 +134,9 @@ impl TransitKey {
             return Err(TransitError::TooLarge);
         }
         let mut known = self.known()?;
+        if self.mirror.is_reverted() {
+            known = self.surviving(&known).await?;
+        }
         // It may have just been created, or rotated after its active version was destroyed.
         if !known.versions.contains_key(&known.active) {
             known = self.newest(known.active).await?;
@@ -218,7 +221,18 @@ impl TransitKey {
         )?)
     }
 
-    /// Asks the cluster, because the mirror lacks a version.
+    /// The versions of a cluster that has lost the mirror's history. No new data may depend on one that only caches have.
+    async fn surviving(&self, known: &KeyVersions) -> Result<KeyVersions, TransitError> {
+        let cluster = self.newest(known.active).await?;
+        match cluster.versions.get(&cluster.active) == known.versions.get(&cluster.active) {
+            true => Ok(cluster),
+            false => {
+                Err(self.unavailable(cluster.active, self.mirror.problem().unwrap_or_default()))
+            }
+        }
+    }
+
+    /// Asks the cluster, because the mirror does not suffice for a version.
     async fn newest(&self, version: u32) -> Result<KeyVersions, TransitError> {
         let reading = self
             .client

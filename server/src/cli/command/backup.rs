@@ -160,7 +160,8 @@ fn print_consequences(restored: &Restored, made_at_ms: u64) -> Result<(), Box<dy
          Clients continue with their files if they know the address {}.\n\
          Warning: everything after {} is undone, also revocations of identities and certificates,\n\
          withdrawn rights, destroyed secrets and a replacement of the CA. Repeat those.\n\
-         Machines that enrolled later have no roles, and their keys in escrow are lost; see `kvctl fleet`.",
+         Machines that enrolled later have no roles, and their keys in escrow are lost; see `kvctl fleet`.\n\
+         Later versions of named keys are only in the caches of agents. Copy an agent's state folder before this node starts.",
         restored.revision,
         utc(generation.leases_from_ms),
         generation.address,

@@ -161,10 +161,12 @@ async fn a_refused_secret_leaves_the_cache_of_a_short_command_and_its_missing_fi
     let (mut cluster, operator) = prepared(1).await;
     operator.ok(ALLOW).await;
     let identity = operator.create("identity issue a1 --role node").await;
-    let [http] = ports::free().map(|port| format!("127.0.0.1:{port}"));
+    let [http, vault] = ports::free().map(|port| format!("127.0.0.1:{port}"));
     let mut agent = Agent::new(&cluster, "agent", "").unwrap();
     let settings = format!(
         "http.listen = '{http}'
+        vault.allow = [{{ token_file = 't', transit = ['typo'] }}]
+        vault.listen = '{vault}'
         socket = {{ path = 's.sock', allow = [{{ user = 0, prefixes = ['bill'] }}] }}
         set = [{{ name = 'db', folder = 'db', prefixes = ['billing/db/'], secrets = true, file = [{{ path = 'a', format = 'env' }}] }}]"
     );
@@ -175,7 +177,8 @@ async fn a_refused_secret_leaves_the_cache_of_a_short_command_and_its_missing_fi
         .arg(agent.config()))
     .await;
     assert!(
-        checked.stderr.contains("may not read all of \"bill\""),
+        checked.stderr.contains("may not read all of \"bill\"")
+            && checked.stderr.contains("cannot encrypt with typo"),
         "{checked:?}"
     );
     agent.render(&["--once"]).await.success();

@@ -34,6 +34,10 @@ impl Denial {
             Self::NotAllowed { kind, range } => {
                 let (verb, advice) = match kind {
                     AccessKind::Read => ("read", "a prefix that contains it"),
+                    _ if super::grants::is_named_key(range) => (
+                        "use the named key",
+                        "`all = true`, or give it a token in [vault]",
+                    ),
                     AccessKind::Write => ("write", "a prefix that contains it and `write = true`"),
                     AccessKind::Reveal => {
                         ("reveal", "a prefix that contains it and `reveal = true`")

@@ -95,7 +95,7 @@ impl Grants {
 }
 
 /// Services neither learn nor choose the keys that encrypt their data, whatever their prefixes.
-fn is_named_key(range: &KeyRange) -> bool {
+pub(super) fn is_named_key(range: &KeyRange) -> bool {
     range.is_within(&KeyRange::prefix(transit::FOLDER))
 }
 

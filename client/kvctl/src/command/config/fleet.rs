@@ -59,7 +59,8 @@ enum Action {
     /// Accept the cluster's state after all nodes have returned to snapshots
     ///
     /// Services and agents that know the lost history keep their values until then. Afterwards they replace them with the
-    /// cluster's, so first write again what they must not lose.
+    /// cluster's, so first write again what they must not lose, and let an agent rewrap what lost versions of named keys
+    /// have encrypted.
     AcceptRevert,
 }
 
