@@ -24,6 +24,7 @@ mod request;
 mod system;
 mod token;
 mod transit;
+mod version;
 mod write;
 
 use std::{collections::BTreeMap, sync::Arc};

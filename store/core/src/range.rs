@@ -85,8 +85,22 @@ impl State {
         range: &KeyRange,
         at: u64,
     ) -> Result<impl Iterator<Item = Result<VersionAt<'a>, ReadError>> + use<'a>, ReadError> {
+        self.versions_at_where(range, at, |_| true)
+    }
+
+    /// Like [`State::versions_at`], for some of the keys. The versions of the others may be pruned.
+    pub fn versions_at_where<'a, F: Fn(&Key) -> bool>(
+        &'a self,
+        range: &KeyRange,
+        at: u64,
+        is_wanted: F,
+    ) -> Result<impl Iterator<Item = Result<VersionAt<'a>, ReadError>> + use<'a, F>, ReadError>
+    {
         self.check_readable(range, at)?;
-        let known = self.keys.known(range, at < self.revision);
+        let known = self
+            .keys
+            .known(range, at < self.revision)
+            .filter(move |(key, ..)| is_wanted(key));
         let mut versions = known.filter_map(move |(key, entry, history)| {
             let current = entry.map(|entry| &entry.meta);
             if let Some(meta) = current.filter(|meta| meta.revision.get() <= at) {

@@ -45,12 +45,12 @@ async fn copy(cluster: &mut Cluster, from: &Path, to: &Path) {
     cluster.wait_until_converged().await.unwrap();
 }
 
-async fn snapshot(cluster: &mut Cluster) {
+pub(crate) async fn snapshot(cluster: &mut Cluster) {
     let (node, snapshot) = (cluster.dir(0).to_owned(), cluster.folder().join("snapshot"));
     copy(cluster, &node, &snapshot).await;
 }
 
-async fn revert(cluster: &mut Cluster) {
+pub(crate) async fn revert(cluster: &mut Cluster) {
     let (node, snapshot) = (cluster.dir(0).to_owned(), cluster.folder().join("snapshot"));
     copy(cluster, &snapshot, &node).await;
 }

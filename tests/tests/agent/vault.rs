@@ -4,6 +4,7 @@ mod clients;
 mod differential;
 mod kv;
 mod links;
+mod lost_history;
 mod rights;
 mod transit;
 
@@ -259,9 +260,19 @@ async fn only_a_token_gets_what_its_entry_allows() {
         .fails("POST transit/encrypt/billing-data", large, 413, "8 MiB")
         .await;
 
+    assert_eq!(
+        billing.ok("GET auth/token/lookup-self", none.clone()).await["id"],
+        billing.token
+    );
     billing
         .ok("POST auth/token/revoke-self", none.clone())
         .await;
+    // Another spelling of the same file.
+    let settings = served
+        .agent
+        .read(served.agent.config())
+        .replace("'billing.token", "'../agent-n1/billing.token");
+    fs::write(served.agent.config(), settings).unwrap();
     served.start().await;
     assert_eq!(billing.fields("billing/db").await["password"], PASSWORD);
     assert!(

@@ -12,18 +12,17 @@ use super::{
 /// Each needs a condition. The rest of a transaction's limit is for ranges.
 pub(super) const MAX_FIELDS: usize = 500;
 
-/// A transaction that fails if a key of the folder was written or deleted after `revision`.
+/// A transaction that fails if a key of the folder was written or deleted since it was read.
 ///
 /// The range of a folder also contains the deeper paths, whose writes are no conflict. Those that `mirrored` shows as
 /// busy are left out.
 pub(super) fn if_unchanged(
     prefix: &str,
     folder: &Folder,
-    revision: u64,
     mirrored: Option<&MirrorView>,
 ) -> Result<Transaction, Failure> {
     let nothing_newer =
-        |range| Condition::new(range, Relation::Less, Target::Modified(revision + 1));
+        |range| Condition::new(range, Relation::Less, Target::Modified(folder.revision + 1));
     let mut conditions = Vec::new();
     // A condition on a range does not notice a deletion.
     for entry in folder.entries().take(MAX_FIELDS) {

@@ -9,15 +9,19 @@ use holdfast_model::layer::{Layer, Selector, split_name};
 use holdfast_proto::v1;
 use serde_json::{Value as Json, json};
 
-use super::reply::Failure;
+use super::{reply::Failure, version};
 use crate::socket::Snapshot;
 
 /// The fields by their parts of the keys.
 pub(super) struct Folder {
     pub(super) fields: BTreeMap<String, Field>,
     /// The last revision that wrote or deleted a key of any layer, so that it is the same on every node; 0 if no key is left.
-    pub(super) version: u64,
+    pub(super) changed: u64,
     pub(super) at_ms: u64,
+    /// The revision at which it was read.
+    pub(super) revision: u64,
+    /// The key that was deleted last, unless none is left.
+    pub(super) last_deletion: Option<v1::Entry>,
     /// The secrets that came with it, by key.
     pub(super) plaintexts: BTreeMap<Bytes, Bytes>,
     /// Whether no quorum has confirmed it.
@@ -40,8 +44,10 @@ impl Folder {
     pub(super) fn of(prefix: &str, snapshot: Snapshot, selector: &Selector) -> Self {
         let mut folder = Self {
             fields: BTreeMap::new(),
-            version: 0,
+            changed: 0,
+            revision: snapshot.revision,
             at_ms: 0,
+            last_deletion: None,
             plaintexts: snapshot.plaintexts,
             is_stale: snapshot.is_stale,
         };
@@ -63,14 +69,15 @@ impl Folder {
             }
             field.entries.push(entry);
         }
-        if let Some(deletion) = snapshot.last_deletion.filter(|_| folder.version > 0) {
+        if let Some(deletion) = snapshot.last_deletion.filter(|_| folder.changed > 0) {
             folder.note_change(&deletion);
+            folder.last_deletion = Some(deletion);
         }
         folder
     }
 
     fn note_change(&mut self, entry: &v1::Entry) {
-        (self.version, self.at_ms) = (self.version, self.at_ms).max((entry.modified, entry.at_ms));
+        (self.changed, self.at_ms) = (self.changed, self.at_ms).max((entry.modified, entry.at_ms));
     }
 
     /// The keys of all layers.
@@ -86,7 +93,7 @@ impl Folder {
     }
 
     pub(super) fn metadata(&self) -> Json {
-        metadata(self.version, self.at_ms)
+        metadata(self.changed, self.at_ms)
     }
 }
 
@@ -97,9 +104,9 @@ impl Field {
 }
 
 /// What Vault says about one version.
-pub(super) fn metadata(version: u64, at_ms: u64) -> Json {
+pub(super) fn metadata(revision: u64, at_ms: u64) -> Json {
     let at = jiff::Timestamp::from_millisecond(at_ms.cast_signed()).unwrap_or_default();
-    json!({ "created_time": at.to_string(), "custom_metadata": null, "deletion_time": "", "destroyed": false, "version": version })
+    json!({ "created_time": at.to_string(), "custom_metadata": null, "deletion_time": "", "destroyed": false, "version": version::of(revision) })
 }
 
 /// The name of a field, in which `/` and `@` are not escaped.
@@ -133,18 +140,30 @@ pub(super) fn plain_json(value: &Value) -> Json {
 
 /// Secrets are text, unless the note of their write says that they were other JSON. Bytes that are no text become base64.
 pub(super) fn secret_json(part: &str, entry: &v1::Entry, plaintext: &[u8]) -> Json {
-    let listed = entry
-        .note
-        .split_once(JSON_FIELDS)
-        .and_then(|(_, list)| serde_json::from_str::<Vec<String>>(list).ok());
-    let json = listed
-        .filter(|parts| parts.iter().any(|other| other == part))
-        .and_then(|_| serde_json::from_slice(plaintext).ok());
+    let is_listed = |marker| {
+        let parts: Vec<String> = serde_json::from_str(entry.note.split_once(marker)?.1).ok()?;
+        Some(parts.iter().any(|other| other == part))
+    };
+    let may_be_json = is_listed(JSON_FIELDS) == Some(true) || is_listed(TEXT_FIELDS) == Some(false);
+    let json = may_be_json
+        .then(|| serde_json::from_slice(plaintext).ok())
+        .flatten();
     json.unwrap_or_else(|| {
         str::from_utf8(plaintext)
             .map_or_else(|_| BASE64_STANDARD.encode(plaintext).into(), Json::from)
     })
 }
 
-/// In a note, before the list of the secrets that are no text.
-pub(super) const JSON_FIELDS: &str = "; JSON: ";
+/// The end of a note for [`secret_json`]. It lists the secrets that are no text, or the texts that look like them.
+pub(super) fn note_of_types(json_fields: Vec<String>, similar_texts: Vec<String>) -> String {
+    match json_fields.len() {
+        0 => String::new(),
+        count if count <= similar_texts.len() => {
+            format!("{JSON_FIELDS}{}", Json::from(json_fields))
+        }
+        _ => format!("{TEXT_FIELDS}{}", Json::from(similar_texts)),
+    }
+}
+
+const JSON_FIELDS: &str = "; JSON: ";
+const TEXT_FIELDS: &str = "; JSON where valid, except: ";

@@ -18,6 +18,7 @@ use super::{
     reply::{Failure, Reply},
     request::{Operation, Request},
     token::Token,
+    version,
     write::{self, Change},
 };
 use crate::socket::Query;
@@ -134,14 +135,34 @@ impl Call<'_> {
 
     /// `version` 0 is the newest.
     async fn read(&self, version: u64) -> Result<Reply, Failure> {
+        if version == 0 {
+            return self.read_at(0, 0).await;
+        }
+        let (current, times) = self.history().await?;
+        let listed = times
+            .into_keys()
+            .rfind(|revision| version::of(*revision) == version);
+        let revision = listed.or(version::last_revision(version, current.revision));
+        let revision = revision.ok_or_else(Failure::not_found)?;
+        // The current version needs no history, which mirrors lack and a compaction ends.
+        let at = if revision == current.changed {
+            current.revision
+        } else {
+            revision
+        };
+        self.read_at(at, revision).await
+    }
+
+    /// The fields at a revision, if `changed` is their last change or 0.
+    async fn read_at(&self, revision: u64, changed: u64) -> Result<Reply, Failure> {
         let reveals = self.token.grants.reveals(&self.range);
         let query = Query {
-            revision: version,
+            revision,
             reveal_for: reveals.then_some(&self.token.caller),
             ..self.query()
         };
         let folder = &self.folder(query).await?;
-        if folder.visible().next().is_none() || ![0, folder.version].contains(&version) {
+        if folder.visible().next().is_none() || ![0, folder.changed].contains(&changed) {
             return Err(Failure::not_found());
         }
         // A client that writes back what it has read would delete the secrets that it did not get.
@@ -199,8 +220,9 @@ impl Call<'_> {
         }
     }
 
-    /// The latest revisions at which the present fields were written. Without servers, only the newest.
-    async fn versions(&self) -> Result<Reply, Failure> {
+    /// The latest revisions at which the present fields and the last deleted one were written, with their times.
+    /// Without servers, only the newest.
+    async fn history(&self) -> Result<(Folder, BTreeMap<u64, u64>), Failure> {
         let query = Query {
             keys_only: true,
             ..self.query()
@@ -211,17 +233,27 @@ impl Call<'_> {
             .iter()
             .map(|entry| (entry.modified, entry.at_ms))
             .collect();
-        times.extend((folder.version > 0).then_some((folder.version, folder.at_ms)));
+        times.extend((folder.changed > 0).then_some((folder.changed, folder.at_ms)));
         // Clients poll this, so it takes one more round trip however many fields there are.
-        entries.retain(|entry| entry.version > 1 && !folder.is_stale);
+        entries.retain(|entry| entry.version > 1);
+        entries.extend(&folder.last_deletion);
         entries.sort_by_key(|entry| Reverse(entry.modified));
-        entries.truncate(MAX_CONCURRENT_CALLS);
+        entries.truncate(if folder.is_stale {
+            0
+        } else {
+            MAX_CONCURRENT_CALLS
+        });
         let older =
             future::try_join_all(entries.into_iter().map(|entry| self.older_versions(entry)));
         times.extend(older.await?.concat());
+        Ok((folder, times))
+    }
+
+    async fn versions(&self) -> Result<Reply, Failure> {
+        let (folder, times) = self.history().await?;
         let latest = times.iter().skip(times.len().saturating_sub(MAX_VERSIONS));
         let latest: Vec<Json> = latest
-            .map(|(version, at_ms)| folder::metadata(*version, *at_ms))
+            .map(|(revision, at_ms)| folder::metadata(*revision, *at_ms))
             .collect();
         let (Some(oldest), Some(newest)) = (latest.first(), latest.last()) else {
             return Err(Failure::not_found());
@@ -231,7 +263,7 @@ impl Call<'_> {
             .map(|it| (it["version"].to_string(), it.clone()))
             .collect();
         let data = json!({
-            "current_version": folder.version, "oldest_version": oldest["version"], "versions": versions,
+            "current_version": version::of(folder.changed), "oldest_version": oldest["version"], "versions": versions,
             "created_time": oldest["created_time"], "updated_time": newest["created_time"],
             "cas_required": false, "custom_metadata": null, "delete_version_after": "0s", "max_versions": 0,
         });

@@ -45,7 +45,7 @@ pub(super) fn with_token(token: &Token, request: &Request) -> Result<Reply, Fail
             Reply::data(mount("transit/", "transit", Json::Null))
         }
         (Operation::Read, "auth/token/lookup-self", _) => Reply::data(json!({
-            "accessor": "", "display_name": token.caller, "expire_time": null, "explicit_max_ttl": 0, "creation_ttl": 0,
+            "id": request.token(), "accessor": "", "display_name": token.caller, "expire_time": null, "explicit_max_ttl": 0, "creation_ttl": 0,
             "meta": null, "num_uses": 0, "orphan": true, "policies": ["default"], "renewable": false, "ttl": 0, "type": "service",
         })),
         (Operation::Write, "auth/token/renew-self", _) => {

@@ -62,8 +62,11 @@ fn read(path: &Path, owner: Owner) -> Option<Zeroizing<String>> {
 fn create(path: &Path, owner: Owner) -> io::Result<Zeroizing<String>> {
     let mut random = Zeroizing::new([0; RANDOM_BYTES]);
     getrandom::fill(&mut *random).map_err(io::Error::other)?;
-    let text = Zeroizing::new(prefix(path) + &Zeroizing::new(hex::encode(*random)));
     guarded_fs::create_dir_all(path.parent().unwrap_or(path), 0o755)?;
+    let text = Zeroizing::new(prefix(path) + &Zeroizing::new(hex::encode(*random)));
+    if path.exists() {
+        tracing::warn!(path = %path.display(), "replacing a file that is not this entry's token, or has another owner or mode");
+    }
     let temporary = path.with_added_extension("new");
     // It is left only by a crash.
     let _ = guarded_fs::entry(&temporary).and_then(fs::remove_file);
@@ -79,6 +82,8 @@ fn create(path: &Path, owner: Owner) -> io::Result<Zeroizing<String>> {
 
 /// Differs for each file, so that a copied token does not become that of another entry.
 fn prefix(path: &Path) -> String {
+    let resolved = || Some(path.parent()?.canonicalize().ok()?.join(path.file_name()?));
+    let path = resolved().unwrap_or_else(|| path.to_owned());
     format!(
         "hfv.{}.",
         &blake3::hash(path.as_os_str().as_encoded_bytes()).to_hex()[..8]

@@ -8,10 +8,11 @@ use serde_json::{Map, Value as Json};
 
 use super::{
     conditions::{MAX_FIELDS, if_unchanged},
-    folder::{self, Field, Folder, JSON_FIELDS, key_of},
+    folder::{self, Field, Folder, key_of},
     kv::Call,
     reply::{Failure, Reply},
     request::Operation,
+    version,
 };
 
 /// What a request does to the fields.
@@ -30,6 +31,8 @@ struct Plan {
     secrets: Vec<(Key, Secret)>,
     /// The secrets that are no text.
     json_fields: Vec<String>,
+    /// The secrets whose text is also valid JSON.
+    similar_texts: Vec<String>,
 }
 
 pub(super) async fn apply_body(
@@ -76,12 +79,11 @@ pub(super) async fn apply(
     let (api, mut pause) = (call.api, BACKOFF.pauses());
     for attempt in 0..MAX_ATTEMPTS {
         let snapshot = api.gateway.read_current(call.query()).await?;
-        let revision = snapshot.revision;
         let folder = Folder::of(&call.prefix, snapshot, &api.selector);
         if matches!(change, Change::Merge(_)) && folder.visible().next().is_none() {
             return Err(Failure::not_found());
         }
-        if cas.is_some_and(|cas| cas != folder.version) {
+        if cas.is_some_and(|cas| cas != version::of(folder.changed)) {
             return Err(Failure::invalid(
                 "check-and-set parameter did not match the current version",
             ));
@@ -93,20 +95,18 @@ pub(super) async fn apply(
         }
         let plan = Plan::of(call, &folder, change).await?;
         let is_needless = plan.steps.is_empty() && plan.secrets.is_empty();
-        let mut note = format!("through the agent, with the {}", call.token.caller);
-        if !plan.json_fields.is_empty() {
-            note += &format!("{JSON_FIELDS}{}", Json::from(plan.json_fields));
-        }
+        let types = folder::note_of_types(plan.json_fields, plan.similar_texts);
+        let note = format!("through the agent, with the {}{types}", call.token.caller);
         if note.len() > limits::NOTE_BYTES {
             return Err(Failure::invalid(
-                "too many fields are no strings; write them as strings, or in several patches",
+                "too many fields are no strings, and too many strings look like them; write all as strings, or in several patches",
             ));
         }
         // Only a conflict makes it worth looking at the keys of deeper paths.
         let mirrored = (attempt > 0)
             .then(|| api.gateway.mirrored(&call.prefix))
             .flatten();
-        let transaction = if_unchanged(&call.prefix, &folder, revision, mirrored.as_deref())?;
+        let transaction = if_unchanged(&call.prefix, &folder, mirrored.as_deref())?;
         let transaction = plan.steps.into_iter().fold(transaction, Transaction::then);
         let done = api
             .client
@@ -204,7 +204,12 @@ impl Plan {
             }
             (_, None) => {
                 let text = match json {
-                    Json::String(text) => text,
+                    Json::String(text) => {
+                        if serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok() {
+                            self.similar_texts.push(part.to_owned());
+                        }
+                        text
+                    }
                     json => {
                         self.json_fields.push(part.to_owned());
                         json.to_string()

@@ -184,7 +184,7 @@ fn then(
     wanted: Wanted,
 ) -> Result<v1::RangeResponse, Status> {
     let rows = state
-        .versions_at(range, revision.get())
+        .versions_at_where(range, revision.get(), |key| wanted.is_in_folder(key))
         .map_err(|error| status::not_readable(&error))?;
     let mut page = Page::new(revision.get());
     if !wanted.count_only {
@@ -192,7 +192,6 @@ fn then(
             let row = row.map_err(|error| status::not_readable(&error))?;
             let store = context.replica.store();
             let is_shown = match wanted.shown {
-                _ if !wanted.is_in_folder(row.key) => false,
                 Shown::All => true,
                 Shown::WithoutRecords => {
                     !records::was_left_out(store, state, range, row.key, revision)

@@ -355,3 +355,68 @@ async fn paths_are_read_from_nodes_of_earlier_releases() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn many_numbers_and_texts_that_look_like_them_keep_their_types() {
+    let (cluster, _) = prepared(1).await;
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    for (many, one) in [(json!(7), json!("7")), (json!("7"), json!(7))] {
+        let mut data: Json = (0..100)
+            .map(|number| (format!("spring.datasource.setting-{number}"), many.clone()))
+            .collect();
+        (data["one"], data["word"], data["quoted"]) = (one, json!("a"), json!("\"a\""));
+        caller
+            .ok("PUT secret/data/billing/typed", json!({ "data": data }))
+            .await;
+        assert_eq!(caller.fields("billing/typed").await, data);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn versions_outlast_the_history_of_deeper_paths_and_the_current_one_all_history() {
+    let (cluster, _) = prepared(1).await;
+    let (served, client) = (
+        Served::on(&cluster, "n1").await,
+        cluster.client().await.unwrap(),
+    );
+    let caller = served.caller("billing");
+    let put_deeper = async || {
+        client
+            .put("billing/db/deeper/large", "x".repeat(70_000))
+            .await
+            .unwrap()
+    };
+    put_deeper().await;
+    let mut paths = Vec::new();
+    for pool in [1, 2] {
+        let written = caller
+            .ok(
+                "PATCH secret/data/billing/db",
+                json!({ "data": { "pool": pool } }),
+            )
+            .await;
+        paths.push(format!("billing/db?version={}", written["version"]));
+    }
+    for _ in 0..26 {
+        put_deeper().await;
+    }
+    assert_eq!(caller.fields(&paths[0]).await["pool"], 1);
+    client.compact(put_deeper().await.revision).await.unwrap();
+    assert_eq!(caller.fields(&paths[1]).await["pool"], 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_version_before_a_put_of_other_fields_stays_listed() {
+    let (cluster, _) = prepared(1).await;
+    let served = Served::on(&cluster, "n1").await;
+    let (caller, put) = (served.caller("billing"), "PUT secret/data/billing/api");
+    let good = caller
+        .ok(put, json!({ "data": { "password": "good" } }))
+        .await;
+    caller.ok(put, json!({ "data": { "other": "x" } })).await;
+    let about = caller
+        .ok("GET secret/metadata/billing/api", Json::Null)
+        .await;
+    assert_eq!(about["oldest_version"], good["version"]);
+}

@@ -11,7 +11,11 @@ use holdfast_tests::{
 };
 use serde_json::json;
 
-use super::{Served, prepared};
+use super::{
+    Served,
+    lost_history::{back_up, restore},
+    prepared,
+};
 use crate::TIMEOUT;
 
 async fn piped(operator: &Operator, action: &str, input: &str) -> String {
@@ -221,27 +225,8 @@ async fn no_ordinary_command_and_no_restore_loses_a_key() {
         );
     }
 
-    let (backup, shares) = (
-        cluster.folder().join("backup"),
-        cluster.folder().join("all-shares"),
-    );
-    operator
-        .ok(&format!("backup create --out {}", backup.display()))
-        .await;
-    let files = fs::read_dir(cluster.folder().join("shares")).unwrap();
-    let texts: Vec<_> = files
-        .map(|file| fs::read_to_string(file.unwrap().path()).unwrap())
-        .collect();
-    fs::write(&shares, texts.join("\n")).unwrap();
-    cluster.destroy_all().unwrap();
-    let arguments = [
-        "--keep-identity",
-        "--from",
-        backup.to_str().unwrap(),
-        "--shares-file",
-        shares.to_str().unwrap(),
-    ];
-    cluster.restore(&arguments).await.unwrap();
+    let backup = back_up(&cluster, "all").await;
+    restore(&mut cluster, &backup).await;
     let transit = cluster.client().await.unwrap().transit();
     let opened = || async {
         let key = transit
@@ -275,6 +260,17 @@ async fn no_ordinary_command_and_no_restore_loses_a_key() {
             .filter(|error| error.to_string().contains("transit rotate"))
     };
     wait::until("the end of version 2", TIMEOUT, advice)
+        .await
+        .unwrap();
+    let is_reported = || async {
+        operator
+            .run("status")
+            .await
+            .stdout
+            .contains("transit-unusable")
+            .then_some(())
+    };
+    wait::until("the finding", TIMEOUT, is_reported)
         .await
         .unwrap();
 

@@ -1,0 +1,133 @@
+//! Paths and named keys after the cluster has returned to an older state.
+
+use std::fs;
+
+use holdfast_tests::{
+    harness::{Cluster, wait},
+    operator::Operator,
+};
+use serde_json::{Value as Json, json};
+
+use super::{Caller, PASSWORD, Served, prepared};
+use crate::{TIMEOUT, reverted};
+
+/// Returns the path of a new backup.
+pub(super) async fn back_up(cluster: &Cluster, name: &str) -> String {
+    let path = format!("{}.backup", cluster.folder().join(name).display());
+    Operator::of(cluster)
+        .ok(&format!("backup create --out {path}"))
+        .await;
+    path
+}
+
+/// Replaces all nodes with one from a backup.
+pub(super) async fn restore(cluster: &mut Cluster, backup: &str) {
+    let files = fs::read_dir(cluster.folder().join("shares")).unwrap();
+    let texts: Vec<_> = files
+        .map(|file| fs::read_to_string(file.unwrap().path()).unwrap())
+        .collect();
+    let shares = cluster.folder().join("all-shares");
+    fs::write(&shares, texts.join("\n")).unwrap();
+    cluster.destroy_all().unwrap();
+    let arguments = [
+        "--keep-identity",
+        "--from",
+        backup,
+        "--shares-file",
+        shares.to_str().unwrap(),
+    ];
+    cluster.restore(&arguments).await.unwrap();
+}
+
+async fn until_encrypted_by(caller: &Caller, version: u32) -> String {
+    let prefix = format!("vault:v{version}:");
+    let encrypts =
+        || async { Some(caller.encrypt("iban").await).filter(|text| text.starts_with(&prefix)) };
+    wait::until(&prefix, TIMEOUT, encrypts).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn after_a_revert_data_is_rewrapped_to_the_version_that_the_cluster_has() {
+    let (mut cluster, operator) = prepared(1).await;
+    reverted::snapshot(&mut cluster).await;
+    operator.ok("transit rotate billing-data --now").await;
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let endangered = until_encrypted_by(&caller, 2).await;
+
+    reverted::revert(&mut cluster).await;
+    until_encrypted_by(&caller, 1).await;
+    let rewrapped = caller
+        .ok(
+            "POST transit/rewrap/billing-data",
+            json!({ "ciphertext": endangered }),
+        )
+        .await;
+    let other = Served::on(&cluster, "n2").await;
+    assert_eq!(
+        other
+            .caller("billing")
+            .decrypt(rewrapped["ciphertext"].as_str().unwrap())
+            .await,
+        "iban"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_version_that_a_recovery_has_lost_can_return_after_a_rotation() {
+    let (mut cluster, operator) = prepared(1).await;
+    let older = back_up(&cluster, "older").await;
+    operator.ok("transit rotate billing-data --now").await;
+    let mut served = Served::on(&cluster, "n1").await;
+    let lost = until_encrypted_by(&served.caller("billing"), 2).await;
+    let newer = back_up(&cluster, "newer").await;
+    served.agent.kill();
+
+    restore(&mut cluster, &older).await;
+    operator.ok("transit rotate billing-data --now").await;
+    operator
+        .ok(&format!(
+            "backup restore {newer} --prefix holdfast/transit/billing-data/versions/"
+        ))
+        .await;
+    operator.ok("transit rotate billing-data --now").await;
+    served.start().await;
+    until_encrypted_by(&served.caller("billing"), 102).await;
+    assert_eq!(served.caller("billing").decrypt(&lost).await, "iban");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn versions_of_a_path_fit_into_32_bits_after_recoveries() {
+    let (mut cluster, _) = prepared(1).await;
+    let mut served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let current = async || {
+        caller
+            .ok("GET secret/metadata/billing/db", Json::Null)
+            .await["current_version"]
+            .take()
+    };
+    let mut versions = vec![(current().await, 20)];
+    for pool in [21, 22] {
+        let backup = back_up(&cluster, &pool.to_string()).await;
+        restore(&mut cluster, &backup).await;
+        served.start().await;
+        let patch = json!({ "data": { "pool": pool }, "options": { "cas": current().await } });
+        versions.push((
+            caller.ok("PATCH secret/data/billing/db", patch).await["version"].take(),
+            pool,
+        ));
+    }
+    for (version, pool) in versions {
+        let version = i32::try_from(version.as_u64().unwrap()).unwrap();
+        assert_eq!(
+            caller
+                .fields(&format!("billing/db?version={version}"))
+                .await,
+            json!({ "password": PASSWORD, "pool": pool })
+        );
+    }
+}
