@@ -102,11 +102,16 @@ impl Gateway {
             sleep(POLL_INTERVAL).await;
         }
         let known = self.mirrored(query.prefix).map_or(0, |view| view.changed());
-        let snapshot = self.read_pages(query, Source::AnyNode).await?;
+        let of_node = self.read_pages(query, Source::AnyNode).await;
         // The node that is left may have missed what this agent has already served.
-        match query.revision == 0 && snapshot.revision < known {
-            true => self.read_pages(query, Source::Mirror).await,
-            false => Ok(snapshot),
+        let reached = match &of_node {
+            Ok(snapshot) if query.revision == 0 && snapshot.revision < known => snapshot.revision,
+            Err(status) if status.code() == Code::OutOfRange => 0,
+            _ => return of_node,
+        };
+        match self.read_pages(query, Source::Mirror).await {
+            Ok(snapshot) if snapshot.revision > reached => Ok(snapshot),
+            _ => of_node,
         }
     }
 

@@ -4,11 +4,9 @@
 //! 1. A response never claims to be newer than it is: the age of a mirror is read before its contents.
 //! 2. The caller was authorized before.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use holdfast_client::{
-    Entry, Mirror,
+    Entry, Mirror, MirrorView,
     forward::{refusal, to_wire},
 };
 use holdfast_proto::{KeyRange, v1};
@@ -80,15 +78,18 @@ pub(super) fn reveal(
     });
     let none = || unavailable(shared, &format!("that version of {}", shown(&key)));
     let mirror = shared.mirrors.revealing(&key).ok_or_else(none)?;
-    let (view, freshness) = shared.mirrors.copy(&key, 0).ok_or_else(none)?;
+    let (freshness, view) = (Freshness::of(&mirror), mirror.view());
     let revision = view.revision();
-    let is_requested = |entry: &&Arc<Entry>| {
-        request.revision == 0 || (entry.modified.get()..=revision).contains(&request.revision)
+    let in_view = |view: &MirrorView, at: u64| {
+        let entry = view.get(&request.key)?;
+        secret_of(&mirror, entry).filter(|_| (entry.modified.get()..=view.revision()).contains(&at))
     };
     let versions = || mirror.secret_versions(&request.key);
-    let cached = match view.get(&request.key).filter(is_requested) {
-        Some(entry) => secret_of(&mirror, entry),
-        None => versions().find(|it| it.entry().modified.get() == request.revision),
+    let cached = match request.revision {
+        0 => in_view(&view, revision),
+        at => in_view(&view, at)
+            .or_else(|| versions().find(|it| it.entry().modified.get() == at))
+            .or_else(|| in_view(&mirror.complete_view()?.0, at)),
     };
     let cached = cached.ok_or_else(none)?;
     if request.reason_is_generated && versions().any(|it| it.needs_reason()) {

@@ -58,7 +58,7 @@ impl Failure {
 
     /// Not 404, which clients would take for a missing secret.
     pub(super) fn unsupported() -> Self {
-        let why = "unsupported operation: Holdfast serves only secret/data, secret/metadata, and transit/encrypt, decrypt and \
+        let why = "unsupported operation: Holdfast serves only secret/data, reads and deletions of secret/metadata, and transit/encrypt, decrypt and \
                    rewrap; it has no dynamic secrets, policies, namespaces or login methods";
         Self::new(StatusCode::METHOD_NOT_ALLOWED, why)
     }

@@ -1,6 +1,6 @@
 //! Slow and failing links between the agent and the nodes.
 
-use holdfast_client::{Client, Secret};
+use holdfast_client::{Client, DestroyOptions, Secret};
 use holdfast_tests::harness::{
     Cluster, ClusterOptions,
     fabric::{End, Link},
@@ -56,6 +56,8 @@ async fn until_installed(served: &Served, text: &str) {
 #[ignore = "ci: slow"]
 async fn the_previous_state_is_served_if_a_new_secret_has_not_arrived() {
     let (mut cluster, direct) = proxied().await;
+    let (secrets, leaked) = (direct.secrets(), "billing/api/key");
+    secrets.put(leaked, "old".to_owned()).await.unwrap();
     let served = served(&cluster).await;
     let caller = served.caller("billing");
     // The agent still hears of changes, but cannot ask for a plaintext.
@@ -70,6 +72,11 @@ async fn the_previous_state_is_served_if_a_new_secret_has_not_arrived() {
         .await
         .unwrap();
     direct.put("billing/db/pool", 30).await.unwrap();
+    secrets
+        .destroy(leaked, DestroyOptions::default())
+        .await
+        .unwrap();
+    secrets.put(leaked, "new".to_owned()).await.unwrap();
     direct.put("billing/ui/colour", "red").await.unwrap();
     assert_eq!(caller.fields("billing/ui").await["colour"], "red");
 
@@ -78,6 +85,9 @@ async fn the_previous_state_is_served_if_a_new_secret_has_not_arrived() {
         caller.fields("billing/db").await,
         json!({ "password": PASSWORD, "pool": 20 })
     );
+    caller
+        .fails("GET secret/data/billing/api", Json::Null, 503, "no copy")
+        .await;
     let socket = Client::agent(served.agent.join("s.sock")).unwrap();
     let config = socket
         .config::<Database>("billing/db/")
@@ -149,7 +159,7 @@ async fn a_lagging_survivor_does_not_bring_back_an_older_secret() {
     let caller = served.caller("billing");
     cluster.kill(2);
     let patch = json!({ "data": { "password": "rotated" } });
-    caller.ok("PATCH secret/data/billing/db", patch).await;
+    let version = caller.ok("PATCH secret/data/billing/db", patch).await["version"].take();
     until_installed(&served, "rotated").await;
 
     cluster.kill_all();
@@ -163,5 +173,7 @@ async fn a_lagging_survivor_does_not_bring_back_an_older_secret() {
     wait::until("the agent to reach the node", TIMEOUT, is_reached)
         .await
         .unwrap();
-    assert_eq!(caller.fields("billing/db").await["password"], "rotated");
+    for path in ["billing/db", &format!("billing/db?version={version}")] {
+        assert_eq!(caller.fields(path).await["password"], "rotated");
+    }
 }

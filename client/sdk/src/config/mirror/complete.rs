@@ -34,7 +34,10 @@ impl Mirror {
                 age: latest.age,
             })
         });
-        latest.into_iter().chain(earlier)
+        // The key may have been destroyed and written again.
+        let created = self.read().get(key).map(|entry| entry.created);
+        let versions = latest.into_iter().chain(earlier);
+        versions.filter(move |version| Some(version.entry().created) == created)
     }
 }
 
