@@ -117,11 +117,13 @@ pub(super) fn refusal(what: impl std::fmt::Display) -> CommandError {
 }
 
 /// Servers act on the keys below these prefixes.
-const RESERVED: [&str; 5] = [
+const RESERVED: [&str; 7] = [
     ReceiverName::PREFIX,
     CertificateName::PREFIX,
     ConfigSchema::PREFIX,
     ProposedChange::PREFIX,
     Rollout::PREFIX,
+    holdfast_model::service::FOLDER,
+    holdfast_model::transit::FOLDER,
 ];
 const MAX_SHOWN_BYTES: usize = 200;
