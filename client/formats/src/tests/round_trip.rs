@@ -101,22 +101,28 @@ fn any_key() -> impl Strategy<Value = String> {
     prop::collection::vec(part, 1..4).prop_map(|parts| parts.join("/"))
 }
 
+/// Without empty tables that keys below them fill, since those are not written.
 fn any_entries() -> impl Strategy<Value = Entries> {
+    let is_empty_table = |value: &Value| *value == Value::Json("{}".to_owned());
     prop::collection::btree_map(any_key(), any_value(), 0..8)
+        .prop_map(move |entries| without_parents(&entries, is_empty_table))
 }
 
 /// Entries without keys below values.
 fn nested() -> impl Strategy<Value = Entries> {
-    any_entries().prop_map(|mut entries| {
-        let keys: Vec<_> = entries.keys().cloned().collect();
-        for key in &keys {
-            let below = format!("{key}/");
-            if keys.iter().any(|other| other.starts_with(&below)) {
-                entries.remove(key);
-            }
-        }
+    any_entries().prop_map(|entries| without_parents(&entries, |_| true))
+}
+
+/// Leaves out the matching values that have keys below them.
+fn without_parents(entries: &Entries, matches: impl Fn(&Value) -> bool) -> Entries {
+    let is_parent = |key: &str| {
         entries
-    })
+            .keys()
+            .any(|other| other.starts_with(&format!("{key}/")))
+    };
+    let mut kept = entries.clone();
+    kept.retain(|key, value| !(matches(value) && is_parent(key)));
+    kept
 }
 
 fn round_trip(entries: &Entries, format: Format) -> Result<Entries, RenderError> {
