@@ -127,6 +127,8 @@ struct Shared {
     progress_wanted: Notify,
     /// Why the mirror cannot follow the cluster.
     problem: watch::Sender<Option<Arc<WatchError>>>,
+    /// Selects the secrets to reveal.
+    needs_secret: fn(&holdfast_proto::Key) -> bool,
     /// The revealed secrets.
     secrets: ArcSwap<Secrets>,
     /// The newest state that was seen with all its secrets.
@@ -392,6 +394,7 @@ impl Shared {
             reached: watch::Sender::new(0),
             progress_wanted: Notify::new(),
             problem: watch::Sender::new(None),
+            needs_secret: |_| true,
             secrets: ArcSwap::default(),
             complete: Mutex::new(None),
             reveal_problem: Mutex::new(None),

@@ -197,7 +197,7 @@ impl SecretFetcher {
     }
 
     fn is_needed(&self, entry: &Entry) -> bool {
-        entry.is_secret() && (self.client.needs_secret)(&entry.key)
+        entry.is_secret() && (self.shared.needs_secret)(&entry.key)
     }
 
     async fn open(&self, entry: Arc<Entry>) -> Result<Arc<RevealedSecret>, ReadError> {
@@ -298,6 +298,17 @@ mod tests {
             changed: 3,
             resets: 0,
         }
+    }
+
+    /// Otherwise the state from a cache, with its plaintexts, would stay the last complete one.
+    #[test]
+    fn a_state_is_complete_without_the_secrets_that_are_not_needed() {
+        let sealed = entry(v1::value::Kind::Sealed(v1::Sealed::default()));
+        let mut shared = Shared::new();
+        shared.view.store(Arc::new(view(&sealed)));
+        assert!(!shared.snapshot(true).is_complete());
+        shared.needs_secret = |_| false;
+        assert!(shared.snapshot(true).is_complete());
     }
 
     /// Readers see only secrets that the view contains, and others are dropped.

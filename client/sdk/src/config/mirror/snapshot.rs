@@ -12,8 +12,8 @@ use crate::{Entry, Secret};
 pub(crate) struct SecretSnapshot {
     pub(super) revealed: Arc<Secrets>,
     pub(super) refused: Arc<Refusals>,
-    /// Whether the mirror reveals secrets at all.
-    pub(super) reveals: bool,
+    /// Which secrets the mirror reveals, if any.
+    pub(super) needs: Option<fn(&Key) -> bool>,
 }
 
 /// The state of a mirror at one time.
@@ -41,7 +41,7 @@ impl Shared {
             secrets: Arc::new(SecretSnapshot {
                 revealed: self.secrets.load_full(),
                 refused: self.refused.load_full(),
-                reveals,
+                needs: reveals.then_some(self.needs_secret),
             }),
             confirmed_at,
         }
@@ -84,7 +84,10 @@ impl SecretSnapshot {
         let is_closed = |entry: &Arc<Entry>| {
             entry.is_secret() && self.get(entry).is_none() && !is_refused(entry)
         };
-        self.reveals && view.iter().any(is_closed)
+        self.needs.is_some_and(|needs| {
+            view.iter()
+                .any(|entry| is_closed(entry) && needs(&entry.key))
+        })
     }
 }
 

@@ -81,7 +81,10 @@ impl Client {
         shared: Shared,
         seen: Option<v1::WatchSeen>,
     ) -> (Mirror, watch::Receiver<Option<Arc<WatchError>>>) {
-        let shared = Arc::new(shared);
+        let shared = Arc::new(Shared {
+            needs_secret: self.needs_secret,
+            ..shared
+        });
         let check = options.check.max(MIN_CHECK_INTERVAL);
         let watch = WatchOptions {
             snapshot: true,
