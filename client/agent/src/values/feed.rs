@@ -202,19 +202,10 @@ impl Feed {
 
     fn read(&self, at_call: &[Arc<MirrorView>]) -> Result<Values, NotReady> {
         let reverted = self.reverted();
-        // While secrets keep changing, the current view always lacks one.
-        let view = |((_, mirror), at_call): (&(String, Mirror), &Arc<MirrorView>)| match (
-            mirror.complete_view(),
-            mirror.view(),
-        ) {
-            (Some((complete, _)), now)
-                if complete.continues(at_call) && now.continues(&complete) =>
-            {
-                complete
-            }
-            (_, now) => now,
-        };
-        let views: Vec<_> = self.mirrors.iter().zip(at_call).map(view).collect();
+        let views = self.mirrors.iter().zip(at_call);
+        let views: Vec<_> = views
+            .map(|((_, mirror), at_call)| view_since(mirror, at_call))
+            .collect();
         // Checked before and after the views were read, since mirrors change their history one by one.
         if let Some(why) = reverted.or_else(|| self.reverted())
             && !self.mirrors.iter().all(|(_, mirror)| mirror.is_reverted())
@@ -261,6 +252,15 @@ impl Feed {
                     .map(|why| format!(": {why}"))
                     .unwrap_or_default(),
             })
+    }
+}
+
+/// Prefers the last complete view: while secrets keep changing, the current one always lacks one.
+fn view_since(mirror: &Mirror, since: &MirrorView) -> Arc<MirrorView> {
+    let (complete, now) = (mirror.complete_view(), mirror.view());
+    match complete {
+        Some((complete, _)) if complete.continues(since) && now.continues(&complete) => complete,
+        _ => now,
     }
 }
 
