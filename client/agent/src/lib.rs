@@ -41,6 +41,7 @@ mod exec;
 mod fault;
 mod install;
 mod logging;
+mod modes;
 mod monitor;
 mod reconcile;
 mod render;

@@ -8,11 +8,11 @@ mod lost_history;
 mod rights;
 mod transit;
 
-use std::{fs, os::unix::fs::MetadataExt as _};
+use std::{fs, os::unix::fs::MetadataExt as _, process::Command};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_tests::{
-    harness::{Agent, Cluster, http, ports, wait},
+    harness::{Agent, Cluster, binaries, http, ports, wait},
     operator::Operator,
     recovery,
 };
@@ -300,4 +300,26 @@ async fn silent_connections_neither_grow_without_limit_nor_lock_others_out() {
     );
     let descriptors = fs::read_dir(format!("/proc/{}/fd", served.agent.process().pid()));
     assert!(descriptors.unwrap().count() < silent.len());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_service_reaches_its_token_under_the_umask_of_the_packaged_unit() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let [port] = ports::free();
+    let tokens = TOKENS.replace("billing.token", "tokens/billing/token");
+    let settings = format!("[vault]\nlisten = '127.0.0.1:{port}'\n{tokens}");
+    let mut agent = Agent::on_node(&cluster, "agent", "n1", &settings).unwrap();
+    let mut shell = Command::new("sh");
+    shell
+        .args(["-c", "umask 077; exec \"$@\"", "sh"])
+        .arg(binaries::kvagent());
+    agent.start_command(shell, &[]).unwrap();
+
+    let mode = |path: &str| Some(fs::metadata(agent.join(path)).ok()?.mode() & 0o777);
+    let token = || async { mode("tokens/billing/token") };
+    assert_eq!(
+        wait::until("the token", TIMEOUT, token).await.unwrap(),
+        0o600
+    );
+    assert_eq!(["tokens", "tokens/billing"].map(mode), [Some(0o755); 2]);
 }

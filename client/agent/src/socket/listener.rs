@@ -2,12 +2,9 @@
 
 use std::{
     fs, io,
-    os::{
-        fd::AsRawFd as _,
-        unix::{
-            fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _},
-            net::UnixStream as BlockingStream,
-        },
+    os::unix::{
+        fs::{FileTypeExt as _, MetadataExt as _},
+        net::UnixStream as BlockingStream,
     },
     path::{Path, PathBuf},
     pin::Pin,
@@ -18,7 +15,6 @@ use std::{
 
 use futures::Stream;
 use holdfast_client::guarded_fs;
-use rustix::fs::{Mode, OFlags};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{UnixListener, UnixStream},
@@ -32,7 +28,10 @@ use super::{
     access::{AuthenticatedPeer, Peer},
     limits::{ConnectionLimits, ConnectionPermit, MAX_CONNECTIONS_PER_USER},
 };
-use crate::settings::{AllowEntry, SocketSettings};
+use crate::{
+    modes::{create_public_parents, set_mode},
+    settings::{AllowEntry, SocketSettings},
+};
 
 /// The listening socket.
 pub(super) struct Listener {
@@ -61,13 +60,7 @@ impl Listener {
                 source,
             }
         };
-        if let Some(folder) = path.parent()
-            && !folder.exists()
-        {
-            guarded_fs::create_dir_all(folder, 0o777)
-                .and_then(|()| set_mode(&guarded_fs::entry(folder)?, fs::FileType::is_dir, 0o755))
-                .map_err(failed("create the folder of"))?;
-        }
+        create_public_parents(&path).map_err(failed("create the folder of"))?;
         check_unused(&path)?;
         // Created under a temporary name, so that the socket never exists with other permissions.
         let mut name = path.file_name().unwrap_or_default().to_owned();
@@ -165,24 +158,6 @@ async fn authenticate(
         caller,
         _permit: permit,
     })
-}
-
-/// Sets the mode of a new entry, unless the folder's owner has replaced it with a link. Returns its inode.
-fn set_mode(
-    entry: &guarded_fs::Location,
-    is_expected: fn(&fs::FileType) -> bool,
-    mode: u32,
-) -> io::Result<u64> {
-    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let file = fs::File::from(rustix::fs::open(entry.as_ref(), flags, Mode::empty())?);
-    let metadata = file.metadata()?;
-    if !is_expected(&metadata.file_type()) {
-        return Err(io::Error::other("another process has replaced it"));
-    }
-    // A socket cannot be opened for `fchmod`.
-    let path = format!("/proc/self/fd/{}", file.as_raw_fd());
-    fs::set_permissions(path, fs::Permissions::from_mode(mode))?;
-    Ok(metadata.ino())
 }
 
 /// Fails if another process is listening, or if the path is not a socket.

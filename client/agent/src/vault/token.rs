@@ -10,7 +10,7 @@ use std::{
 use holdfast_client::{guarded_fs, transit::TransitName};
 use zeroize::Zeroizing;
 
-use crate::{install::Owner, settings::TokenSettings, socket::Grants};
+use crate::{install::Owner, modes, settings::TokenSettings, socket::Grants};
 
 /// What a token allows.
 pub(super) struct Token {
@@ -62,7 +62,7 @@ fn read(path: &Path, owner: Owner) -> Option<Zeroizing<String>> {
 fn create(path: &Path, owner: Owner) -> io::Result<Zeroizing<String>> {
     let mut random = Zeroizing::new([0; RANDOM_BYTES]);
     getrandom::fill(&mut *random).map_err(io::Error::other)?;
-    guarded_fs::create_dir_all(path.parent().unwrap_or(path), 0o755)?;
+    modes::create_public_parents(path)?;
     let text = Zeroizing::new(prefix(path) + &Zeroizing::new(hex::encode(*random)));
     if path.exists() {
         tracing::warn!(path = %path.display(), "replacing a file that is not this entry's token, or has another owner or mode");
