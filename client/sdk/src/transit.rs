@@ -97,8 +97,14 @@ impl TransitClient {
             });
         }
         if version >= key.active {
+            let step = match key.pending() {
+                Some((next, ..)) if next > version => {
+                    format!("wait until version {next} is active (`kvctl transit list`)")
+                }
+                _ => format!("rotate {name}"),
+            };
             return Err(TransitError::NotPossible(format!(
-                "only versions before the active one, {}, can be retired; rotate {name}, and rewrap its data first",
+                "only versions before the active one, {}, can be retired; {step}, and rewrap its data first",
                 key.active
             )));
         }
