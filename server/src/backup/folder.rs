@@ -133,12 +133,17 @@ impl Folder {
         Ok(own)
     }
 
+    /// Those of [`Folder::own`] that the schedule has made. If the clock was set back, later ones than `now_ms` do not count.
+    pub(crate) fn scheduled(&self, now_ms: u64) -> Result<Vec<BackupReader>, BackupError> {
+        let mut own = self.own()?;
+        own.retain(|backup| backup.header().scheduled && backup.header().at_ms <= now_ms);
+        Ok(own)
+    }
+
     /// Deletes the oldest scheduled backups and keeps `keep` of them.
-    pub(crate) fn prune(&self, keep: usize) -> Result<usize, BackupError> {
-        let own = self.own()?.into_iter();
-        let scheduled = own.filter(|backup| backup.header().scheduled);
+    pub(crate) fn prune(&self, keep: usize, now_ms: u64) -> Result<usize, BackupError> {
         let mut pruned = 0;
-        for old in scheduled.skip(keep.max(1)) {
+        for old in self.scheduled(now_ms)?.into_iter().skip(keep.max(1)) {
             fs::remove_file(old.path())
                 .map_err(|error| BackupError::io(old.path(), "removed", error))?;
             pruned += 1;

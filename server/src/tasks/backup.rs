@@ -2,13 +2,18 @@
 //!
 //! A node without a quorum makes none: copies of an outdated state would displace the good ones.
 
-use std::{sync::Arc, time::Duration};
+use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use holdfast_core::{Role, State};
-use holdfast_proto::NodeId;
+use holdfast_model::{
+    certificate::{CertificateName, CertificatePurpose},
+    transit,
+};
+use holdfast_proto::{KeyRange, NodeId, ValueKind};
 
 use crate::{
     backup::{BackupError, BackupReader, Backups, backups::blocking},
+    certificates::stored,
     context::NodeContext,
     dir::{commands::Commands, files},
 };
@@ -65,6 +70,22 @@ fn has_joined(state: &State, own: NodeId) -> bool {
     state.member(own).is_some() && (state.recovery().is_none() || holds_key())
 }
 
+/// The revision that has written the newest named key or key of an encryption certificate. Other values can be written again
+/// after a restore, but the data that such a key has encrypted is lost with it.
+fn newest_encryption_key(state: &State) -> u64 {
+    let mut names = stored::names(state);
+    names.retain(|name| {
+        stored::settings(state, name).is_some_and(|it| it.purpose == CertificatePurpose::Encryption)
+    });
+    let mut ranges = vec![KeyRange::prefix(transit::FOLDER)];
+    ranges.extend(names.iter().map(CertificateName::range));
+    let entries = ranges.iter().flat_map(|range| state.range(range));
+    let secrets = entries.filter(|(_, entry)| entry.value.kind() == ValueKind::Sealed);
+    secrets
+        .map(|(_, entry)| entry.meta.revision.get())
+        .fold(0, u64::max)
+}
+
 struct Schedule {
     context: Arc<NodeContext>,
     backups: Arc<Backups>,
@@ -102,19 +123,26 @@ impl Schedule {
             Ok((own, ca))
         });
         let (own, ca) = reading.await?;
-        // If the clock was set back, the newest backup is in the future and does not count.
         let now_ms = self.context.replica.now_ms();
         let newest = own
             .first()
             .filter(|newest| self.is_current(newest, ca.as_deref()));
-        let age = newest.and_then(|newest| now_ms.checked_sub(newest.header().at_ms));
-        if let Some(wait) = age.and_then(|age| self.every.checked_sub(Duration::from_millis(age))) {
-            return Ok((own, wait));
-        }
+        let age = newest.map(|newest| now_ms.saturating_sub(newest.header().at_ms));
+        let wait = age.and_then(|age| self.every.checked_sub(Duration::from_millis(age)));
+        let needed = self.context.read(newest_encryption_key);
+        let replaced = match newest.zip(wait) {
+            Some((newest, wait)) if newest.header().revision >= needed => return Ok((own, wait)),
+            Some(_) => self.newest_if_early(&own),
+            None => None,
+        };
         let (context, backups, keep) = (&self.context, self.backups.clone(), self.keep);
         let path = backups.make(&context.replica, &context.keys, true).await?;
+        let now_ms = self.latest_now_ms();
         let pruned = blocking(move || {
-            let pruned = backups.folder().prune(keep)?;
+            if let Some(path) = replaced {
+                fs::remove_file(&path).map_err(|error| BackupError::io(&path, "removed", error))?;
+            }
+            let pruned = backups.folder().prune(keep, now_ms)?;
             backups.refresh().map(|()| pruned)
         });
         let pruned = pruned.await?;
@@ -122,6 +150,13 @@ impl Schedule {
         let own = self.scheduled().await?;
         self.made_at_ms = own.first().map_or(0, |newest| newest.header().at_ms);
         Ok((own, self.every))
+    }
+
+    /// The backup that one for a new key replaces, so that frequent rotations do not displace those of earlier days.
+    fn newest_if_early(&self, own: &[BackupReader]) -> Option<PathBuf> {
+        let [newest, before] = own.first_chunk()?;
+        let gap = newest.header().at_ms.checked_sub(before.header().at_ms)?;
+        (Duration::from_millis(gap) < self.every).then(|| newest.path().to_owned())
     }
 
     /// False after a recovery, a new CA or new recovery shares: its restore would fail, or lock clients out.
@@ -140,11 +175,15 @@ impl Schedule {
             && signed_under == Some(&context.trust.own()[..])
     }
 
+    /// Until its clock is confirmed, a node continues from the time of the last command, which may be before its backups.
+    fn latest_now_ms(&self) -> u64 {
+        let context = &self.context;
+        context.replica.now_ms().max(context.clocks.wall_ms())
+    }
+
     async fn scheduled(&self) -> Result<Vec<BackupReader>, BackupError> {
-        let folder = self.backups.folder().clone();
-        let mut own = blocking(move || folder.own()).await?;
-        own.retain(|backup| backup.header().scheduled);
-        Ok(own)
+        let (folder, now_ms) = (self.backups.folder().clone(), self.latest_now_ms());
+        blocking(move || folder.scheduled(now_ms)).await
     }
 
     /// Runs the commands for each backup after the last one that was copied.
@@ -154,7 +193,14 @@ impl Schedule {
         let (commands, record) = (Commands::backups(folder), folder.join(COPIED));
         let names = commands.names().await.map_err(failed)?;
         let last = tokio::fs::read_to_string(&record).await.unwrap_or_default();
-        let is_pending = |backup: &&BackupReader| backup.header().at_ms.to_string() != last.trim();
+        // That backup may have been replaced, or be in the future if the clock was set back.
+        let newest = own.first().map_or(0, |newest| newest.header().at_ms);
+        let last = last
+            .trim()
+            .parse::<u64>()
+            .ok()
+            .filter(|last| *last <= newest);
+        let is_pending = |backup: &&BackupReader| Some(backup.header().at_ms) > last;
         let pending: Vec<_> = own.iter().take_while(is_pending).collect();
         for backup in pending.into_iter().rev().filter(|_| !names.is_empty()) {
             let path = std::path::absolute(backup.path()).unwrap_or_default();

@@ -2,10 +2,14 @@
 
 use std::{fs, path::PathBuf};
 
-use holdfast_tests::harness::{
-    Cluster, ClusterOptions, http,
-    program::{kvctl, kvd},
-    wait,
+use holdfast_tests::{
+    harness::{
+        Cluster, ClusterOptions, http,
+        program::{kvctl, kvd},
+        wait,
+    },
+    operator::Operator,
+    recovery,
 };
 
 use super::{TIMEOUT, kvctl_json, text};
@@ -26,6 +30,17 @@ fn backups(cluster: &Cluster, node: usize) -> Vec<PathBuf> {
     files.retain(|file| file.extension().is_some_and(|end| end == "backup"));
     files.sort_unstable_by(|a, b| b.cmp(a));
     files
+}
+
+/// Returns a file that gets a line with the path of each backup that the first node copies.
+fn log_copies(cluster: &Cluster) -> PathBuf {
+    let log = cluster.folder().join("copied");
+    let commands = format!(
+        "[away]\nexec = ['sh', '-c', 'echo \"$HOLDFAST_BACKUP\" >>{}']",
+        text(&log)
+    );
+    fs::write(cluster.dir(0).join("backup-commands.toml"), commands).unwrap();
+    log
 }
 
 /// Waits until a node has made `more` new backups.
@@ -191,5 +206,59 @@ async fn a_failed_backup_is_reported_until_one_succeeds() {
         let line = metrics.lines().find(|line| line.starts_with(metric));
         let line = line.unwrap_or_else(|| panic!("there is no {metric}: {metrics}"));
         assert!(!line.ends_with(" 0"), "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn new_encryption_keys_are_backed_up_at_once_and_displace_no_older_backup() {
+    let mut cluster = Cluster::of(1).await.unwrap();
+    recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    let log = log_copies(&cluster);
+    let (operator, mut made) = (Operator::of(&cluster), Vec::new());
+    for command in [
+        "transit create orders",
+        "transit rotate orders --now",
+        "certificate issue rows --purpose encryption --algorithm p256",
+        "transit rotate orders --now",
+    ] {
+        operator.ok(command).await;
+        // A running node looks once a minute.
+        cluster.kill(0);
+        cluster.run(0).unwrap();
+        let copied = || async {
+            let newest = backups(&cluster, 0).into_iter().next()?;
+            let last = fs::read_to_string(cluster.dir(0).join("backup-copied")).ok()?;
+            (!made.contains(&newest) && text(&newest).contains(last.trim())).then_some(newest)
+        };
+        let newest = wait::until(command, TIMEOUT, copied).await.unwrap();
+        made.push(newest);
+    }
+    assert_eq!(backups(&cluster, 0), [made[3].clone(), made[0].clone()]);
+    let copied = fs::read_to_string(log).unwrap();
+    assert_eq!(copied.lines().map(PathBuf::from).collect::<Vec<_>>(), made);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn backups_are_kept_and_copied_after_the_clock_was_set_back() {
+    let options = ClusterOptions {
+        nodes: 1,
+        settings: vec![("backup", "{ every_seconds = 1, keep = 2 }".to_owned())],
+        ..ClusterOptions::default()
+    };
+    let mut cluster = Cluster::start_with(options).await.unwrap();
+    let log = log_copies(&cluster);
+    Operator::of(&cluster).ok("put a 1").await;
+    for ahead in ["86400", "0"] {
+        cluster.kill(0);
+        cluster.set_environment(0, "HOLDFAST_CLOCK_AHEAD_S", ahead);
+        fs::write(&log, "").unwrap();
+        cluster.run(0).unwrap();
+        let copied =
+            || async { (fs::read_to_string(&log).ok()?.lines().count() >= 5).then_some(()) };
+        wait::until("five copies", TIMEOUT, copied).await.unwrap();
     }
 }
