@@ -55,7 +55,13 @@ async fn all_problems_are_named_before_anything_is_written() {
     stores
         .put(format!("bad/{}", "k".repeat(KEY_BYTES)), "")
         .await;
-    for key in ["secret", "schemas/a", "taken"] {
+    for key in [
+        "secret",
+        "schemas/a",
+        "holdfast/services/a",
+        "holdfast/transit/a",
+        "taken",
+    ] {
         stores.put(key, "hunter2").await;
     }
     let shares = stores.cluster.folder().join("shares");
@@ -75,24 +81,31 @@ async fn all_problems_are_named_before_anything_is_written() {
     refused.fails(
         1,
         &[
-            "5 keys",
+            "7 keys",
             "bad/large: ",
             "1028 bytes",
             "secret: ",
             "schemas/a: ",
+            "holdfast/services/a: ",
+            "holdfast/transit/a: ",
             "taken: ",
         ],
     );
     stores
         .copy(&["--overwrite"])
         .await
-        .fails(1, &["4 keys", "is a secret"]);
+        .fails(1, &["6 keys", "is a secret"]);
     assert_eq!(stores.count().await, 2);
 
-    let arguments = ["--overwrite", "--exclude=bad", "--exclude=s*"];
+    let arguments = [
+        "--overwrite",
+        "--exclude=bad",
+        "--exclude=s*",
+        "--exclude=holdfast",
+    ];
     let copied = stores.copy(&arguments).await;
     assert!(copied.stderr.contains("taken: the import replaces"));
-    assert!(copied.success().contains("4 excluded, 1 only in Holdfast"));
+    assert!(copied.success().contains("6 excluded, 1 only in Holdfast"));
     assert_eq!(stores.value("taken").await.unwrap(), "hunter2");
     assert_eq!(stores.value("unrelated").await.unwrap(), "mine");
 }
