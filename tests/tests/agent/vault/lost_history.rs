@@ -1,6 +1,6 @@
 //! Paths and named keys after the cluster has returned to an older state.
 
-use std::fs;
+use std::{fs, process::Command};
 
 use holdfast_tests::{
     harness::{Cluster, wait},
@@ -130,4 +130,43 @@ async fn versions_of_a_path_fit_into_32_bits_after_recoveries() {
             json!({ "password": PASSWORD, "pool": pool })
         );
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_copied_state_folder_decrypts_with_a_version_that_a_restore_has_lost() {
+    let (mut cluster, operator) = prepared(1).await;
+    let older = back_up(&cluster, "older").await;
+    let mut served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let (client, name) = (
+        cluster.client().await.unwrap(),
+        "billing-data".parse().unwrap(),
+    );
+    let holder = || async { client.transit().holders(&name).await.ok()?.pop() };
+    wait::until("the agent's report", TIMEOUT, holder)
+        .await
+        .unwrap();
+    operator.ok("transit rotate billing-data").await;
+    let lost = until_encrypted_by(&caller, 2).await;
+    served.agent.kill();
+    let folders = [served.agent.join("state"), cluster.dir(0).join("context")];
+    let copies = ["state-copy", "context-copy"].map(|name| served.agent.join(name));
+    for (folder, copy) in folders.iter().zip(&copies) {
+        let copied = Command::new("cp").arg("-a").args([folder, copy]).status();
+        assert!(copied.unwrap().success());
+    }
+
+    restore(&mut cluster, &older).await;
+    served.start().await;
+    until_encrypted_by(&caller, 1).await;
+
+    served.agent.kill();
+    cluster.kill_all();
+    for (folder, copy) in folders.iter().zip(&copies) {
+        fs::remove_dir_all(folder).unwrap();
+        fs::rename(copy, folder).unwrap();
+    }
+    served.start().await;
+    assert_eq!(caller.decrypt(&lost).await, "iban");
 }
