@@ -94,9 +94,12 @@ impl Backups {
     }
 
     /// Updates the status and metrics from the folder. Blocks on the disk.
-    pub(crate) fn refresh(&self) -> Result<(), BackupError> {
+    pub(crate) fn refresh(&self, now_ms: u64) -> Result<(), BackupError> {
         let own = self.folder.own()?;
-        let newest = own.iter().max_by_key(|backup| backup.header().at_ms);
+        // One from before the clock was set back would hide that backups have stopped.
+        let newest = own
+            .iter()
+            .max_by_key(|backup| (backup.header().at_ms <= now_ms, backup.header().at_ms));
         let at_ms = newest.map_or(0, |backup| backup.header().at_ms);
         self.newest_at_ms.store(at_ms, Ordering::Relaxed);
         metrics::gauge!("holdfast_backup_newest_timestamp_seconds").set(at_ms as f64 / 1_000.0);
@@ -142,7 +145,7 @@ impl Backups {
             };
             content.write(&backups.dir, &unpublished.path, file)?;
             let made = unpublished.publish()?;
-            backups.refresh()?;
+            backups.refresh(at_ms)?;
             Ok(made)
         });
         made.await

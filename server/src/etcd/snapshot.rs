@@ -31,7 +31,7 @@ pub(super) async fn stream(
         .make(&context.replica, &context.keys, false)
         .await;
     let path = made.map_err(|error| failed(&error.public_message()))?;
-    let backups = context.backups.clone();
+    let (backups, now_ms) = (context.backups.clone(), context.replica.now_ms());
     let (file, left) = on_blocking_thread(move || {
         let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
         // An open file can be read after it was removed.
@@ -40,7 +40,7 @@ pub(super) async fn stream(
         removed.map_err(|error| failed(&error))?;
         // The status must not count it as a backup of this node.
         backups
-            .refresh()
+            .refresh(now_ms)
             .map_err(|error| failed(&error.public_message()))?;
         Ok((file, bytes))
     })

@@ -20,8 +20,8 @@ use crate::{
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, backups: Arc<Backups>) {
-    let looking = backups.clone();
-    if let Err(error) = blocking(move || looking.refresh()).await {
+    let (looking, now_ms) = (backups.clone(), latest_now_ms(&context));
+    if let Err(error) = blocking(move || looking.refresh(now_ms)).await {
         tracing::warn!(%error, "could not read the existing backups");
     }
     let settings = backups.dir().configuration().backup.clone();
@@ -70,9 +70,9 @@ fn has_joined(state: &State, own: NodeId) -> bool {
     state.member(own).is_some() && (state.recovery().is_none() || holds_key())
 }
 
-/// The revision that has written the newest named key or key of an encryption certificate. Other values can be written again
+/// The revision and time of the newest named key or key of an encryption certificate. Other values can be written again
 /// after a restore, but the data that such a key has encrypted is lost with it.
-fn newest_encryption_key(state: &State) -> u64 {
+fn newest_encryption_key(state: &State) -> (u64, u64) {
     let mut names = stored::names(state);
     names.retain(|name| {
         stored::settings(state, name).is_some_and(|it| it.purpose == CertificatePurpose::Encryption)
@@ -82,8 +82,14 @@ fn newest_encryption_key(state: &State) -> u64 {
     let entries = ranges.iter().flat_map(|range| state.range(range));
     let secrets = entries.filter(|(_, entry)| entry.value.kind() == ValueKind::Sealed);
     secrets
-        .map(|(_, entry)| entry.meta.revision.get())
-        .fold(0, u64::max)
+        .map(|(_, entry)| (entry.meta.revision.get(), entry.meta.at.as_millis()))
+        .max()
+        .unwrap_or_default()
+}
+
+/// Until its clock is confirmed, a node continues from the time of the last command, which may be before its backups.
+fn latest_now_ms(context: &NodeContext) -> u64 {
+    context.replica.now_ms().max(context.clocks.wall_ms())
 }
 
 struct Schedule {
@@ -129,21 +135,20 @@ impl Schedule {
             .filter(|newest| self.is_current(newest, ca.as_deref()));
         let age = newest.map(|newest| now_ms.saturating_sub(newest.header().at_ms));
         let wait = age.and_then(|age| self.every.checked_sub(Duration::from_millis(age)));
-        let needed = self.context.read(newest_encryption_key);
         let replaced = match newest.zip(wait) {
-            Some((newest, wait)) if newest.header().revision >= needed => return Ok((own, wait)),
+            Some((newest, wait)) if self.has_newest_key(newest) => return Ok((own, wait)),
             Some(_) => self.newest_if_early(&own),
             None => None,
         };
         let (context, backups, keep) = (&self.context, self.backups.clone(), self.keep);
         let path = backups.make(&context.replica, &context.keys, true).await?;
-        let now_ms = self.latest_now_ms();
+        let now_ms = latest_now_ms(context);
         let pruned = blocking(move || {
             if let Some(path) = replaced {
                 fs::remove_file(&path).map_err(|error| BackupError::io(&path, "removed", error))?;
             }
             let pruned = backups.folder().prune(keep, now_ms)?;
-            backups.refresh().map(|()| pruned)
+            backups.refresh(now_ms).map(|()| pruned)
         });
         let pruned = pruned.await?;
         tracing::info!(path = %path.display(), pruned, "a backup was made");
@@ -152,11 +157,24 @@ impl Schedule {
         Ok((own, self.every))
     }
 
+    /// The revision alone does not tell: if all nodes return to snapshots, they use revisions again.
+    fn has_newest_key(&self, backup: &BackupReader) -> bool {
+        let (revision, at_ms) = self.context.read(newest_encryption_key);
+        backup.header().revision >= revision && !self.predates(backup, at_ms)
+    }
+
+    /// False for a time in the future, which a new backup would predate too.
+    fn predates(&self, backup: &BackupReader, at_ms: u64) -> bool {
+        (backup.header().at_ms + 1..=self.context.replica.now_ms()).contains(&at_ms)
+    }
+
     /// The backup that one for a new key replaces, so that frequent rotations do not displace those of earlier days.
+    /// Never one of an earlier process: after a revert, it may have the only copy of a key.
     fn newest_if_early(&self, own: &[BackupReader]) -> Option<PathBuf> {
         let [newest, before] = own.first_chunk()?;
         let gap = newest.header().at_ms.checked_sub(before.header().at_ms)?;
-        (Duration::from_millis(gap) < self.every).then(|| newest.path().to_owned())
+        (Duration::from_millis(gap) < self.every && newest.header().at_ms == self.made_at_ms)
+            .then(|| newest.path().to_owned())
     }
 
     /// False after a recovery, a new CA or new recovery shares: its restore would fail, or lock clients out.
@@ -170,19 +188,13 @@ impl Schedule {
             && !header.sealed_authority.is_empty()
             && header.sealed_next_authority.is_empty();
         header.revision >= context.generation.revision()
-            && !(header.at_ms + 1..=context.replica.now_ms()).contains(&shares_at_ms)
+            && !self.predates(backup, shares_at_ms)
             && !lacks_next
             && signed_under == Some(&context.trust.own()[..])
     }
 
-    /// Until its clock is confirmed, a node continues from the time of the last command, which may be before its backups.
-    fn latest_now_ms(&self) -> u64 {
-        let context = &self.context;
-        context.replica.now_ms().max(context.clocks.wall_ms())
-    }
-
     async fn scheduled(&self) -> Result<Vec<BackupReader>, BackupError> {
-        let (folder, now_ms) = (self.backups.folder().clone(), self.latest_now_ms());
+        let (folder, now_ms) = (self.backups.folder().clone(), latest_now_ms(&self.context));
         blocking(move || folder.scheduled(now_ms)).await
     }
 

@@ -1,6 +1,11 @@
 //! Scheduled and requested backups.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::PathBuf,
+    process::Command,
+    time::{Duration, SystemTime},
+};
 
 use holdfast_tests::{
     harness::{
@@ -41,6 +46,18 @@ fn log_copies(cluster: &Cluster) -> PathBuf {
     );
     fs::write(cluster.dir(0).join("backup-commands.toml"), commands).unwrap();
     log
+}
+
+/// Waits until the first node has made and copied one more backup, and adds it to `made`.
+async fn copies_another(cluster: &Cluster, made: &mut Vec<PathBuf>) {
+    let copied = || async {
+        let newest = backups(cluster, 0).into_iter().next()?;
+        let last = fs::read_to_string(cluster.dir(0).join("backup-copied")).ok()?;
+        (!made.contains(&newest) && text(&newest).contains(last.trim())).then_some(newest)
+    };
+    // A node looks at its start, and then once a minute.
+    let newest = wait::until("a backup", Duration::from_secs(60) + TIMEOUT, copied).await;
+    made.push(newest.unwrap());
 }
 
 /// Waits until a node has made `more` new backups.
@@ -220,25 +237,60 @@ async fn new_encryption_keys_are_backed_up_at_once_and_displace_no_older_backup(
     let (operator, mut made) = (Operator::of(&cluster), Vec::new());
     for command in [
         "transit create orders",
-        "transit rotate orders --now",
         "certificate issue rows --purpose encryption --algorithm p256",
-        "transit rotate orders --now",
     ] {
         operator.ok(command).await;
-        // A running node looks once a minute.
         cluster.kill(0);
         cluster.run(0).unwrap();
-        let copied = || async {
-            let newest = backups(&cluster, 0).into_iter().next()?;
-            let last = fs::read_to_string(cluster.dir(0).join("backup-copied")).ok()?;
-            (!made.contains(&newest) && text(&newest).contains(last.trim())).then_some(newest)
-        };
-        let newest = wait::until(command, TIMEOUT, copied).await.unwrap();
-        made.push(newest);
+        copies_another(&cluster, &mut made).await;
     }
-    assert_eq!(backups(&cluster, 0), [made[3].clone(), made[0].clone()]);
+    operator.ok("transit rotate orders --now").await;
+    copies_another(&cluster, &mut made).await;
+    assert_eq!(backups(&cluster, 0), [made[2].clone(), made[0].clone()]);
     let copied = fs::read_to_string(log).unwrap();
     assert_eq!(copied.lines().map(PathBuf::from).collect::<Vec<_>>(), made);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn after_a_revert_a_new_key_is_backed_up_and_the_backup_of_the_lost_one_stays() {
+    let mut cluster = Cluster::of(1).await.unwrap();
+    recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    log_copies(&cluster);
+    let (operator, mut made) = (Operator::of(&cluster), Vec::new());
+    let (node, snapshot) = (cluster.dir(0).to_owned(), cluster.folder().join("snapshot"));
+    operator.ok("transit create orders").await;
+    cluster.kill(0);
+    assert!(
+        Command::new("cp")
+            .arg("-a")
+            .args([&node, &snapshot])
+            .status()
+            .unwrap()
+            .success()
+    );
+    cluster.run(0).unwrap();
+    copies_another(&cluster, &mut made).await;
+    operator.ok("transit create lost").await;
+    cluster.kill(0);
+    cluster.run(0).unwrap();
+    copies_another(&cluster, &mut made).await;
+
+    // As if the backups were on another disk.
+    cluster.kill(0);
+    fs::rename(node.join("backups"), snapshot.join("backups")).unwrap();
+    fs::remove_dir_all(&node).unwrap();
+    fs::rename(&snapshot, &node).unwrap();
+    cluster.run(0).unwrap();
+    cluster.wait_until_converged().await.unwrap();
+    operator.ok("transit create new").await;
+    cluster.kill(0);
+    cluster.run(0).unwrap();
+    copies_another(&cluster, &mut made).await;
+    made.reverse();
+    assert_eq!(backups(&cluster, 0), made);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -261,4 +313,10 @@ async fn backups_are_kept_and_copied_after_the_clock_was_set_back() {
             || async { (fs::read_to_string(&log).ok()?.lines().count() >= 5).then_some(()) };
         wait::until("five copies", TIMEOUT, copied).await.unwrap();
     }
+    let metrics = http::page(cluster.http(0), "/metrics").await.unwrap();
+    let newest = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("holdfast_backup_newest_timestamp_seconds "));
+    let newest = Duration::from_secs_f64(newest.unwrap().parse().unwrap());
+    assert!(newest < SystemTime::UNIX_EPOCH.elapsed().unwrap() + TIMEOUT);
 }
