@@ -26,6 +26,12 @@ pub(crate) fn create_public_parents(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Creates a folder with the mode 0700. Those above it are public, because the state folder also contains what services read.
+pub(crate) fn create_private_folder(folder: &Path) -> io::Result<()> {
+    create_public_parents(folder)?;
+    guarded_fs::create_dir_all(folder, 0o700)
+}
+
 /// Sets the mode of a new entry, unless the folder's owner has replaced it with a link. Returns its inode.
 pub(crate) fn set_mode(
     entry: &guarded_fs::Location,

@@ -281,9 +281,20 @@ async fn only_a_token_gets_what_its_entry_allows() {
             .await
             .contains("billing.token")
     );
-    fs::remove_file(file).unwrap();
+    fs::remove_file(&file).unwrap();
     served.start().await;
     billing.fails(read, none, 403, "permission denied").await;
+
+    fs::write(file, "of another program").unwrap();
+    served.start().await;
+    assert_eq!(
+        served.agent.read("billing.token.replaced"),
+        "of another program"
+    );
+    assert_eq!(
+        served.caller("billing").fields("billing/db").await["pool"],
+        20
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -322,4 +333,10 @@ async fn a_service_reaches_its_token_under_the_umask_of_the_packaged_unit() {
         0o600
     );
     assert_eq!(["tokens", "tokens/billing"].map(mode), [Some(0o755); 2]);
+    let cache = || async { mode("state/cache") };
+    assert_eq!(
+        wait::until("the cache", TIMEOUT, cache).await.unwrap(),
+        0o700
+    );
+    assert_eq!(mode("state"), Some(0o755));
 }

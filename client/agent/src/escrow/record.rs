@@ -12,6 +12,8 @@ use std::{
 use holdfast_client::{Key, escrow::Deposit, guarded_fs};
 use serde::{Deserialize, Serialize};
 
+use crate::modes;
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) key: String,
@@ -61,7 +63,7 @@ impl RecordFile {
     pub(super) async fn lock(&self) -> Result<File, String> {
         let path = self.0.with_extension("lock");
         let locked = tokio::task::spawn_blocking(move || {
-            guarded_fs::create_dir_all(&path.with_file_name(""), 0o711)?;
+            modes::create_private_folder(&path.with_file_name(""))?;
             let mut options = File::options();
             let file =
                 guarded_fs::open_to_write(&path, options.write(true).create(true).mode(0o600))?;
@@ -85,7 +87,7 @@ impl RecordFile {
         let path = self.0.clone();
         let written = tokio::task::spawn_blocking(move || {
             let (folder, new) = (path.with_file_name(""), path.with_extension("new"));
-            guarded_fs::create_dir_all(&folder, 0o711)?;
+            modes::create_private_folder(&folder)?;
             let mut options = File::options();
             let mut file = guarded_fs::open_to_write(
                 &new,

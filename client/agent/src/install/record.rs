@@ -14,7 +14,7 @@ use holdfast_client::guarded_fs;
 use serde::{Deserialize, Serialize};
 
 use super::DesiredSet;
-use crate::{certificate::CertificateSummary, settings::SetName};
+use crate::{certificate::CertificateSummary, modes, settings::SetName};
 
 /// The record of a set.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -174,10 +174,7 @@ impl RecordFile {
     /// Opens and locks the record.
     pub(crate) fn open(state: &Path, set: &SetName) -> Result<Self, RecordError> {
         let folder = Self::folder(state);
-        // The state folder may contain folders of sets, which services read; the records are private.
-        for (folder, mode) in [(state, 0o755), (&folder, 0o700)] {
-            guarded_fs::create_dir_all(folder, mode).map_err(failed(folder, "create"))?;
-        }
+        modes::create_private_folder(&folder).map_err(failed(&folder, "create"))?;
         let lock_path = folder.join(format!("{set}.lock"));
         let lock = guarded_fs::open_to_write(&lock_path, &mut private())
             .map_err(failed(&lock_path, "open"))?;

@@ -16,7 +16,7 @@ use holdfast_model::service::ServiceName;
 use tokio::fs;
 
 use super::{candidate::Complaint, guard::Plan, unit::Unit};
-use crate::settings::ServiceSettings;
+use crate::{modes, settings::ServiceSettings};
 
 /// The place of a service's guard.
 pub(super) struct Launcher {
@@ -81,12 +81,7 @@ impl Launcher {
             )
         };
         let socket = self.file("sock");
-        fs::DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(&self.folder)
-            .await
-            .map_err(failed)?;
+        modes::create_private_folder(&self.folder).map_err(failed)?;
         match self.unit() {
             Some(unit) => {
                 let lines = plan

@@ -200,7 +200,15 @@ impl Gateway {
             let page = match (first_page.take(), source) {
                 (Some(page), _) => page,
                 (None, Source::Mirror) => offline::range(&self.shared, &request)?,
-                (None, _) => decode(
+                // `forward::range` would advise a local read, which these callers cannot ask for.
+                (None, Source::Quorum) => {
+                    let message = request.encode_to_vec().into();
+                    decode(
+                        forward::forward(&self.shared, &path, Route::Read, message, TIMEOUT)
+                            .await?,
+                    )?
+                }
+                (None, Source::AnyNode) => decode(
                     forward::range(&self.shared, &path, request.encode_to_vec().into(), TIMEOUT)
                         .await?,
                 )?,

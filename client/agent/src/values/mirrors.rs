@@ -12,10 +12,12 @@ use std::{
 
 use holdfast_client::{
     Client, Entry, FleetEntry, HistoryOptions, KeptMirror, KeptMirrorError, Key, Mirror,
-    MirrorOptions, MirrorReveal, MirroredSecret, ReadError, StartPolicy, guarded_fs,
+    MirrorOptions, MirrorReveal, MirroredSecret, ReadError, StartPolicy,
 };
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
+
+use crate::modes;
 
 /// The mirrors of this agent. Each is opened once and then shared.
 pub(crate) struct MirrorPool {
@@ -187,8 +189,8 @@ impl MirrorPool {
         state: &Path,
         start: StartPolicy,
     ) -> Result<KeptMirror, KeptMirrorError> {
-        // Services may need to pass through the state folder. If this fails, opening the cache fails as well.
-        let _ = guarded_fs::create_dir_all(state, 0o755);
+        // If this fails, opening the cache fails as well.
+        let _ = modes::create_private_folder(&state.join("cache"));
         let folder = match key.reveals {
             true => "cache/revealed",
             false => "cache/plain",

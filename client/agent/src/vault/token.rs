@@ -64,8 +64,11 @@ fn create(path: &Path, owner: Owner) -> io::Result<Zeroizing<String>> {
     getrandom::fill(&mut *random).map_err(io::Error::other)?;
     modes::create_public_parents(path)?;
     let text = Zeroizing::new(prefix(path) + &Zeroizing::new(hex::encode(*random)));
-    if path.exists() {
-        tracing::warn!(path = %path.display(), "replacing a file that is not this entry's token, or has another owner or mode");
+    // Not an error: with that, the file's owner could keep the agent from starting.
+    if path.is_file() {
+        let kept = path.with_added_extension("replaced");
+        guarded_fs::rename(path, &kept)?;
+        tracing::warn!(to = %kept.display(), "moved a file that is not this entry's token, or has another owner or mode");
     }
     let temporary = path.with_added_extension("new");
     // It is left only by a crash.

@@ -269,7 +269,8 @@ async fn reads_and_encryption_outlast_the_leader_all_servers_and_a_restart() {
             "PUT secret/data/billing/db",
             json!({ "data": { "a": "b" } }),
             503,
-            "",
+            // No advice for `kvctl` follows.
+            "nothing was changed\"]",
         )
         .await;
 }
