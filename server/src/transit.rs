@@ -118,7 +118,9 @@ pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
                 Severity::Critical,
                 name.as_str(),
                 format!("the key {name} cannot encrypt, because its active version was destroyed"),
-                format!("kvctl transit rotate {name} --now"),
+                format!(
+                    "kvctl transit rotate {name} --now # what that version has encrypted needs `kvctl backup restore`"
+                ),
             ),
             _ => return None,
         };
@@ -127,13 +129,16 @@ pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     all(state).filter_map(of).collect()
 }
 
-fn all(state: &State) -> impl Iterator<Item = (TransitName, Result<KeyVersions, Violation>)> {
+/// The names of all keys.
+pub(crate) fn names(state: &State) -> BTreeSet<TransitName> {
     let folder = KeyRange::prefix(FOLDER);
-    let names = state
-        .range(&folder)
-        .filter_map(|(key, _)| Some(TransitName::of_key(key)?.0));
-    let names: BTreeSet<_> = names.collect();
-    names
+    let keys = state.range(&folder);
+    keys.filter_map(|(key, _)| Some(TransitName::of_key(key)?.0))
+        .collect()
+}
+
+fn all(state: &State) -> impl Iterator<Item = (TransitName, Result<KeyVersions, Violation>)> {
+    names(state)
         .into_iter()
         .map(|name| (name.clone(), read(state, &name)))
 }

@@ -4,18 +4,19 @@
 
 use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
-use holdfast_core::{Role, State};
+use holdfast_core::{Role, State, VersionMeta};
 use holdfast_model::{
     certificate::{CertificateName, CertificatePurpose},
-    transit,
+    transit::TransitName,
 };
-use holdfast_proto::{KeyRange, NodeId, ValueKind};
+use holdfast_proto::{Key, NodeId, ValueKind};
 
 use crate::{
     backup::{BackupError, BackupReader, Backups, backups::blocking},
     certificates::stored,
     context::NodeContext,
     dir::{commands::Commands, files},
+    transit,
 };
 
 /// Runs until the node stops.
@@ -34,6 +35,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, backups: Arc<Backups>) {
         every,
         keep: settings.keep,
         made_at_ms: 0,
+        made_with: Vec::new(),
         failed_test: None,
     };
     let mut quorum = context.quorum.subscribe();
@@ -70,21 +72,23 @@ fn has_joined(state: &State, own: NodeId) -> bool {
     state.member(own).is_some() && (state.recovery().is_none() || holds_key())
 }
 
-/// The revision and time of the newest named key or key of an encryption certificate. Other values can be written again
-/// after a restore, but the data that such a key has encrypted is lost with it.
-fn newest_encryption_key(state: &State) -> (u64, u64) {
+/// The newest secret of each named key and encryption certificate. Other values can be written again after a restore, but the
+/// data that such a key has encrypted is lost with it.
+fn newest_encryption_keys(state: &State) -> Vec<(Key, Arc<VersionMeta>)> {
     let mut names = stored::names(state);
     names.retain(|name| {
         stored::settings(state, name).is_some_and(|it| it.purpose == CertificatePurpose::Encryption)
     });
-    let mut ranges = vec![KeyRange::prefix(transit::FOLDER)];
-    ranges.extend(names.iter().map(CertificateName::range));
-    let entries = ranges.iter().flat_map(|range| state.range(range));
-    let secrets = entries.filter(|(_, entry)| entry.value.kind() == ValueKind::Sealed);
-    secrets
-        .map(|(_, entry)| (entry.meta.revision.get(), entry.meta.at.as_millis()))
-        .max()
-        .unwrap_or_default()
+    let mut ranges: Vec<_> = names.iter().map(CertificateName::range).collect();
+    ranges.extend(transit::names(state).iter().map(TransitName::range));
+    let newest = |range| {
+        let secrets = state
+            .range(range)
+            .filter(|(_, entry)| entry.value.kind() == ValueKind::Sealed);
+        let (key, entry) = secrets.max_by_key(|(_, entry)| entry.meta.revision)?;
+        Some((key.clone(), entry.meta.clone()))
+    };
+    ranges.iter().filter_map(newest).collect()
 }
 
 /// Until its clock is confirmed, a node continues from the time of the last command, which may be before its backups.
@@ -99,6 +103,8 @@ struct Schedule {
     keep: usize,
     /// The time of the last backup that this process has made.
     made_at_ms: u64,
+    /// The [`newest_encryption_keys`] in that backup.
+    made_with: Vec<(Key, Arc<VersionMeta>)>,
     /// The time of the backup whose test restore has failed, and why. It is not tested again.
     failed_test: Option<(u64, String)>,
 }
@@ -136,11 +142,12 @@ impl Schedule {
         let age = newest.map(|newest| now_ms.saturating_sub(newest.header().at_ms));
         let wait = age.and_then(|age| self.every.checked_sub(Duration::from_millis(age)));
         let replaced = match newest.zip(wait) {
-            Some((newest, wait)) if self.has_newest_key(newest) => return Ok((own, wait)),
+            Some((newest, wait)) if self.has_newest_keys(newest) => return Ok((own, wait)),
             Some(_) => self.newest_if_early(&own),
             None => None,
         };
         let (context, backups, keep) = (&self.context, self.backups.clone(), self.keep);
+        let encryption_keys = context.read(newest_encryption_keys);
         let path = backups.make(&context.replica, &context.keys, true).await?;
         let now_ms = latest_now_ms(context);
         let pruned = blocking(move || {
@@ -154,13 +161,17 @@ impl Schedule {
         tracing::info!(path = %path.display(), pruned, "a backup was made");
         let own = self.scheduled().await?;
         self.made_at_ms = own.first().map_or(0, |newest| newest.header().at_ms);
+        self.made_with = encryption_keys;
         Ok((own, self.every))
     }
 
     /// The revision alone does not tell: if all nodes return to snapshots, they use revisions again.
-    fn has_newest_key(&self, backup: &BackupReader) -> bool {
-        let (revision, at_ms) = self.context.read(newest_encryption_key);
-        backup.header().revision >= revision && !self.predates(backup, at_ms)
+    fn has_newest_keys(&self, backup: &BackupReader) -> bool {
+        let keys = self.context.read(newest_encryption_keys);
+        keys.iter().all(|(_, meta)| {
+            backup.header().revision >= meta.revision.get()
+                && !self.predates(backup, meta.at.as_millis())
+        })
     }
 
     /// False for a time in the future, which a new backup would predate too.
@@ -169,12 +180,20 @@ impl Schedule {
     }
 
     /// The backup that one for a new key replaces, so that frequent rotations do not displace those of earlier days.
-    /// Never one of an earlier process: after a revert, it may have the only copy of a key.
+    /// Never one that may have the only copy of a key: after a destruction, or after a revert, which this process cannot tell.
     fn newest_if_early(&self, own: &[BackupReader]) -> Option<PathBuf> {
         let [newest, before] = own.first_chunk()?;
         let gap = newest.header().at_ms.checked_sub(before.header().at_ms)?;
-        (Duration::from_millis(gap) < self.every && newest.header().at_ms == self.made_at_ms)
-            .then(|| newest.path().to_owned())
+        let is_kept = |(key, meta): &(Key, Arc<VersionMeta>)| {
+            self.context.read(|state| {
+                state
+                    .get(key.as_bytes())
+                    .is_some_and(|entry| entry.meta.revision == meta.revision)
+            })
+        };
+        let is_needless =
+            newest.header().at_ms == self.made_at_ms && self.made_with.iter().all(is_kept);
+        (is_needless && Duration::from_millis(gap) < self.every).then(|| newest.path().to_owned())
     }
 
     /// False after a recovery, a new CA or new recovery shares: its restore would fail, or lock clients out.

@@ -247,6 +247,13 @@ async fn new_encryption_keys_are_backed_up_at_once_and_displace_no_older_backup(
     operator.ok("transit rotate orders --now").await;
     copies_another(&cluster, &mut made).await;
     assert_eq!(backups(&cluster, 0), [made[2].clone(), made[0].clone()]);
+    // The last backup now has the only copy of this version.
+    operator
+        .ok("secret destroy holdfast/transit/orders/versions/2 --yes")
+        .await;
+    operator.ok("transit rotate orders --now").await;
+    copies_another(&cluster, &mut made).await;
+    assert!(made[2].exists());
     let copied = fs::read_to_string(log).unwrap();
     assert_eq!(copied.lines().map(PathBuf::from).collect::<Vec<_>>(), made);
 }
