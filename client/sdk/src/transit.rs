@@ -19,6 +19,7 @@ use std::collections::BTreeSet;
 
 pub use holdfast_model::transit::{KeyVersions, TransitName};
 use holdfast_model::{cluster_version, transit};
+use holdfast_proto::revert::ACCEPTED_KEY;
 use holdfast_seal::{OsRandom, SymmetricKey};
 
 pub use self::{
@@ -27,7 +28,7 @@ pub use self::{
 };
 use crate::{
     Capability, Client, DestroyOptions, Entry, Expected, FleetEntry, KeyRange, RangeOptions,
-    Secret, SecretPutOptions, WriteError,
+    ReadError, Secret, SecretPutOptions, Standing, WriteError,
 };
 
 /// Manages named keys. Created by [`Client::transit`].
@@ -63,7 +64,7 @@ impl TransitClient {
         loop {
             let key = self.get(name).await?;
             let page = self.0.range(name.range(), RangeOptions::default()).await?;
-            let version = key.next_version(page.revision);
+            let version = key.next_version(page.revision, self.last_loss(name).await?);
             let version = version.ok_or_else(|| {
                 TransitError::NotPossible(format!("{name} has no version left; use another key"))
             })?;
@@ -185,6 +186,19 @@ impl TransitClient {
             name.clone(),
             page.entries.iter().map(Entry::stored),
         )?)
+    }
+
+    /// A revision after the last recovery or revert that the caller can know of, or 0.
+    async fn last_loss(&self, name: &TransitName) -> Result<u64, TransitError> {
+        let is_reverted = |holder: &FleetEntry| holder.standing() == Standing::Rejected;
+        if self.holders(name).await?.iter().any(is_reverted) {
+            return Ok(u64::MAX);
+        }
+        let accepted = match self.0.get(ACCEPTED_KEY).await {
+            Err(ReadError::Denied { .. }) => 0,
+            found => found?.map_or(0, |found| found.entry.modified.get()),
+        };
+        Ok(accepted.max(self.0.nodes().generation().map_or(0, |it| it.revision)))
     }
 
     async fn add(&self, name: &TransitName, version: u32, note: &str) -> Result<(), WriteError> {

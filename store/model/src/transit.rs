@@ -130,15 +130,16 @@ impl KeyVersions {
         self.versions.keys().copied().fold(self.active, u32::max)
     }
 
-    /// The number for a rotation when the store has this revision.
+    /// The number for a rotation when the store has this revision, and has last lost history before `lost_before`.
     ///
-    /// A recovery may have lost versions. Their numbers stay free, so that a backup can bring them back.
-    pub fn next_version(&self, revision: u64) -> Option<u32> {
+    /// A recovery or revert may have lost versions. Their numbers stay free, so that a backup can bring them back.
+    pub fn next_version(&self, revision: u64, lost_before: u64) -> Option<u32> {
         let written = self
             .versions
             .last_key_value()
             .map_or(self.activated, |(_, written)| written.0);
-        let is_recovered = revision.saturating_sub(written) >= RECOVERY_REVISIONS;
+        let is_recovered =
+            written < lost_before || revision.saturating_sub(written) >= RECOVERY_REVISIONS;
         self.latest()
             .checked_add(if is_recovered { 100 } else { 1 })
     }
@@ -214,5 +215,5 @@ impl fmt::Display for TransitName {
 }
 
 const MAX_NAME_BYTES: usize = 64;
-/// A recovery skips at least this many.
+/// A restore as a new cluster skips this many.
 const RECOVERY_REVISIONS: u64 = 1 << 32;

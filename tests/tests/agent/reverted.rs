@@ -11,6 +11,7 @@ use holdfast_tests::{
         program::{self, kvctl},
         wait,
     },
+    operator::Operator,
     recovery,
 };
 use rustix::process::Signal;
@@ -222,4 +223,41 @@ async fn assert_reverted(watch: &mut Watch) {
         ),
         "{next:?}"
     );
+}
+
+/// The cluster activates a key when all who decrypt have reported its revision.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_service_that_decrypts_reports_no_revision_of_the_lost_history() {
+    let (mut cluster, client) = one_node().await;
+    recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    snapshot(&mut cluster).await;
+    Operator::of(&cluster)
+        .ok("certificate issue rows --purpose encryption --algorithm p256")
+        .await;
+    let name = "rows".parse().unwrap();
+    let _decryptor = client
+        .certificates()
+        .decryptor(name, "start")
+        .open()
+        .await
+        .unwrap();
+
+    revert(&mut cluster).await;
+    let has_noticed = || async {
+        client
+            .fleet()
+            .list("")
+            .await
+            .ok()?
+            .entries
+            .pop()
+            .filter(|it| it.report.detail.contains("accept-revert"))
+    };
+    let entry = wait::until("the report", TIMEOUT, has_noticed)
+        .await
+        .unwrap();
+    assert_eq!(entry.report.revision, 0);
 }

@@ -96,6 +96,60 @@ async fn a_version_that_a_recovery_has_lost_can_return_after_a_rotation() {
     served.start().await;
     until_encrypted_by(&served.caller("billing"), 102).await;
     assert_eq!(served.caller("billing").decrypt(&lost).await, "iban");
+
+    // A second recovery skips far fewer revisions than the first.
+    let again = back_up(&cluster, "again").await;
+    restore(&mut cluster, &again).await;
+    assert!(
+        operator
+            .ok("transit rotate billing-data --now")
+            .await
+            .contains("version 202")
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn after_a_revert_a_rotation_waits_for_agents_and_leaves_lost_numbers_free() {
+    let (mut cluster, operator) = prepared(1).await;
+    operator.ok("transit create unused").await;
+    reverted::snapshot(&mut cluster).await;
+    operator.ok("transit rotate billing-data --now").await;
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let lost = until_encrypted_by(&caller, 2).await;
+    let backup = back_up(&cluster, "newer").await;
+
+    reverted::revert(&mut cluster).await;
+    let transit = cluster.client().await.unwrap().transit();
+    let name = "billing-data".parse().unwrap();
+    let has_noticed = || async {
+        transit
+            .holders(&name)
+            .await
+            .ok()?
+            .pop()
+            .filter(|it| it.report.detail.contains("accept-revert"))
+    };
+    wait::until("the agent's report", TIMEOUT, has_noticed)
+        .await
+        .unwrap();
+    operator.ok("transit rotate billing-data").await;
+    assert!(caller.encrypt("iban").await.starts_with("vault:v1:"));
+    operator
+        .ok(&format!(
+            "backup restore {backup} --prefix holdfast/transit/billing-data/versions/"
+        ))
+        .await;
+    operator.ok("fleet accept-revert").await;
+    until_encrypted_by(&caller, 101).await;
+    assert_eq!(caller.decrypt(&lost).await, "iban");
+    assert!(
+        operator
+            .ok("transit rotate unused --now")
+            .await
+            .contains("version 101")
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -25,6 +25,10 @@ impl VersionReporter {
         let processed = *shared.processed.borrow();
         let subject = self.subject.clone();
         let mut report = match shared.problem.lock().clone() {
+            // Its revision is of another history, and would activate versions that it lacks.
+            _ if mirror.is_reverted() => {
+                Report::rejected(subject, 0, 0, mirror.problem().unwrap_or_default())
+            }
             None => Report {
                 detail: mirror.problem().unwrap_or_default(),
                 ..Report::applied(subject, processed.applied)
