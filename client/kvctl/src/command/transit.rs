@@ -159,7 +159,7 @@ async fn rotate(
     while let Some((version, written, _)) = transit.get(&name).await?.pending() {
         if tokio::time::Instant::now() > deadline {
             session.output.warn(format_args!(
-                "version {version} waits for {}; start them, remove them with `kvctl fleet forget`, or run `kvctl transit rotate \
+                "version {version} waits for {}; start them, remove them with `kvctl fleet forget --instance NAME`, or run `kvctl transit rotate \
                  {name} --now`",
                 behind(&transit.holders(&name).await?, written).unwrap_or_else(|| "the leader".to_owned())
             ));
@@ -183,7 +183,7 @@ async fn retire(
     if let Some(late) = behind(&holders, key.activated).filter(|_| is_older) {
         return Err(CommandError::failed(format!(
             "{late} may still encrypt with an older version than {}; nothing was retired. Start them, or remove them with \
-             `kvctl fleet forget`",
+             `kvctl fleet forget --instance NAME`",
             key.active
         )));
     }

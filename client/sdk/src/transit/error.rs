@@ -19,7 +19,9 @@ pub enum TransitError {
     #[error(transparent)]
     Open(#[from] KeptMirrorError),
     /// There is no such key.
-    #[error("there is no key {0}; create it with `kvctl transit create {0}`")]
+    #[error(
+        "there is no key {0}; create it with `kvctl transit create {0}`, or if it was lost, bring it back with `kvctl backup restore`"
+    )]
     Missing(TransitName),
     /// The name is taken.
     #[error("the key {0} exists already; `kvctl transit rotate {0}` adds a version")]

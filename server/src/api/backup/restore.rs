@@ -160,7 +160,8 @@ fn read(context: &NodeContext, path: &Path) -> Result<State, Status> {
     let backup = open(keyring.as_deref().map(Unlock::Keyring)).or_else(|_| open(own));
     let backup = match backup {
         Err(BackupError::OtherKey { .. }) => Err(invalid(
-            "no key of this node opens the backup, as can be with one of an earlier release; nothing was changed; restore \
+            "no key of this node opens the backup, as can be with one of an earlier release or of a history that a recovery has dropped; \
+             nothing was changed; restore \
              it as a new cluster with `kvd restore`, make a backup there, and use that",
         )),
         backup => backup.map_err(failed),

@@ -61,7 +61,8 @@ pub(super) async fn verify(
                 "reverted",
                 format!(
                     "the cluster no longer has the history that this client saw up to revision {revision}, as after a return \
-                 of all nodes to snapshots; to use its present state, run `kvctl fleet accept-revert`"
+                 of all nodes to snapshots; to use its present state, save what only clients have (see `kvctl status`), then run \
+                 `kvctl fleet accept-revert`"
                 ),
             );
             status.metadata_mut().insert(FOUND, accepted_at_ms.into());

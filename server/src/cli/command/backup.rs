@@ -161,7 +161,8 @@ fn print_consequences(restored: &Restored, made_at_ms: u64) -> Result<(), Box<dy
          Warning: everything after {} is undone, also revocations of identities and certificates,\n\
          withdrawn rights, destroyed secrets and a replacement of the CA. Repeat those.\n\
          Machines that enrolled later have no roles, and their keys in escrow are lost; see `kvctl fleet`.\n\
-         Later versions of named keys are only in the caches of agents. Copy an agent's state folder before this node starts.",
+         Later versions of named keys are only in the caches of agents. Before this node starts, copy an agent's\n\
+         state folder and its context with the key file; see \"A lost version\" in languages.md.",
         restored.revision,
         utc(generation.leases_from_ms),
         generation.address,

@@ -40,7 +40,8 @@ impl fmt::Display for Recovery {
         writeln!(
             f,
             "\nMay be missing: writes after {last}. If a node that does not answer\n\
-             can be started, start it and run this again."
+             can be started, start it and run this again. If a named key was created or rotated\n\
+             since, first see \"A lost version\" in languages.md: agents will drop it."
         )?;
         if let Some(later) = self.generations.get(1) {
             writeln!(

@@ -105,7 +105,7 @@ async fn the_example_in_java_works() {
 async fn the_example_in_csharp_works() {
     let build = r#"echo "<Project Sdk='Microsoft.NET.Sdk'><PropertyGroup><OutputType>Exe</OutputType><ImplicitUsings>enable</ImplicitUsings>
             <TargetFramework>net$(dotnet --version | cut -d. -f1).0</TargetFramework><UseAppHost>false</UseAppHost>
-            </PropertyGroup></Project>" >example.csproj
+            <Nullable>enable</Nullable><TreatWarningsAsErrors>true</TreatWarningsAsErrors></PropertyGroup></Project>" >example.csproj
         dotnet build --source . --disable-build-servers -o built"#;
     example("csharp", "Program.cs", build, "dotnet built/example.dll").await;
 }

@@ -108,7 +108,7 @@ impl Put {
             Some(_) => Err(CommandError::usage(
                 "secrets on the command line are visible to all processes of this machine and stored in \
                  the shell's history; nothing was written. Leave it out to be asked for it, or use --file \
-                 FILE, or - for standard input (--insecure-argv accepts it anyway). Consider this secret \
+                 FILE, or the value - for standard input (--insecure-argv accepts it anyway). Consider this secret \
                  compromised and choose another",
             )),
             None => {
