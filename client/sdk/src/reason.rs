@@ -206,6 +206,12 @@ fn tls_error<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a rus
         .or_else(|| error.downcast_ref::<rustls::Error>())
 }
 
+/// Whether this client has rejected the server's certificate, so that the failure is no word of its cluster.
+pub(crate) fn is_from_stranger(status: &Status) -> bool {
+    let mut sources = std::iter::successors(status.source(), |&error| error.source());
+    sources.any(|error| matches!(tls_error(error), Some(rustls::Error::InvalidCertificate(_))))
+}
+
 /// Whether the server's certificate is from another CA than the context's.
 fn is_from_other_ca(error: &(dyn std::error::Error + 'static)) -> bool {
     use rustls::{CertificateError, Error};

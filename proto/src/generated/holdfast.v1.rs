@@ -6176,6 +6176,10 @@ pub struct RevealRequest {
     /// it is recorded, but does not count where the policy requires one
     #[prost(bool, tag = "5")]
     pub reason_is_generated: bool,
+    /// Refuse more than 64 KiB of ciphertext with the reason too_large, and without a record. Clients that reveal many secrets
+    /// at once then ask for the large ones in turn. Earlier releases ignore it.
+    #[prost(bool, tag = "6")]
+    pub only_if_small: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]

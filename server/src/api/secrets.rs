@@ -8,7 +8,7 @@ mod folder;
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_core::{Reply, State, ValueLocation, VersionId};
+use holdfast_core::{Reply, State, ValueLocation, VersionId, VersionMeta};
 use holdfast_model::certificate;
 use holdfast_proto::{
     Key, Revision, Value, limits,
@@ -177,6 +177,11 @@ impl Secrets for SecretsService {
                 decide().map_err(|refusal| self.context.audit.note_failure(act.clone(), refusal))?
             }
         };
+        if request.only_if_small && self.find(&key, request.revision)?.1.bytes > SMALL_BYTES {
+            return Err(
+                Reason::TooLarge.status(format!("{key} is large; reveal it without only_if_small"))
+            );
+        }
         let (entry, plaintext) = self
             .record_and_open(&key, request.revision, act.allowed(rule), deadline)
             .await?;
@@ -292,13 +297,13 @@ impl SecretsService {
         act: Entry,
         deadline: Instant,
     ) -> Result<(v1::Entry, SecretBytes), Status> {
-        let (id, mut entry) = self.find(key, revision)?;
+        let (id, meta) = self.find(key, revision)?;
         let act = act.revision(id.revision.get());
         self.context.audit.record(act).await?;
         let payload = self.payload(&id).await?;
         let patience = deadline.min(Instant::now() + OPENS_SOON);
         let plaintext = loop {
-            match self.open(&id, entry.version, &payload) {
+            match self.open(&id, meta.version, &payload) {
                 // A node opens a new epoch shortly after it started.
                 Err(status) if Reason::KeyringClosed.is_of(&status) => {
                     pause(patience, status).await?
@@ -306,12 +311,11 @@ impl SecretsService {
                 done => break done?,
             }
         };
-        entry.value = None;
-        Ok((entry, plaintext))
+        Ok((meta.to_wire(key), plaintext))
     }
 
     /// Returns the version of a secret at a revision, or the current one for 0.
-    fn find(&self, key: &Key, revision: u64) -> Result<(VersionId, v1::Entry), Status> {
+    fn find(&self, key: &Key, revision: u64) -> Result<(VersionId, VersionMeta), Status> {
         let state = self.context.replica.store().view();
         let missing = || {
             Reason::KeyMissing.status(match revision {
@@ -343,7 +347,7 @@ impl SecretsService {
             return Err(Reason::NotPossible
                 .status(format!("{key} is not a secret; read it with `kvctl get`")));
         }
-        Ok((id, meta.to_wire(key)))
+        Ok((id, meta))
     }
 
     fn open(&self, id: &VersionId, version: u64, payload: &[u8]) -> Result<SecretBytes, Status> {
@@ -385,6 +389,8 @@ fn parse(key: bytes::Bytes, plaintext: bytes::Bytes) -> Result<(Key, SecretBytes
 }
 
 pub(crate) const REVEAL: &str = "holdfast.v1.Secrets/Reveal";
+/// Sixteen of these take less than a second at 10 Mbit/s.
+const SMALL_BYTES: u32 = 64 * 1024;
 
 // The maximum plaintext fits into an encrypted value.
 const _: () = assert!(

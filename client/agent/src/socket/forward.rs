@@ -191,7 +191,13 @@ async fn send_unless_offline(
             false => timeout,
         },
     };
-    send(shared, path, message, how).await
+    match send(shared, path, message, how).await {
+        // Mirrors refuse by themselves if it was their own cluster that has rejected the agent.
+        Err(NotForwarded::Untrusted(last)) if is_local && shared.mirrors.is_any_allowed() => {
+            Err(NotForwarded::Unreachable(last))
+        }
+        result => result,
+    }
 }
 
 async fn send(

@@ -11,7 +11,11 @@ use holdfast_client::{Capability, Client, MirrorView, ReadError};
 use holdfast_proto::{KeyRange, v1};
 use http::uri::PathAndQuery;
 use prost::Message;
-use tokio::{sync::watch, task::JoinSet, time::sleep};
+use tokio::{
+    sync::{Mutex, watch},
+    task::JoinSet,
+    time::sleep,
+};
 use tonic::{Code, Response, Status};
 
 use super::{PreloadedMirrors, Reachability, Shared, access::Route, forward, offline};
@@ -22,6 +26,8 @@ pub(crate) struct Gateway {
     pub(super) shared: Arc<Shared>,
     /// Set from a read that found no quorum until one is seen again, so that only the first reads wait.
     lacks_quorum: Arc<watch::Sender<bool>>,
+    /// Held while a large secret is revealed. Several would fill a narrow link until every call times out.
+    large_reveal: Mutex<()>,
 }
 
 /// What to read below a prefix.
@@ -83,6 +89,7 @@ impl Gateway {
         Self {
             shared,
             lacks_quorum,
+            large_reveal: Mutex::default(),
         }
     }
 
@@ -90,6 +97,8 @@ impl Gateway {
     pub(crate) async fn read(&self, query: Query<'_>) -> Result<Snapshot, Status> {
         if !self.shared.reachability.is_unreachable() && !*self.lacks_quorum.borrow() {
             match self.read_pages(query, Source::Quorum).await {
+                // The server may be of another cluster.
+                Err(status) if status.code() == Code::Unauthenticated => {}
                 Err(status) if status.code() == Code::Unavailable => {
                     _ = self.lacks_quorum.send_replace(true)
                 }
@@ -142,16 +151,31 @@ impl Gateway {
             ..v1::RevealRequest::default()
         };
         let path = PathAndQuery::from_static("/holdfast.v1.Secrets/Reveal");
-        let response = match forward::reveal_for(
-            &self.shared,
-            &path,
-            request.clone(),
-            caller,
-            is_stale,
-            TIMEOUT,
-        )
-        .await
-        {
+        let send = |only_if_small| {
+            let request = v1::RevealRequest {
+                only_if_small,
+                ..request.clone()
+            };
+            forward::reveal_for(&self.shared, &path, request, caller, is_stale, TIMEOUT)
+        };
+        let mut response = send(true).await;
+        let is_large = |status: &Status| {
+            status
+                .metadata()
+                .get("holdfast-reason")
+                .is_some_and(|reason| reason == "too_large")
+        };
+        if response.as_ref().is_err_and(is_large) {
+            let _turn = self.large_reveal.lock().await;
+            // Otherwise each waiting call would add its own timeout.
+            if !is_stale && *self.lacks_quorum.borrow() {
+                return Err(Status::unavailable(
+                    "the cluster has no quorum or does not answer; nothing was changed",
+                ));
+            }
+            response = send(false).await;
+        }
+        let response = match response {
             // The node that is left has not received this version.
             Err(status) if is_stale && status.code() == Code::OutOfRange => {
                 (request.reason, request.reason_is_generated) = (caller.to_owned(), true);

@@ -97,6 +97,10 @@ impl WatchSession {
                 () = responses.closed() => return,
                 item = self.watch.next() => match item {
                     Ok(item) => self.send_item(item).await,
+                    // As if no server had answered.
+                    Err(error) if self.watch.is_due_to_stranger(&error) && self.shared.mirrors.covering(&self.range).is_some() => {
+                        tokio::time::sleep(STRANGER_DELAY).await;
+                    }
                     Err(error) => self.end(error).await,
                 },
                 request = requests.message(), if has_requests => match request {
@@ -349,5 +353,7 @@ const MAX_QUEUED: usize = 8;
 const MAX_MESSAGE_BYTES: usize = 1024 * 1024;
 /// The interval of the SDK's own watches.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
+/// Before the next attempt, if a server of another cluster has answered.
+const STRANGER_DELAY: Duration = Duration::from_millis(200);
 const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_PROGRESS_INTERVAL: Duration = Duration::from_secs(600);

@@ -162,6 +162,15 @@ impl Call<'_> {
             ..self.query()
         };
         let folder = &self.folder(query).await?;
+        if revision == 0
+            && folder.is_stale
+            && folder.fields.is_empty()
+            && self.has_field_after(folder.revision)
+        {
+            return Err(Failure::unavailable(
+                "this path is new, and the servers failed before its secrets had arrived here; try again later",
+            ));
+        }
         if folder.visible().next().is_none() || ![0, folder.changed].contains(&changed) {
             return Err(Failure::not_found());
         }
@@ -188,6 +197,16 @@ impl Call<'_> {
             Reply::data(json!({ "data": data, "metadata": folder.metadata() }))
                 .stale_if(folder.is_stale),
         )
+    }
+
+    /// Whether a mirror knows of a field that was written after a revision.
+    fn has_field_after(&self, revision: u64) -> bool {
+        self.api.gateway.mirrored(&self.prefix).is_some_and(|view| {
+            let mut newer = view
+                .range(&self.range)
+                .filter(|entry| entry.modified.get() > revision);
+            newer.any(|entry| !entry.key.as_bytes()[self.prefix.len()..].contains(&b'/'))
+        })
     }
 
     /// `NAME` for a folder with fields, and `NAME/` for one with folders.

@@ -21,8 +21,9 @@ pub use holdfast_seal::{Secret, SecretError};
 pub use recipe::{Alphabet, Recipe, RecipeError};
 
 use crate::{
-    Client, Consistency, DestroyOptions, Entry, Origin, ReadError, RevealOptions, SecretPutOptions,
-    Transacted, Transaction, WriteError,
+    Client, Consistency, DestroyOptions, Entry, Origin, ReadError, Reason, RevealOptions,
+    SecretPutOptions, Transacted, Transaction, WriteError,
+    error::Failure,
     kv::{
         entry::InvalidResponse,
         read,
@@ -71,6 +72,14 @@ pub struct SecretWritten {
     pub revision: Revision,
     /// The key's new version.
     pub version: u64,
+}
+
+/// How large a caller expects a secret to be. Its entry does not tell.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SecretSize {
+    Unknown,
+    Small,
+    Large,
 }
 
 impl Client {
@@ -216,24 +225,52 @@ impl SecretsClient {
         K: TryInto<Key>,
         K::Error: fmt::Display,
     {
+        self.reveal_sized(&read::parse_key(key)?, options, SecretSize::Unknown)
+            .await
+    }
+
+    /// Refuses with [`Reason::TooLarge`] if a secret is not as small as expected.
+    pub(crate) async fn reveal_sized(
+        &self,
+        key: &Key,
+        options: RevealOptions,
+        size: SecretSize,
+    ) -> Result<Revealed, ReadError> {
         let request = v1::RevealRequest {
-            key: read::parse_key(key)?.to_bytes(),
+            key: key.to_bytes(),
             revision: options.revision.map_or(0, Revision::get),
             reason: options.reason,
             reason_is_generated: false,
+            only_if_small: size == SecretSize::Small,
             consistency: match options.consistency {
                 Consistency::Linearizable => v1::Consistency::Linearizable,
                 Consistency::Local => v1::Consistency::Local,
             }
             .into(),
         };
+        let bytes = if size == SecretSize::Large {
+            limits::VALUE_BYTES
+        } else {
+            0
+        };
         let response = self
             .client
-            .call(self.client.read_call(), |attempt| {
+            .call(self.client.read_call().carrying(bytes), |attempt| {
                 let request = attempt.request(request.clone());
                 async move { attempt.secrets().reveal(request).await }
             })
-            .await?;
+            .await;
+        let response = response.map_err(|failure| match failure {
+            Failure::Refused(status)
+                if request.only_if_small && Reason::of(&status) == Reason::TooLarge =>
+            {
+                ReadError::Refused {
+                    reason: Reason::TooLarge,
+                    message: status.message().to_owned(),
+                }
+            }
+            failure => failure.into(),
+        })?;
         // First of all, so that the plaintext is wiped even if the rest is invalid.
         let secret = into_secret(response.message.plaintext);
         let entry = response.message.entry.ok_or(InvalidResponse("entry"))?;

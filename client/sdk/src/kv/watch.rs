@@ -67,6 +67,8 @@ pub struct Watch {
     incomplete: Vec<WatchEvent>,
     failing_since: Option<Instant>,
     failures: u32,
+    /// Whether the last failure was a server with a certificate that this client does not trust.
+    met_stranger: bool,
     /// Connections that timed out since the last item. Each doubles the limits, since the link may only be slow.
     timeouts: u32,
     /// The node of the last failure; others are tried first.
@@ -107,6 +109,7 @@ impl Client {
             incomplete: Vec::new(),
             failing_since: None,
             failures: 0,
+            met_stranger: false,
             timeouts: 0,
             avoid: None,
             connecting_since: Instant::now(),
@@ -398,6 +401,12 @@ impl Watch {
         })
     }
 
+    /// Whether an error of this watch only means that a server of another cluster has answered. For the agent.
+    #[doc(hidden)]
+    pub fn is_due_to_stranger(&self, error: &WatchError) -> bool {
+        self.met_stranger && matches!(error, WatchError::Unauthorized { .. })
+    }
+
     fn advance(&mut self, revision: u64) {
         self.cursor = match self.cursor {
             Cursor::From(from) => Cursor::From(from.max(revision + 1)),
@@ -413,6 +422,7 @@ impl Watch {
         let node = node.or_else(|| self.avoid.take());
         let since = *self.failing_since.get_or_insert_with(Instant::now);
         self.failures += 1;
+        self.met_stranger = reason::is_from_stranger(&status);
         let nodes = self.client.nodes();
         self.timeouts += u32::from(status.code() == tonic::Code::DeadlineExceeded);
         if Reason::of(&status) == Reason::Reverted {

@@ -51,7 +51,7 @@ pub(crate) struct Call {
 }
 
 impl Call {
-    /// For a request that may be large. Sent twice over a slow link, it would take twice as long.
+    /// For a request or response that may be large. Sent twice over a slow link, it would take twice as long.
     pub(crate) fn carrying(self, bytes: usize) -> Self {
         let transfer = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
         Self {

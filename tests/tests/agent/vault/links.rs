@@ -1,15 +1,18 @@
 //! Slow and failing links between the agent and the nodes.
 
+use std::process::Command;
+
 use holdfast_client::{Client, DestroyOptions, Secret};
 use holdfast_tests::harness::{
-    Cluster, ClusterOptions,
+    Cluster, ClusterOptions, Process, binaries,
     fabric::{End, Link},
+    program::kvd,
     wait,
 };
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use super::{PASSWORD, Served, prepare, prepared};
+use super::{PASSWORD, Served, prepare, prepared, rights::files};
 use crate::{TIMEOUT, until};
 
 #[derive(Deserialize)]
@@ -77,6 +80,10 @@ async fn the_previous_state_is_served_if_a_new_secret_has_not_arrived() {
         .await
         .unwrap();
     secrets.put(leaked, "new".to_owned()).await.unwrap();
+    secrets
+        .put("billing/new/key", "new".to_owned())
+        .await
+        .unwrap();
     direct.put("billing/ui/colour", "red").await.unwrap();
     assert_eq!(caller.fields("billing/ui").await["colour"], "red");
 
@@ -87,6 +94,9 @@ async fn the_previous_state_is_served_if_a_new_secret_has_not_arrived() {
     );
     caller
         .fails("GET secret/data/billing/api", Json::Null, 503, "no copy")
+        .await;
+    caller
+        .fails("GET secret/data/billing/new", Json::Null, 503, "is new")
         .await;
     let socket = Client::agent(served.agent.join("s.sock")).unwrap();
     let config = socket
@@ -175,5 +185,86 @@ async fn a_lagging_survivor_does_not_bring_back_an_older_secret() {
         .unwrap();
     for path in ["billing/db", &format!("billing/db?version={version}")] {
         assert_eq!(caller.fields(path).await["password"], "rotated");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn large_secrets_arrive_over_a_narrow_link_and_hold_up_no_small_read() {
+    let (cluster, direct) = proxied().await;
+    for index in 0..12 {
+        let key = format!("billing/large/{index}");
+        direct
+            .secrets()
+            .put(key.as_str(), "x".repeat(1_000_000))
+            .await
+            .unwrap();
+    }
+    cluster
+        .fabric()
+        .set(End::Node(0), End::Outside, Link::megabits_per_second(10));
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let small = async {
+        loop {
+            let (status, answer) = caller.call("GET secret/data/billing/db", Json::Null).await;
+            assert!(status == 200 && answer["warnings"].is_null(), "{answer}");
+        }
+    };
+    let large = async {
+        until("the caches", || files(&served, "mark") == 2).await;
+        caller
+            .call("GET secret/data/billing/large", Json::Null)
+            .await
+            .1
+    };
+    let answer = tokio::select! {
+        answer = large => answer,
+        answer = small => answer,
+    };
+    assert!(answer["warnings"].is_null());
+    assert_eq!(answer["data"]["data"].as_object().unwrap().len(), 12);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_node_of_another_cluster_counts_as_down() {
+    let (mut cluster, _) = prepared(1).await;
+    let mut served = served(&cluster).await;
+    let caller = served.caller("billing");
+    let ciphertext = caller.encrypt("iban").await;
+    until("the caches", || files(&served, "mark") == 2).await;
+    cluster.kill_all();
+    let folder = cluster.folder().join("reinstalled");
+    let (dir, address, http) = (
+        folder.to_str().unwrap(),
+        cluster.address(0),
+        cluster.http(0),
+    );
+    kvd(&[
+        "init", "--dir", dir, "--name", "n1", "--listen", address, "--http", http,
+    ])
+    .await
+    .success();
+    let mut command = Command::new(binaries::kvd());
+    let _stranger =
+        Process::spawn(command.args(["run", "--dir", dir]), &folder.join("log")).unwrap();
+    until("both mirrors to meet it", || {
+        served
+            .agent
+            .log()
+            .matches("cannot follow the cluster")
+            .count()
+            > 2
+    })
+    .await;
+
+    for _ in ["running", "restarted"] {
+        assert_eq!(caller.fields("billing/db").await["password"], PASSWORD);
+        assert_eq!(caller.decrypt(&ciphertext).await, "iban");
+        let socket = Client::agent(served.agent.join("s.sock")).unwrap();
+        let config = socket.config::<Database>("billing/db/").reveal("start");
+        assert_eq!(config.open().await.unwrap().load().pool, 20);
+        served.start().await;
     }
 }

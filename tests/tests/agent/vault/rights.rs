@@ -26,7 +26,7 @@ fn cached(served: &Served) -> Vec<u8> {
 }
 
 /// Counts a kind of files in the caches with secrets.
-fn files(served: &Served, extension: &str) -> usize {
+pub(super) fn files(served: &Served, extension: &str) -> usize {
     let folders =
         ["revealed", "transit"].map(|name| served.agent.join(format!("state/cache/{name}")));
     let files = folders

@@ -15,7 +15,7 @@ use holdfast_proto::KeyRange;
 use tokio::time::MissedTickBehavior;
 
 use super::{MirrorView, Shared};
-use crate::{Client, EventKind, RangeOptions, Watch, WatchError, WatchItem};
+use crate::{Client, EventKind, RangeOptions, Reason, Watch, WatchError, WatchItem};
 
 /// The task that updates a mirror.
 pub(super) struct Follower {
@@ -183,7 +183,17 @@ impl Follower {
         if !was_reverted {
             tracing::warn!(%error, "the mirror cannot follow the cluster");
         }
-        self.shared.problem.send_replace(Some(Arc::new(error)));
+        // Another cluster, as on a reinstalled host, neither takes a right away nor ends a denial.
+        if self.watch.is_due_to_stranger(&error) && self.shared.view.load().revision > 0 {
+            if self.shared.problem.borrow().is_none() {
+                let (reason, message) = (Reason::WrongCluster, error.to_string());
+                self.shared
+                    .problem
+                    .send_replace(Some(Arc::new(WatchError::Refused { reason, message })));
+            }
+        } else {
+            self.shared.problem.send_replace(Some(Arc::new(error)));
+        }
         self.pending = None;
         if self.shared.is_reverted() {
             self.watch.start_over();

@@ -4,6 +4,7 @@
 //! 1. Each version is revealed once, by its revision, even if the mirror has newer entries by then.
 //! 2. Secrets that no longer exist are removed before others are revealed. The [complete](super::complete) state
 //!    keeps them until the next one replaces it.
+//! 3. Large secrets come last, and one at a time. Together they would fill a narrow link until every call times out.
 
 use std::{
     sync::{
@@ -21,7 +22,7 @@ use tokio::sync::{Notify, oneshot};
 use super::{MirrorSnapshot, MirrorView, RevealProblem, Shared, rights};
 use crate::{
     Client, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret,
-    config::rate_limit::RateLimit,
+    config::rate_limit::RateLimit, kv::secret::SecretSize,
 };
 
 /// A revealed secret.
@@ -116,10 +117,8 @@ impl SecretFetcher {
             });
             let problem = opened.as_ref().err().map(|error| RevealProblem {
                 text: error.to_string(),
-                is_denied: matches!(
-                    error,
-                    ReadError::Denied { .. } | ReadError::Unauthorized { .. }
-                ),
+                // A failed authentication also ends the watch, which knows whose certificate has failed.
+                is_denied: matches!(error, ReadError::Denied { .. }),
             });
             if let Some(problem) = &problem {
                 tracing::warn!(problem = problem.text, "the mirror cannot reveal a secret");
@@ -166,48 +165,78 @@ impl SecretFetcher {
         // A dropped secret must not stay in memory while a server is slow.
         drop(revealed);
         let mut opening = futures::stream::iter(missing)
-            .map(|entry| async { (Arc::clone(&entry), self.open(entry).await) })
+            .map(|entry| async {
+                (
+                    Arc::clone(&entry),
+                    self.open(entry, SecretSize::Small).await,
+                )
+            })
             .buffer_unordered(MAX_CONCURRENT);
-        let mut failed = Ok(());
+        let (mut failed, mut large) = (Ok(()), Vec::new());
         while let Some((entry, opened)) = opening.next().await {
-            let key = entry.key.clone();
             match opened {
-                Ok(revealed) => {
-                    self.shared
-                        .secrets
-                        .rcu(|all| all.update(key.clone(), Arc::clone(&revealed)));
-                    self.shared.refused.rcu(|all| all.without(&key));
-                }
-                Err(error) => {
-                    match Refusal::of(entry, &error).filter(|_| self.client.skips_refused_secrets) {
-                        Some(refusal) => {
-                            if !before.contains_key(&key) {
-                                tracing::warn!(%error, "the mirror does without a secret");
-                            }
-                            self.shared
-                                .refused
-                                .rcu(|all| all.update(key.clone(), refusal.clone()));
-                        }
-                        None => failed = failed.and(Err(error)),
-                    }
-                }
+                Err(ReadError::Refused {
+                    reason: Reason::TooLarge,
+                    ..
+                }) => large.push(entry),
+                opened => failed = failed.and(self.record(entry, opened)),
             }
         }
+        for entry in large {
+            let opened = self.open(Arc::clone(&entry), SecretSize::Large).await;
+            failed = failed.and(self.record(entry, opened));
+        }
         failed
+    }
+
+    /// Keeps a secret, or its refusal if the mirror may do without it.
+    fn record(
+        &self,
+        entry: Arc<Entry>,
+        opened: Result<Arc<RevealedSecret>, ReadError>,
+    ) -> Result<(), ReadError> {
+        let (
+            key,
+            Shared {
+                secrets, refused, ..
+            },
+        ) = (entry.key.clone(), &*self.shared);
+        match opened {
+            Ok(revealed) => {
+                secrets.rcu(|all| all.update(key.clone(), Arc::clone(&revealed)));
+                refused.rcu(|all| all.without(&key));
+            }
+            Err(error) => {
+                let Some(refusal) =
+                    Refusal::of(entry, &error).filter(|_| self.client.skips_refused_secrets)
+                else {
+                    return Err(error);
+                };
+                if !refused.load().contains_key(&key) {
+                    tracing::warn!(%error, "the mirror does without a secret");
+                }
+                refused.rcu(|all| all.update(key.clone(), refusal.clone()));
+            }
+        }
+        Ok(())
     }
 
     fn is_needed(&self, entry: &Entry) -> bool {
         entry.is_secret() && (self.shared.needs_secret)(&entry.key)
     }
 
-    async fn open(&self, entry: Arc<Entry>) -> Result<Arc<RevealedSecret>, ReadError> {
+    async fn open(
+        &self,
+        entry: Arc<Entry>,
+        size: SecretSize,
+    ) -> Result<Arc<RevealedSecret>, ReadError> {
         let options = RevealOptions {
             revision: Some(entry.modified),
             reason: self.reveal.reason.clone(),
             ..RevealOptions::default()
         };
         let secrets = self.client.secrets();
-        let revealed = secrets.reveal_with(entry.key.clone(), options).await?;
+        let revealed = secrets.reveal_sized(&entry.key, options, size).await?;
         if !revealed.entry.is_same_version(&entry) {
             return Err(ReadError::Refused {
                 reason: Reason::Reverted,
