@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 
 pub use holdfast_model::transit::{KeyVersions, TransitName};
 use holdfast_model::{cluster_version, transit};
-use holdfast_proto::revert::ACCEPTED_KEY;
+use holdfast_proto::v1;
 use holdfast_seal::{OsRandom, SymmetricKey};
 
 pub use self::{
@@ -27,8 +27,8 @@ pub use self::{
     key::{MAX_PLAINTEXT_BYTES, TransitKey, TransitLoader},
 };
 use crate::{
-    Capability, Client, DestroyOptions, Entry, Expected, FleetEntry, KeyRange, RangeOptions,
-    ReadError, Secret, SecretPutOptions, Standing, WriteError,
+    Capability, Client, Consistency, DestroyOptions, Entry, Expected, FleetEntry, KeyRange,
+    RangeOptions, Secret, SecretPutOptions, WriteError,
 };
 
 /// Manages named keys. Created by [`Client::transit`].
@@ -188,17 +188,23 @@ impl TransitClient {
         )?)
     }
 
-    /// A revision after the last recovery or revert that the caller can know of, or 0.
+    /// A revision after the last recovery or revert, or 0.
     async fn last_loss(&self, name: &TransitName) -> Result<u64, TransitError> {
-        let is_reverted = |holder: &FleetEntry| holder.standing() == Standing::Rejected;
-        if self.holders(name).await?.iter().any(is_reverted) {
-            return Ok(u64::MAX);
-        }
-        let accepted = match self.0.get(ACCEPTED_KEY).await {
-            Err(ReadError::Denied { .. }) => 0,
-            found => found?.map_or(0, |found| found.entry.modified.get()),
-        };
-        Ok(accepted.max(self.0.nodes().generation().map_or(0, |it| it.revision)))
+        let fleet = self
+            .0
+            .fleet()
+            .list_on_wire(name.prefix().into(), Consistency::Linearizable)
+            .await?;
+        // Until a revert is accepted, only the holders know of it.
+        let mut reports = fleet.entries.iter().flat_map(|entry| &entry.report);
+        let is_reverted = reports.any(|report| {
+            report.prefix == name.prefix() && report.state() == v1::FleetState::Rejected
+        });
+        Ok(if is_reverted {
+            u64::MAX
+        } else {
+            fleet.lost_before
+        })
     }
 
     async fn add(&self, name: &TransitName, version: u32, note: &str) -> Result<(), WriteError> {

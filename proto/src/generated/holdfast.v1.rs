@@ -10356,6 +10356,9 @@ pub struct FleetListResponse {
     /// prefixes of the entries
     #[prost(message, repeated, tag = "4")]
     pub prefixes: ::prost::alloc::vec::Vec<FleetPrefix>,
+    /// revision of the last recovery or accepted revert; 0: none
+    #[prost(uint64, tag = "5")]
+    pub lost_before: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FleetEntry {

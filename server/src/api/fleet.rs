@@ -15,6 +15,7 @@ use holdfast_core::{Report, ReportKey, State};
 use holdfast_proto::{
     KeyRange, Timestamp, limits,
     log::v1::{self as log, reply},
+    revert::ACCEPTED_KEY,
     v1::{self, fleet_server::Fleet},
 };
 use tonic::{Request, Response, Status};
@@ -105,6 +106,7 @@ impl Fleet for FleetService {
         let listed =
             kv::on_blocking_thread(move || Ok(list(&state, &request.prefix, refused, now)));
         let mut answer = listed.await?;
+        answer.lost_before = answer.lost_before.max(self.context.generation.revision());
         answer.header = self.context.header_now();
         Ok(Response::new(answer))
     }
@@ -234,6 +236,9 @@ fn list(
         entries,
         now_ms: now.as_millis(),
         prefixes: prefixes.collect(),
+        lost_before: state
+            .get(ACCEPTED_KEY.as_bytes())
+            .map_or(0, |entry| entry.meta.revision.get()),
     }
 }
 

@@ -191,13 +191,7 @@ async fn send_unless_offline(
             false => timeout,
         },
     };
-    match send(shared, path, message, how).await {
-        // Mirrors refuse by themselves if it was their own cluster that has rejected the agent.
-        Err(NotForwarded::Untrusted(last)) if is_local && shared.mirrors.is_any_allowed() => {
-            Err(NotForwarded::Unreachable(last))
-        }
-        result => result,
-    }
+    send(shared, path, message, how).await
 }
 
 async fn send(

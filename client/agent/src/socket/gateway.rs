@@ -97,8 +97,6 @@ impl Gateway {
     pub(crate) async fn read(&self, query: Query<'_>) -> Result<Snapshot, Status> {
         if !self.shared.reachability.is_unreachable() && !*self.lacks_quorum.borrow() {
             match self.read_pages(query, Source::Quorum).await {
-                // The server may be of another cluster.
-                Err(status) if status.code() == Code::Unauthenticated => {}
                 Err(status) if status.code() == Code::Unavailable => {
                     _ = self.lacks_quorum.send_replace(true)
                 }

@@ -86,14 +86,6 @@ impl PreloadedMirrors {
             .filter(|(view, _)| has_revision(view))
     }
 
-    /// Whether any mirror may be served.
-    pub(super) fn is_any_allowed(&self) -> bool {
-        self.mirrors
-            .read()
-            .values()
-            .any(|mirror| !mirror.is_denied())
-    }
-
     fn find(&self, range: &KeyRange, must_reveal: bool) -> Option<Mirror> {
         let mirrors = self.mirrors.read();
         let matching = mirrors.iter().filter(|((prefix, reveals), _)| {

@@ -133,8 +133,18 @@ impl FleetClient {
         prefix: impl Into<Bytes>,
         consistency: Consistency,
     ) -> Result<Fleet, ReadError> {
+        Ok(Fleet::from_wire(
+            self.list_on_wire(prefix.into(), consistency).await?,
+        ))
+    }
+
+    pub(crate) async fn list_on_wire(
+        &self,
+        prefix: Bytes,
+        consistency: Consistency,
+    ) -> Result<v1::FleetListResponse, ReadError> {
         let message = v1::FleetListRequest {
-            prefix: prefix.into(),
+            prefix,
             consistency: match consistency {
                 Consistency::Linearizable => v1::Consistency::Linearizable,
                 Consistency::Local => v1::Consistency::Local,
@@ -151,9 +161,8 @@ impl FleetClient {
                 let request = attempt.request(message.clone());
                 async move { attempt.fleet().list(request).await }
             })
-            .await?
-            .message;
-        Ok(Fleet::from_wire(response))
+            .await?;
+        Ok(response.message)
     }
 
     /// Deletes reports about subjects whose prefix starts with `prefix`, and returns their number.

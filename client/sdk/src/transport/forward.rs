@@ -24,6 +24,7 @@ pub use self::bytes_codec::BytesCodec;
 use crate::{
     Client,
     error::Failure,
+    reason::{describe, is_from_stranger},
     transport::{
         attempt::Attempt,
         call::Call,
@@ -106,7 +107,11 @@ impl Client {
             .call(call.carrying(message.len()), |attempt| {
                 let request = attempt.request(message.clone());
                 let path = path.clone();
-                async move { send(&attempt, path, request).await }
+                async move {
+                    send(&attempt, path, request)
+                        .await
+                        .map_err(stranger_as_down)
+                }
             })
             .await?;
         let mut response = Response::new(answer.message.message);
@@ -131,6 +136,14 @@ async fn send(
         message,
     };
     Ok(Response::from_parts(metadata, raw, extensions))
+}
+
+/// A server of another cluster, as on a reinstalled host, must not keep the agent from using its mirrors.
+fn stranger_as_down(status: Status) -> Status {
+    match is_from_stranger(&status) {
+        true => refusal(Code::Unavailable, "wrong_cluster", describe(&status)),
+        false => status,
+    }
 }
 
 /// A gRPC client for encoded messages.

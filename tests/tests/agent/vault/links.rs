@@ -263,6 +263,7 @@ async fn a_node_of_another_cluster_counts_as_down() {
         assert_eq!(caller.fields("billing/db").await["password"], PASSWORD);
         assert_eq!(caller.decrypt(&ciphertext).await, "iban");
         let socket = Client::agent(served.agent.join("s.sock")).unwrap();
+        socket.wait_for_server().await.unwrap();
         let config = socket.config::<Database>("billing/db/").reveal("start");
         assert_eq!(config.open().await.unwrap().load().pool, 20);
         served.start().await;

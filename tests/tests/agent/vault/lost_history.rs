@@ -144,8 +144,12 @@ async fn after_a_revert_a_rotation_waits_for_agents_and_leaves_lost_numbers_free
     operator.ok("fleet accept-revert").await;
     until_encrypted_by(&caller, 101).await;
     assert_eq!(caller.decrypt(&lost).await, "iban");
+    operator
+        .ok("role set keys --allow read,write,delete:holdfast/transit/unused/")
+        .await;
+    let keeper = operator.create("identity issue keeper --role keys").await;
     assert!(
-        operator
+        keeper
             .ok("transit rotate unused --now")
             .await
             .contains("version 101")

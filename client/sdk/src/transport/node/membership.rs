@@ -81,14 +81,9 @@ impl Nodes {
         self.add_addresses(addresses);
     }
 
-    /// The last recovery that a response has named.
-    pub(crate) fn generation(&self) -> Option<Proof> {
-        self.dialer.as_ref()?.generation.latest()
-    }
-
     /// For a program that ends before a member list of the latest generation has arrived.
     pub(crate) fn save_generation(&self) {
-        let latest = self.generation();
+        let latest = self.dialer.as_ref().and_then(|it| it.generation.latest());
         if let Some((file, latest)) = self.membership.lock().file.as_ref().zip(latest)
             && file.load_generation().is_none_or(|saved| saved < latest)
         {
