@@ -156,6 +156,7 @@ fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Vi
 }
 
 /// The readable private keys of all versions. Each is identified by the certificate beside it, or else by its version.
+/// Not by the key itself: certificates may share one, and data names the certificate.
 fn private_keys(state: &State, name: &CertificateName) -> Vec<(Key, String)> {
     let keys = state.range(&name.range()).filter(|(key, entry)| {
         certificate::is_private_key(key)
@@ -166,7 +167,7 @@ fn private_keys(state: &State, name: &CertificateName) -> Vec<(Key, String)> {
         let chain = stored::chain_in(state, &stored::beside(key, "certificate"));
         let id = chain.map_or_else(
             || format!("{key} {}", entry.meta.revision),
-            |chain| chain.info().key_id.clone(),
+            |chain| chain.info().fingerprint.clone(),
         );
         (key.clone(), id)
     });

@@ -59,6 +59,23 @@ async fn data_is_readable_until_its_key_is_retired_and_never_afterwards() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
+async fn a_version_is_not_deleted_although_another_has_its_key() {
+    let subject = Subject::start(1).await;
+    subject.create("root", "/CN=Root", "root", 999, CA);
+    for _ in 0..2 {
+        subject.create("own", "/CN=own", "root", 99, "keyUsage=keyAgreement");
+        subject
+            .ok("certificate import data --purpose encryption --file own.crt --file own.key")
+            .await;
+    }
+    let deleted = subject
+        .run("delete --prefix certificates/data/previous/")
+        .await;
+    deleted.fails(1, &["kvctl certificate retire"]);
+}
+
 impl Model {
     async fn stored(&self) -> Option<StoredCertificate> {
         self.client.certificates().get(&self.name).await.unwrap()
