@@ -11,7 +11,7 @@ use holdfast_pki::{
 };
 use holdfast_proto::{Key, KeyRange, Value};
 use holdfast_seal::SecretBytes;
-use rustls_pki_types::CertificateDer;
+use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use tonic::Status;
 
 use crate::{
@@ -76,11 +76,9 @@ pub(crate) fn revocations(state: &State) -> Result<Vec<RevocationList>, Certific
 /// Whether the service CA has revoked the version in use.
 pub(crate) fn is_revoked(state: &State, name: &CertificateName) -> bool {
     let lists = revocations(state).unwrap_or_default();
-    chain(state, name).is_some_and(|chain| {
-        lists
-            .iter()
-            .any(|list| list.contains(&chain.certificates()[0]))
-    })
+    let pem = text(state, &name.key(CertificatePart::Certificate)).unwrap_or_default();
+    CertificateDer::from_pem_slice(pem.as_bytes())
+        .is_ok_and(|first| lists.iter().any(|list| list.contains(&first)))
 }
 
 /// The revision that wrote a key; 0 if it does not exist.

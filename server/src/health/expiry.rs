@@ -180,6 +180,16 @@ fn identities(state: &State, now_ms: u64) -> Vec<Expiring> {
 
 /// A certificate that the cluster stores for services. Those that it renews itself count only when that has failed.
 fn service(state: &State, name: &CertificateName, now: SystemTime) -> Option<Expiring> {
+    let notice = if *name == service_ca() {
+        CA_NOTICE
+    } else {
+        NOTICE
+    };
+    // Every status request comes here for every certificate, and a chain costs several signature checks.
+    let pem = stored::text(state, &name.key(CertificatePart::Certificate))?;
+    if !CertificateChain::any_expires_before(pem.as_bytes(), now + notice) {
+        return None;
+    }
     let settings = stored::settings(state, name)?;
     let chain = stored::chain(state, name)?;
     // It replaces this one in time.
@@ -211,11 +221,7 @@ fn service(state: &State, name: &CertificateName, now: SystemTime) -> Option<Exp
             }
             _ => format!("kvctl certificate renew {name}"),
         },
-        notice: if *name == service_ca() {
-            CA_NOTICE
-        } else {
-            NOTICE
-        },
+        notice,
         visibility: Visibility::Prefix(name.prefix().into()),
     })
 }
