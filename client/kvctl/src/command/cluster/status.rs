@@ -143,6 +143,13 @@ impl Observed {
         let Some(mut own) = answers.into_iter().find_map(|(_, answer)| answer.ok()) else {
             return Err(no_response(&failed));
         };
+        // A node that lags may not know of a revocation, and its answer alone would look like an outage.
+        if let Some((_, denied)) = failed
+            .iter()
+            .find(|(_, error)| matches!(error, ReadError::Denied { .. }))
+        {
+            return Err(CommandError::failed(denied.to_string()));
+        }
         // The connected node may respond for itself but time out while asking its peers.
         let (status, findings, lags, recovered_at) = match client.cluster().health().await {
             Ok(health) => (
