@@ -72,23 +72,21 @@ fn has_joined(state: &State, own: NodeId) -> bool {
     state.member(own).is_some() && (state.recovery().is_none() || holds_key())
 }
 
-/// The newest secret of each named key and encryption certificate. Other values can be written again after a restore, but the
-/// data that such a key has encrypted is lost with it.
-fn newest_encryption_keys(state: &State) -> Vec<(Key, Arc<VersionMeta>)> {
+/// The secrets of named keys and encryption certificates. Other values can be written again after a restore, but the data that
+/// such a key has encrypted is lost with it.
+fn encryption_keys(state: &State) -> Vec<(Key, Arc<VersionMeta>)> {
     let mut names = stored::names(state);
     names.retain(|name| {
         stored::settings(state, name).is_some_and(|it| it.purpose == CertificatePurpose::Encryption)
     });
     let mut ranges: Vec<_> = names.iter().map(CertificateName::range).collect();
     ranges.extend(transit::names(state).iter().map(TransitName::range));
-    let newest = |range| {
-        let secrets = state
-            .range(range)
-            .filter(|(_, entry)| entry.value.kind() == ValueKind::Sealed);
-        let (key, entry) = secrets.max_by_key(|(_, entry)| entry.meta.revision)?;
-        Some((key.clone(), entry.meta.clone()))
-    };
-    ranges.iter().filter_map(newest).collect()
+    ranges
+        .iter()
+        .flat_map(|range| state.range(range))
+        .filter(|(_, entry)| entry.value.kind() == ValueKind::Sealed)
+        .map(|(key, entry)| (key.clone(), entry.meta.clone()))
+        .collect()
 }
 
 /// Until its clock is confirmed, a node continues from the time of the last command, which may be before its backups.
@@ -103,7 +101,7 @@ struct Schedule {
     keep: usize,
     /// The time of the last backup that this process has made.
     made_at_ms: u64,
-    /// The [`newest_encryption_keys`] in that backup.
+    /// The [`encryption_keys`] in that backup.
     made_with: Vec<(Key, Arc<VersionMeta>)>,
     /// The time of the backup whose test restore has failed, and why. It is not tested again.
     failed_test: Option<(u64, String)>,
@@ -142,12 +140,12 @@ impl Schedule {
         let age = newest.map(|newest| now_ms.saturating_sub(newest.header().at_ms));
         let wait = age.and_then(|age| self.every.checked_sub(Duration::from_millis(age)));
         let replaced = match newest.zip(wait) {
-            Some((newest, wait)) if self.has_newest_keys(newest) => return Ok((own, wait)),
+            Some((newest, wait)) if self.has_all_keys(newest) => return Ok((own, wait)),
             Some(_) => self.newest_if_early(&own),
             None => None,
         };
         let (context, backups, keep) = (&self.context, self.backups.clone(), self.keep);
-        let encryption_keys = context.read(newest_encryption_keys);
+        let made_with = context.read(encryption_keys);
         let path = backups.make(&context.replica, &context.keys, true).await?;
         let now_ms = latest_now_ms(context);
         let pruned = blocking(move || {
@@ -161,17 +159,19 @@ impl Schedule {
         tracing::info!(path = %path.display(), pruned, "a backup was made");
         let own = self.scheduled().await?;
         self.made_at_ms = own.first().map_or(0, |newest| newest.header().at_ms);
-        self.made_with = encryption_keys;
+        self.made_with = made_with;
         Ok((own, self.every))
     }
 
+    fn has_all_keys(&self, backup: &BackupReader) -> bool {
+        let keys = self.context.read(encryption_keys);
+        keys.iter().all(|(_, meta)| self.contains(backup, meta))
+    }
+
     /// The revision alone does not tell: if all nodes return to snapshots, they use revisions again.
-    fn has_newest_keys(&self, backup: &BackupReader) -> bool {
-        let keys = self.context.read(newest_encryption_keys);
-        keys.iter().all(|(_, meta)| {
-            backup.header().revision >= meta.revision.get()
-                && !self.predates(backup, meta.at.as_millis())
-        })
+    fn contains(&self, backup: &BackupReader, meta: &VersionMeta) -> bool {
+        backup.header().revision >= meta.revision.get()
+            && !self.predates(backup, meta.at.as_millis())
     }
 
     /// False for a time in the future, which a new backup would predate too.
@@ -185,11 +185,10 @@ impl Schedule {
         let [newest, before] = own.first_chunk()?;
         let gap = newest.header().at_ms.checked_sub(before.header().at_ms)?;
         let is_kept = |(key, meta): &(Key, Arc<VersionMeta>)| {
-            self.context.read(|state| {
-                state
-                    .get(key.as_bytes())
-                    .is_some_and(|entry| entry.meta.revision == meta.revision)
-            })
+            let stored = self
+                .context
+                .read(|state| Some(state.get(key.as_bytes())?.meta.revision));
+            stored == Some(meta.revision) || self.contains(before, meta)
         };
         let is_needless =
             newest.header().at_ms == self.made_at_ms && self.made_with.iter().all(is_kept);

@@ -244,7 +244,13 @@ async fn new_encryption_keys_are_backed_up_at_once_and_displace_no_older_backup(
         cluster.run(0).unwrap();
         copies_another(&cluster, &mut made).await;
     }
-    operator.ok("transit rotate orders --now").await;
+    for _ in [2, 3] {
+        operator.ok("transit rotate orders --now").await;
+    }
+    // The first backup has this version too.
+    operator
+        .ok("secret destroy holdfast/transit/orders/versions/1 --yes")
+        .await;
     copies_another(&cluster, &mut made).await;
     assert_eq!(backups(&cluster, 0), [made[2].clone(), made[0].clone()]);
     // The last backup now has the only copy of this version.
