@@ -16,6 +16,7 @@ use super::{
     Shared,
     access::{self, AuthenticatedPeer, Route},
     offline,
+    reachability::show_last_error,
 };
 
 /// Forwards a request and returns the server's response unchanged.
@@ -241,10 +242,7 @@ pub(super) fn failed(
             ),
         ),
         NotForwarded::Unreachable(last) | NotForwarded::Unknown(last) => {
-            let last = match last.as_str() {
-                "" => String::new(),
-                last => format!(" (last error: {last})"),
-            };
+            let last = show_last_error(&last);
             let message = format!(
                 "the agent of this node received no response{last}: {}; nothing was changed{alternative}",
                 shared.reachability.outage()

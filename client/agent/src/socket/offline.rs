@@ -13,7 +13,13 @@ use holdfast_proto::{KeyRange, v1};
 use prost::Message as _;
 use tonic::{Code, Status};
 
-use super::{Shared, access::shown, forward, mirrors::Freshness, reachability::show_age};
+use super::{
+    Shared,
+    access::shown,
+    forward,
+    mirrors::Freshness,
+    reachability::{show_age, show_last_error},
+};
 use crate::values::secret_of;
 
 /// Reads a range.
@@ -133,8 +139,9 @@ fn ago(mirror: &Mirror) -> String {
 
 fn unavailable(shared: &Shared, what: &str) -> Status {
     let message = format!(
-        "the agent of this node has no copy of {what}: {}; nothing was done, try again",
-        shared.reachability.outage()
+        "the agent of this node has no copy of {what}: {}{}; nothing was done, try again",
+        shared.reachability.outage(),
+        show_last_error(&shared.reachability.last_error())
     );
     refusal(Code::Unavailable, "no_quorum", message)
 }

@@ -6,7 +6,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_client::{Client, forward::Forwarding};
+use holdfast_client::{
+    Client,
+    forward::{Forwarding, NotForwarded},
+};
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
@@ -17,11 +20,13 @@ pub(super) struct Reachability {
     state: Mutex<State>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct State {
     last_response: Option<Instant>,
     /// Whether a later request failed.
     is_unreachable: bool,
+    /// Why the last probe since that response has failed.
+    last_error: String,
 }
 
 /// Describes the outage in an error message.
@@ -39,7 +44,7 @@ impl Reachability {
     pub(super) fn mark_reachable(&self) {
         *self.state.lock() = State {
             last_response: Some(Instant::now()),
-            is_unreachable: false,
+            ..State::default()
         };
     }
 
@@ -54,7 +59,12 @@ impl Reachability {
     }
 
     pub(super) fn outage(&self) -> Outage {
-        Outage(*self.state.lock(), self.started)
+        Outage(self.state.lock().clone(), self.started)
+    }
+
+    /// For a call that was not sent: tells a rejected certificate from servers that are down. Empty if unknown.
+    pub(super) fn last_error(&self) -> String {
+        self.state.lock().last_error.clone()
     }
 
     /// Sends a status request whenever there was no other response for a while. Never returns.
@@ -71,7 +81,7 @@ impl Reachability {
         let path = PathAndQuery::from_static("/holdfast.v1.Cluster/Status");
         loop {
             ticks.tick().await;
-            let state = *self.state.lock();
+            let state = self.state.lock().clone();
             if state
                 .last_response
                 .is_some_and(|at| at.elapsed() < PROBE_INTERVAL)
@@ -85,11 +95,17 @@ impl Reachability {
             match client.forward(&path, local, how).await {
                 Ok(_) => self.mark_reachable(),
                 // Any response shows that the server is reachable.
-                Err(holdfast_client::forward::NotForwarded::Refused(_)) => self.mark_reachable(),
-                Err(_) => {
+                Err(NotForwarded::Refused(_)) => self.mark_reachable(),
+                Err(
+                    NotForwarded::Unreachable(why)
+                    | NotForwarded::Unknown(why)
+                    | NotForwarded::Untrusted(why),
+                ) => {
                     let mut state = self.state.lock();
                     // Unless another request succeeded in the meantime.
-                    state.is_unreachable |= state.last_response.is_none_or(|at| at < sent);
+                    if state.last_response.is_none_or(|at| at < sent) {
+                        (state.is_unreachable, state.last_error) = (true, why);
+                    }
                 }
             }
         }
@@ -112,6 +128,14 @@ impl fmt::Display for Outage {
                 )
             }
         }
+    }
+}
+
+/// An addition to a message, or nothing.
+pub(super) fn show_last_error(error: &str) -> String {
+    match error {
+        "" => String::new(),
+        error => format!(" (last error: {error})"),
     }
 }
 

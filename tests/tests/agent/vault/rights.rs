@@ -1,7 +1,11 @@
 //! An agent that loses its rights, and gets them back.
 
-use std::fs;
+use std::{
+    fs,
+    time::{Duration, SystemTime},
+};
 
+use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
 use holdfast_tests::{
     harness::{Agent, Cluster, binaries, http, ports, program::run, wait},
     operator::Operator,
@@ -115,6 +119,45 @@ async fn secrets_and_keys_are_served_only_while_the_role_reveals_them() {
 #[ignore = "ci: slow"]
 async fn a_revoked_agent_does_not_return_to_its_caches() {
     denies_until("identity revoke a1 --yes", None).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn an_expired_agent_stops_serving_its_caches_and_says_why() {
+    let (cluster, _) = prepared(1).await;
+    let mut served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let body = json!({ "ciphertext": caller.encrypt("iban").await });
+    until("the caches", || files(&served, "mark") == 2).await;
+
+    // The key stays, so the caches still open. It is too late for a renewal.
+    let read = |file| fs::read_to_string(cluster.dir(0).join(file)).unwrap();
+    let authority = CertificateAuthority::load(&read("tls/ca.crt"), &read("tls/ca.key")).unwrap();
+    let key = NodeKey::from_pem(&read("context/admin.key")).unwrap();
+    let day = Duration::from_secs(24 * 60 * 60);
+    let expired = authority.sign_client_for(
+        "admin",
+        &key.public_key(),
+        SystemTime::now() - 100 * day,
+        day,
+    );
+    fs::write(
+        cluster.dir(0).join("context/admin.crt"),
+        to_pem(&expired.unwrap()),
+    )
+    .unwrap();
+    served.start().await;
+
+    for (line, body) in [
+        ("GET secret/data/billing/db", Json::Null),
+        ("POST transit/decrypt/billing-data", body),
+    ] {
+        let is_refused = || async {
+            let (status, answer) = caller.call(line, body.clone()).await;
+            (status == 503 && answer["errors"].to_string().contains("expired")).then_some(())
+        };
+        wait::until(line, TIMEOUT, is_refused).await.unwrap();
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
