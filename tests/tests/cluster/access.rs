@@ -197,6 +197,26 @@ async fn a_revoked_permission_ends_on_every_node_and_open_watch() {
     kvctl(&shop, &["status"]).await.fails(1, &["was revoked"]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn the_status_reports_a_revocation_that_one_node_has_missed() {
+    let options = ClusterOptions {
+        nodes: 3,
+        network: Network::Fabric,
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start_with(options).await.unwrap();
+    let shop = issue(&cluster, "shop", &[]).await;
+    cluster.wait_until_converged().await.unwrap();
+    cluster.fabric().isolate(2, [0, 1]);
+    done(
+        &cluster.context_file(),
+        &["identity", "revoke", "shop", "--yes"],
+    )
+    .await;
+    kvctl(&shop, &["status"]).await.fails(1, &["was revoked"]);
+}
+
 /// An isolated node has an outdated policy. It must not deny by it, because the permission may have been granted
 /// meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
