@@ -26,10 +26,15 @@ impl Agent {
     /// Does not connect yet.
     pub(crate) fn new(settings: &Settings, is_dry_run: bool) -> Result<Self, CommandError> {
         crate::logging::start();
+        let mut options = ClientOptions::default();
+        if !settings.follows_cluster() {
+            options.keep_alive = POLLING_KEEP_ALIVE;
+        }
         let client = connect(
             settings.context.as_deref(),
             Some(&settings.state),
             is_dry_run,
+            options,
         )?;
         let place = settings
             .roles
@@ -80,6 +85,7 @@ pub(crate) fn connect(
     context: Option<&Path>,
     state: Option<&Path>,
     is_dry_run: bool,
+    options: ClientOptions,
 ) -> Result<Client, CommandError> {
     let context = match context {
         Some(path) => Context::load(path)?,
@@ -87,7 +93,7 @@ pub(crate) fn connect(
     };
     let options = ClientOptions {
         connections_per_endpoint: 1,
-        ..ClientOptions::default()
+        ..options
     };
     let client = Client::lazy(&context, options)?;
     let beside = context.file.as_ref().map(|file| file.with_file_name(""));
@@ -111,5 +117,8 @@ async fn stop_signal() {
     }
 }
 
+/// When thousands of machines call at once, a node answers pings late. If they then reconnected, their handshakes would keep it
+/// overloaded. Only watches and leases need to notice a lost node sooner.
+const POLLING_KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// How long a running hook may delay the shutdown.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);

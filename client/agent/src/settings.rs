@@ -158,6 +158,14 @@ impl InvalidField {
 }
 
 impl Settings {
+    /// Whether any part uses watches or leases. Escrow only polls.
+    pub(crate) fn follows_cluster(&self) -> bool {
+        !self.sets.is_empty()
+            || !self.services.is_empty()
+            || self.socket.is_some()
+            || self.vault.is_some()
+    }
+
     /// Reads and validates the settings, and makes paths absolute.
     pub(crate) fn load(path: &Path) -> Result<Self, SettingsError> {
         let unreadable = |source| SettingsError::Unreadable {

@@ -311,3 +311,27 @@ async fn the_deposited_key_opens_a_luks_image_also_after_an_interrupted_replacem
         earlier.push(key);
     }
 }
+
+/// Thousands of machines once left a busy node together, and their handshakes kept it overloaded for over a minute.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_machine_keeps_its_connection_to_a_node_that_answers_late() {
+    let mut subject = Subject::new("after_reveal = \"1s\"").await;
+    subject.agent.start().unwrap();
+    subject.active_other_than("").await;
+    let descriptors = format!("/proc/{}/fd", subject.agent.process().pid());
+    let sockets = || {
+        fs::read_dir(&descriptors)
+            .unwrap()
+            .filter_map(|file| fs::read_link(file.ok()?.path()).ok())
+            .filter(|target| target.to_string_lossy().starts_with("socket:"))
+            .collect::<Vec<_>>()
+    };
+    let (before, logged) = (sockets(), subject.agent.log().len());
+    subject.cluster.freeze(0);
+    until("a call to time out", || {
+        subject.agent.log()[logged..].contains("not up to date")
+    })
+    .await;
+    assert_eq!(sockets(), before);
+}

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsStr, path::Path, process::ExitCode, sync::Arc, time::Duration};
 
-use holdfast_client::{Place, ReadError};
+use holdfast_client::{ClientOptions, Place, ReadError};
 use tokio::sync::watch;
 
 use crate::{
@@ -26,7 +26,12 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
     let place = place(&exec)?;
     let instance = instance(&exec, &place);
     let place = place.instance(&instance);
-    let client = agent::connect(exec.context.as_deref(), exec.state.as_deref(), false)?;
+    let client = agent::connect(
+        exec.context.as_deref(),
+        exec.state.as_deref(),
+        false,
+        ClientOptions::default(),
+    )?;
     let mut signals = Signals::listen().map_err(|error| {
         CommandError::new(
             Exit::Failed,

@@ -58,8 +58,10 @@ impl Machine {
                 result => break result?,
             }
         };
+        // Those of an agent that has only `[[escrow]]`.
         let options = ClientOptions {
             connections_per_endpoint: 1,
+            keep_alive: Duration::from_secs(15),
             ..ClientOptions::default()
         };
         let client = Client::lazy(&enrolled.context, options)?;
