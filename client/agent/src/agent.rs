@@ -25,11 +25,24 @@ pub(crate) struct Agent {
 impl Agent {
     /// Does not connect yet.
     pub(crate) fn new(settings: &Settings, is_dry_run: bool) -> Result<Self, CommandError> {
+        Self::with_options(settings, is_dry_run, ClientOptions::default())
+    }
+
+    /// For an agent without watches or leases.
+    pub(crate) fn polling(settings: &Settings) -> Result<Self, CommandError> {
+        let options = ClientOptions {
+            keep_alive: POLLING_KEEP_ALIVE,
+            ..ClientOptions::default()
+        };
+        Self::with_options(settings, false, options)
+    }
+
+    fn with_options(
+        settings: &Settings,
+        is_dry_run: bool,
+        options: ClientOptions,
+    ) -> Result<Self, CommandError> {
         crate::logging::start();
-        let mut options = ClientOptions::default();
-        if !settings.follows_cluster() {
-            options.keep_alive = POLLING_KEEP_ALIVE;
-        }
         let client = connect(
             settings.context.as_deref(),
             Some(&settings.state),

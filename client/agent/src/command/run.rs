@@ -12,7 +12,10 @@ use crate::{
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
     let mut settings = Settings::load(&run.config)?;
     crate::enroll::if_pending(&settings, true).await?;
-    let agent = Agent::new(&settings, false)?;
+    let agent = match settings.follows_cluster() {
+        true => Agent::new(&settings, false)?,
+        false => Agent::polling(&settings)?,
+    };
     let sets = std::mem::take(&mut settings.sets);
     let sets: Vec<_> = sets.into_iter().map(Arc::new).collect();
     // Before the sets, whose hooks depend on where the services run.
