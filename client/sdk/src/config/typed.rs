@@ -20,7 +20,6 @@ pub use self::{
     open::ConfigBuilder,
 };
 
-#[cfg(any(feature = "formats", feature = "schema-checks"))]
 use std::{
     collections::BTreeMap,
     fmt,
