@@ -260,19 +260,18 @@ impl Log {
         self.write_and_wait(Record::PurgeUpTo(upto))
     }
 
-    /// Records what is known to be committed. The next flush writes it.
+    /// Records what is known to be committed. It is written with the next flush, or when the log is idle.
     pub fn save_committed(&self, committed: Option<LogPosition>) -> Result<(), LogError> {
         let mut queue = self.shared.queue();
         self.shared.check()?;
         // After a snapshot was installed, the log may end before the committed position.
         let committed = committed.min(queue.log.state.last);
-        match committed {
-            Some(position) if committed > queue.log.state.committed => queue
-                .log
-                .append(vec![Record::Committed(position)])
-                .map_err(|why| LogError::Refused { why }),
-            _ => Ok(()),
+        if let Some(position) = committed.filter(|_| committed > queue.log.state.committed) {
+            let appended = queue.log.append(vec![Record::Committed(position)]);
+            appended.map_err(|why| LogError::Refused { why })?;
+            self.shared.flush_when_idle(&queue);
         }
+        Ok(())
     }
 
     /// Entries of `range`, from its start on, up to about `max_bytes` but at least one.

@@ -13,7 +13,7 @@ pub struct LogState {
     pub last: Option<LogPosition>,
     /// All entries up to and including this one are removed.
     pub purged: Option<LogPosition>,
-    /// Known to be committed. Not synced on its own, so it may be out of date after a crash.
+    /// Known to be committed. Nobody waits for its sync, so it may be out of date after a crash.
     pub committed: Option<LogPosition>,
 }
 

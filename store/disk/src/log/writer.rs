@@ -2,6 +2,9 @@
 //!
 //! One flush is in flight at a time. Appends that arrive meanwhile share the next one. Each callback
 //! is called exactly once, and never under a lock.
+//!
+//! Nobody waits for the committed position. It shares the next flush, or gets its own when the log is idle: a node that
+//! restarts without a quorum serves only what it knows to be committed.
 
 use std::{
     io,
@@ -9,7 +12,7 @@ use std::{
     path::PathBuf,
     sync::{Arc, OnceLock},
     thread::{self, JoinHandle},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -42,6 +45,8 @@ pub(super) struct Queue {
     /// Called when the records in the buffer are on disk.
     pub(super) callbacks: Vec<FlushCallback>,
     flush_requested: bool,
+    /// No flush was requested for a while.
+    is_idle: bool,
     is_closing: bool,
 }
 
@@ -57,6 +62,7 @@ impl Shared {
             log,
             callbacks: Vec::new(),
             flush_requested: false,
+            is_idle: false,
             is_closing: false,
         };
         Self {
@@ -80,6 +86,13 @@ impl Shared {
         if queue.has_work() {
             queue.flush_requested = true;
             drop(queue);
+            self.wake.notify_one();
+        }
+    }
+
+    /// Starts a flush unless the log is busy, in which case one follows anyway.
+    pub(super) fn flush_when_idle(&self, queue: &Queue) {
+        if queue.is_idle {
             self.wake.notify_one();
         }
     }
@@ -112,10 +125,11 @@ impl Shared {
     }
 
     /// Waits for the next flush. `None` when the log is closed and nothing is left to write.
-    fn next_flush(&self) -> Option<(Batch, Vec<FlushCallback>)> {
+    fn next_flush(&self, idle_after: Duration) -> Option<(Batch, Vec<FlushCallback>)> {
         let mut queue = self.queue();
         loop {
-            if queue.has_work() && (queue.flush_requested || queue.is_closing) {
+            if queue.has_work() && (queue.flush_requested || queue.is_idle || queue.is_closing) {
+                queue.is_idle = false;
                 queue.flush_requested = false;
                 let batch = queue.log.take_batch();
                 return Some((batch, std::mem::take(&mut queue.callbacks)));
@@ -124,7 +138,11 @@ impl Shared {
                 return None;
             }
             queue.flush_requested = false;
-            self.wake.wait(&mut queue);
+            if queue.is_idle {
+                self.wake.wait(&mut queue);
+            } else {
+                queue.is_idle = self.wake.wait_for(&mut queue, idle_after).timed_out();
+            }
         }
     }
 }
@@ -195,10 +213,13 @@ struct Writer {
 
 impl Writer {
     fn run(&mut self) {
-        while let Some((batch, callbacks)) = self.shared.next_flush() {
-            *self.shared.flushing_since.lock() = Some(Instant::now());
+        let mut idle_after = MIN_IDLE_TIME;
+        while let Some((batch, callbacks)) = self.shared.next_flush(idle_after) {
+            let begun = Instant::now();
+            *self.shared.flushing_since.lock() = Some(begun);
             self.flush(&batch, callbacks);
             *self.shared.flushing_since.lock() = None;
+            idle_after = MIN_IDLE_TIME.max(begun.elapsed() * IDLE_FLUSHES);
         }
         if self.shared.failure().is_none() {
             // The last mark covers the last flush.
@@ -264,3 +285,7 @@ impl Writer {
         }
     }
 }
+
+/// The log is idle after the time of so many flushes. An earlier flush would delay the next write on a slow disk.
+const IDLE_FLUSHES: u32 = 5;
+const MIN_IDLE_TIME: Duration = Duration::from_millis(10);
