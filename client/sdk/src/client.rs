@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 
 use crate::{
     ClientOptions, ConnectError, Context, MemberFile, ReadRouting,
-    config::overrides::ClusterCa,
+    config::{mirror::EarlierMirrors, overrides::ClusterCa},
     reason::{self, FailureClass},
     transport::{
         attempt::Attempt,
@@ -42,6 +42,8 @@ pub struct Client {
     pub(crate) skips_refused_secrets: bool,
     /// Selects the secrets that the mirrors of this handle reveal.
     pub(crate) needs_secret: fn(&holdfast_proto::Key) -> bool,
+    /// The node for the first attempt of each call.
+    pub(crate) first_node: Option<Arc<Node>>,
 }
 
 pub(crate) struct Inner {
@@ -57,6 +59,7 @@ pub(crate) struct Inner {
     /// The agent's socket, for a client that connects through one.
     agent: Option<PathBuf>,
     refreshing: AtomicBool,
+    earlier_mirrors: EarlierMirrors,
     /// Renew the certificate and resolve `srv:` endpoints until the client is dropped.
     tasks: OnceLock<JoinSet<()>>,
 }
@@ -179,6 +182,7 @@ impl Client {
             cluster_ca,
             agent: None,
             refreshing: AtomicBool::new(false),
+            earlier_mirrors: EarlierMirrors::default(),
             tasks: OnceLock::new(),
         }))
     }
@@ -190,6 +194,7 @@ impl Client {
             skips_refused_secrets: false,
             hides_records: false,
             needs_secret: |_| true,
+            first_node: None,
             inner,
         }
     }
@@ -264,6 +269,10 @@ impl Client {
 
     pub(crate) fn cluster_ca(&self) -> Option<&ClusterCa> {
         self.inner.cluster_ca.as_ref()
+    }
+
+    pub(crate) fn earlier_mirrors(&self) -> &EarlierMirrors {
+        &self.inner.earlier_mirrors
     }
 
     pub(crate) fn nodes(&self) -> &Nodes {

@@ -129,8 +129,11 @@ impl Watcher {
         let deadline = Instant::now() + BARRIER_TIMEOUT;
         if create.snapshot || create.from == 0 {
             // Start after every acknowledged write if possible. Without a quorum, the local state has to
-            // do.
-            let fresh = context.barrier(deadline).await;
+            // do. The time that this node has already waited for a quorum counts.
+            let timeout = BARRIER_TIMEOUT.saturating_sub(context.outage.reads.waited());
+            let fresh = context
+                .barrier(Instant::now() + timeout.max(MIN_BARRIER_TIMEOUT))
+                .await;
             if let Err(status) = fresh {
                 tracing::debug!(%status, "a watch starts without a quorum");
             }
@@ -332,3 +335,4 @@ const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 /// Limits the wait for a quorum.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+const MIN_BARRIER_TIMEOUT: Duration = Duration::from_millis(100);

@@ -37,8 +37,15 @@ impl Probe {
         *self.0.lock() = None;
     }
 
+    /// How long the attempts have had no success; zero after one.
+    pub(crate) fn waited(&self) -> Duration {
+        self.0
+            .lock()
+            .map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
     fn failing(&self) -> Option<Duration> {
-        Some(self.0.lock().as_ref()?.elapsed()).filter(|time| *time >= MIN_OUTAGE)
+        Some(self.waited()).filter(|time| *time >= MIN_OUTAGE)
     }
 }
 

@@ -1,7 +1,9 @@
 //! Mirrors: a copy of all keys with a prefix in memory, always at exactly one revision.
 
 mod complete;
+mod earlier;
 mod follower;
+mod probe;
 mod rights;
 mod secret_fetcher;
 mod snapshot;
@@ -16,7 +18,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
@@ -25,11 +27,13 @@ use tokio::{
 
 pub use self::view::{MirrorRead, MirrorView};
 pub(crate) use self::{
+    earlier::EarlierMirrors,
     secret_fetcher::{Refusals, RevealedSecret, Secrets},
     snapshot::{ChangeReceiver, MirrorSnapshot, SecretSnapshot},
 };
 use crate::{
-    Entry, Origin, ReadError, Reason, Secret, WatchError, transport::response_meta::ResponseMeta,
+    Entry, Origin, ReadError, Reason, Secret, WatchError,
+    transport::{node::Node, response_meta::ResponseMeta},
 };
 
 /// The keys with one prefix, in memory. Clones share the data; updates stop when the last one is
@@ -109,12 +113,14 @@ struct Shared {
     start: Instant,
     /// A majority has confirmed the state.
     is_confirmed: AtomicBool,
+    /// A majority has responded to the latest check.
+    has_quorum: AtomicBool,
+    /// The node that delivered the state.
+    node: ArcSwapOption<Node>,
     /// The latest data comes from an agent that reached no server.
     from_agent: AtomicBool,
     /// The agent read it from its own disk.
     from_agent_disk: AtomicBool,
-    /// An agent provided data of unknown age.
-    has_unknown_age: AtomicBool,
     /// The age of the cached initial state at `start`. It grows with the monotonic clock.
     initial_age: Option<Duration>,
     /// When the state before the last change was last known to be current.
@@ -240,7 +246,7 @@ impl Mirror {
     /// process or the agent.
     pub fn origin(&self) -> Origin {
         match self.shared.initial_age {
-            Some(_) if *self.shared.reached.borrow() == 0 => Origin::Disk,
+            Some(_) if *self.shared.reached.borrow() == 0 && !self.is_confirmed() => Origin::Disk,
             _ if self.shared.from_agent_disk.load(Ordering::Acquire) => Origin::Disk,
             _ => Origin::Cache,
         }
@@ -385,9 +391,10 @@ impl Shared {
             current_at_us: AtomicI64::new(NEVER),
             start: Instant::now(),
             is_confirmed: AtomicBool::new(false),
+            has_quorum: AtomicBool::new(false),
+            node: ArcSwapOption::empty(),
             from_agent: AtomicBool::new(false),
             from_agent_disk: AtomicBool::new(false),
-            has_unknown_age: AtomicBool::new(false),
             initial_age: None,
             superseded: Mutex::new(None),
             changed: watch::Sender::new(0),
@@ -448,9 +455,8 @@ impl Shared {
         let is_from_disk = meta.origin == Origin::Disk;
         self.from_agent.store(true, Ordering::Release);
         self.from_agent_disk.store(is_from_disk, Ordering::Release);
-        match meta.age {
-            Duration::MAX => self.has_unknown_age.store(true, Ordering::Release),
-            age => self.record_current(Instant::now(), age),
+        if meta.age != Duration::MAX {
+            self.record_current(Instant::now(), meta.age);
         }
     }
 

@@ -106,6 +106,9 @@ pub struct ConfigStatus {
     pub revision: u64,
     /// Where it comes from.
     pub origin: Origin,
+    /// Whether a majority of the servers has confirmed a state since the start. If not, the configuration comes from one
+    /// node or from a cache, and the cluster may have a newer one.
+    pub confirmed: bool,
     /// Upper bound of the time since the cluster had nothing newer.
     pub age: Duration,
     /// A newer state that was rejected.
@@ -242,6 +245,7 @@ impl<T> Config<T> {
         ConfigStatus {
             revision,
             origin: mirror.map_or(Origin::Cache, Mirror::origin),
+            confirmed: mirror.is_none_or(Mirror::is_confirmed),
             age: mirror.map_or(Duration::ZERO, |mirror| self.shared.age(mirror)),
             rejected,
             problem: mirror.and_then(Mirror::problem),

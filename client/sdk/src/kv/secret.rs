@@ -29,6 +29,7 @@ use crate::{
         read,
         write::{self, conflict_or},
     },
+    transport::node::Needs,
 };
 
 /// Operations on secrets. Created by [`Client::secrets`].
@@ -253,9 +254,13 @@ impl SecretsClient {
         } else {
             0
         };
+        let mut call = self.client.read_call().carrying(bytes);
+        if options.consistency == Consistency::Local {
+            call.needs = Needs::Node;
+        }
         let response = self
             .client
-            .call(self.client.read_call().carrying(bytes), |attempt| {
+            .call(call, |attempt| {
                 let request = attempt.request(request.clone());
                 async move { attempt.secrets().reveal(request).await }
             })

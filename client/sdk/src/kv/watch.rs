@@ -215,6 +215,19 @@ impl Watch {
         self.cursor = Cursor::Snapshot;
     }
 
+    /// Moves to a node that is known to respond, unless a node has accepted the watch.
+    pub(crate) fn start_at(&mut self, node: Arc<Node>) {
+        let stays = |now: &Connection| now.created || Arc::ptr_eq(&now.node, &node);
+        if !self.connection.as_ref().is_some_and(stays) {
+            self.connect_to(node);
+        }
+    }
+
+    /// The node that delivers the items.
+    pub(crate) fn node(&self) -> Option<Arc<Node>> {
+        Some(Arc::clone(&self.connection.as_ref()?.node))
+    }
+
     pub(crate) fn is_receiving_snapshot(&self) -> bool {
         !self.partial.is_empty()
     }
@@ -273,27 +286,26 @@ impl Watch {
     /// Returns the connection, or opens a new one.
     fn connect(&mut self) -> Result<&mut Connection, Status> {
         if self.connection.is_none() {
-            self.partial.clear();
-            self.incomplete.clear();
             let nodes = self.client.nodes();
             let node = nodes
                 .pick(Route::Spread, Needs::Node, self.avoid.as_ref())
                 .or_else(|| nodes.pick(Route::Spread, Needs::Node, None))
                 .ok_or_else(|| Status::unavailable("there is no node to ask"))?;
-            // If it does not respond, the next attempt avoids it.
-            self.avoid = Some(Arc::clone(&node));
-            self.connecting_since = Instant::now();
-            let create = self.create();
-            self.connection = Some(Connection::open(
-                self.client.clone(),
-                node,
-                create,
-                self.opening_timeout(),
-            ));
+            self.connect_to(node);
         }
         self.connection
             .as_mut()
             .ok_or_else(|| Status::internal("a connection was just made"))
+    }
+
+    fn connect_to(&mut self, node: Arc<Node>) {
+        self.partial.clear();
+        self.incomplete.clear();
+        // If it does not respond, the next attempt avoids it.
+        self.avoid = Some(Arc::clone(&node));
+        self.connecting_since = Instant::now();
+        let (create, timeout) = (self.create(), self.opening_timeout());
+        self.connection = Some(Connection::open(self.client.clone(), node, create, timeout));
     }
 
     /// The request for the next connection.

@@ -153,6 +153,7 @@ impl Client {
                 let node = match other {
                     // The leader may refuse at once for as long as it believes that it leads.
                     None if progress.failures > 0 => nodes.pick(Route::Anywhere, call.needs, None),
+                    None if self.first_node.is_some() => self.first_node.clone(),
                     None => nodes.pick(call.route, call.needs, None),
                     Some(other) => self.pick_second(&call, other, hedge_after, attempt_timeout),
                 };

@@ -11,11 +11,13 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_proto::KeyRange;
 use tokio::time::MissedTickBehavior;
 
-use super::{MirrorView, Shared};
-use crate::{Client, EventKind, RangeOptions, Reason, Watch, WatchError, WatchItem};
+use super::{
+    MirrorView, Shared,
+    probe::{newest_revision, responsive_node},
+};
+use crate::{Client, EventKind, Reason, Watch, WatchError, WatchItem};
 
 /// The task that updates a mirror.
 pub(super) struct Follower {
@@ -50,12 +52,25 @@ impl Follower {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut checking = None;
         let mut delivered_before = None;
+        let mut hedging = Some(Box::pin(responsive_node(
+            self.client.clone(),
+            self.prefix.clone(),
+        )));
         loop {
             tokio::select! {
-                item = self.watch.next() => match item {
-                    Ok(item) => self.apply(item),
-                    Err(error) => self.record_error(error).await,
-                },
+                item = self.watch.next() => {
+                    hedging = None;
+                    match item {
+                        Ok(item) => self.apply(item),
+                        Err(error) => self.record_error(error).await,
+                    }
+                }
+                node = maybe(&mut hedging) => {
+                    hedging = None;
+                    if let Some(node) = node {
+                        self.watch.start_at(node);
+                    }
+                }
                 _ = ticks.tick(), if checking.is_none() => {
                     self.change_node_if_lagging(check);
                     delivered_before = self.watch.delivered();
@@ -63,6 +78,7 @@ impl Follower {
                 }
                 confirmed = maybe(&mut checking) => {
                     checking = None;
+                    self.shared.has_quorum.store(confirmed.is_some(), Ordering::Release);
                     match confirmed {
                         // The cluster went back. The watch's connection may be dead, or its server too old to notice.
                         Some((newest, _)) if Some(newest) < delivered_before.min(self.watch.delivered()) => {
@@ -103,8 +119,12 @@ impl Follower {
             next.changed = revision;
             changed = true;
         }
+        self.shared.node.store(self.watch.node());
         if changed {
             *self.shared.superseded.lock() = confirmed_at;
+            self.client
+                .earlier_mirrors()
+                .record_change(&self.prefix, revision);
         }
         if changed || revision > shown.revision {
             self.shared.view.store(Arc::new(next));
@@ -133,6 +153,7 @@ impl Follower {
     /// `asked`.
     fn confirm(&mut self, (newest, asked): (u64, Instant)) {
         self.pending.get_or_insert((newest, asked));
+        self.client.earlier_mirrors().record_quorum();
         match self.watch.delivered() {
             Some(delivered) if delivered >= newest => {
                 // Replaces an older pending check, since this one is more recent.
@@ -157,8 +178,8 @@ impl Follower {
         if let Some((newest, asked)) = self.pending
             && reached >= newest
         {
-            self.shared.record_current(asked, Duration::ZERO);
             self.shared.is_confirmed.store(true, Ordering::Release);
+            self.shared.record_current(asked, Duration::ZERO);
             self.switches = 0;
             self.pending = None;
         }
@@ -197,6 +218,7 @@ impl Follower {
         self.pending = None;
         if self.shared.is_reverted() {
             self.watch.start_over();
+            self.client.earlier_mirrors().forget_change(&self.prefix);
             self.shared
                 .secrets_checked
                 .send_if_modified(|()| !was_reverted);
@@ -243,25 +265,6 @@ fn after(now: &MirrorView, item: WatchItem) -> (MirrorView, bool) {
         changed: if changed { revision } else { now.changed },
     };
     (view, changed)
-}
-
-/// Returns the cluster's latest revision and when it was requested. `None`: no majority responded.
-async fn newest_revision(client: Client, prefix: Bytes) -> Option<(u64, Instant)> {
-    let asked = Instant::now();
-    // The smallest range under the prefix, since permission for the prefix covers it.
-    let first = match prefix.is_empty() {
-        true => Bytes::from_static(b"\0"),
-        false => prefix,
-    };
-    let end = [&first[..], b"\0"].concat();
-    let probe = KeyRange::between(first, Some(end.into()));
-    let options = RangeOptions {
-        count_only: true,
-        limit: 1,
-        ..RangeOptions::default()
-    };
-    let page = client.range(probe, options).await.ok()?;
-    Some((page.revision, asked))
 }
 
 /// Waits for the future, or forever if there is none.

@@ -5,6 +5,7 @@
 //! 2. Secrets that no longer exist are removed before others are revealed. The [complete](super::complete) state
 //!    keeps them until the next one replaces it.
 //! 3. Large secrets come last, and one at a time. Together they would fill a narrow link until every call times out.
+//! 4. Without a quorum, the node that delivered an entry reveals it. A version is the same on every node that has it.
 
 use std::{
     sync::{
@@ -21,7 +22,7 @@ use tokio::sync::{Notify, oneshot};
 
 use super::{MirrorSnapshot, MirrorView, RevealProblem, Shared, rights};
 use crate::{
-    Client, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret,
+    Client, Consistency, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret,
     config::rate_limit::RateLimit, kv::secret::SecretSize,
 };
 
@@ -230,12 +231,17 @@ impl SecretFetcher {
         entry: Arc<Entry>,
         size: SecretSize,
     ) -> Result<Arc<RevealedSecret>, ReadError> {
-        let options = RevealOptions {
+        let mut options = RevealOptions {
             revision: Some(entry.modified),
             reason: self.reveal.reason.clone(),
             ..RevealOptions::default()
         };
-        let secrets = self.client.secrets();
+        let mut client = self.client.clone();
+        if !self.shared.has_quorum.load(Ordering::Acquire) {
+            options.consistency = Consistency::Local;
+            client.first_node = self.shared.node.load_full();
+        }
+        let secrets = client.secrets();
         let revealed = secrets.reveal_sized(&entry.key, options, size).await?;
         if !revealed.entry.is_same_version(&entry) {
             return Err(ReadError::Refused {

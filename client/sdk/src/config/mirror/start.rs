@@ -7,9 +7,14 @@ use std::{
 
 use bytes::Bytes;
 use holdfast_proto::{KeyRange, v1};
-use tokio::sync::{oneshot, watch};
+use tokio::{
+    sync::{oneshot, watch},
+    time::{Instant, sleep, sleep_until},
+};
 
-use super::{Mirror, Shared, Task, follower::Follower, secret_fetcher::SecretFetcher};
+use super::{
+    EarlierMirrors, Mirror, Shared, Task, follower::Follower, secret_fetcher::SecretFetcher,
+};
 use crate::{
     Client, KeyPrefix, MirrorOptions, MirrorReveal, ReadError, Reason, WatchError, WatchOptions,
     config::cache::CachedState,
@@ -17,8 +22,9 @@ use crate::{
 
 impl Client {
     /// Mirrors every key that starts with `prefix`. Returns when the mirror includes every write
-    /// acknowledged before the call. Without a majority, returns the state of some node after this
-    /// client's timeout.
+    /// acknowledged before the call. Without a majority, returns the state of one node after two
+    /// seconds, and [`Mirror::is_confirmed`] is false. That state is never older than what an earlier mirror of this
+    /// client had for the prefix.
     pub async fn mirror(&self, prefix: impl Into<KeyPrefix>) -> Result<Mirror, ReadError> {
         self.mirror_with(prefix, MirrorOptions::default()).await
     }
@@ -43,8 +49,29 @@ impl Client {
         wait: Duration,
         seen: Option<v1::WatchSeen>,
     ) -> Result<Mirror, ReadError> {
+        let (prefix, earlier) = (prefix.into(), self.earlier_mirrors());
+        let min_revision = earlier.min_revision(&prefix);
         let (mut mirror, problem) = self.start_mirror(prefix, &options, Shared::new(), seen);
-        mirror.wait_until_current(problem, wait).await?;
+        let current = async {
+            tokio::select! {
+                current = mirror.until_current(problem, min_revision) => current,
+                () = mirror.until_quorum_is_missed(earlier, min_revision) => Ok(()),
+            }
+        };
+        match tokio::time::timeout(wait, current).await {
+            Ok(current) => current?,
+            Err(_) if mirror.has_state(min_revision) => {}
+            Err(_) => {
+                let last = match mirror.has_state(0) {
+                    true => format!(
+                        "no majority; one node has revision {}, but this client has seen {min_revision}",
+                        mirror.revision()
+                    ),
+                    false => "the mirror did not receive its first snapshot".to_owned(),
+                };
+                return Err(ReadError::Unreachable { waited: wait, last });
+            }
+        }
         if let Some(opened) = mirror.reveal_secrets(self, options.reveal) {
             // Each reveal has this client's timeout. The result is lost only if the runtime shuts
             // down.
@@ -110,38 +137,52 @@ impl Client {
 }
 
 impl Mirror {
-    /// Waits until the mirror includes every acknowledged write, or, without a majority, has the
-    /// state of some node.
-    async fn wait_until_current(
+    /// Waits until the mirror includes every acknowledged write, or has the copy of an agent without servers.
+    async fn until_current(
         &self,
         mut problem: watch::Receiver<Option<Arc<WatchError>>>,
-        wait: Duration,
+        min_revision: u64,
     ) -> Result<(), ReadError> {
         let mut reached = self.shared.reached.subscribe();
-        let current = async {
-            while self.age() == Duration::MAX
-                && !self.shared.has_unknown_age.load(Ordering::Acquire)
-            {
-                tokio::select! {
-                    _ = reached.changed() => {}
-                    _ = problem.changed() => {
-                        let problem = problem.borrow_and_update().clone();
-                        if let (Some(problem), 0) = (problem, self.revision()) {
-                            return Err(refused(&problem));
-                        }
+        let is_confirmed = || self.is_confirmed() && self.age() != Duration::MAX;
+        let has_copy = || self.is_from_agent() && self.has_state(min_revision);
+        while !is_confirmed() && !has_copy() {
+            tokio::select! {
+                _ = reached.changed() => {}
+                _ = problem.changed() => {
+                    let problem = problem.borrow_and_update().clone();
+                    if let (Some(problem), 0) = (problem, self.revision()) {
+                        return Err(refused(&problem));
                     }
                 }
             }
-            Ok(())
-        };
-        match tokio::time::timeout(wait, current).await {
-            Ok(current) => current,
-            Err(_) if self.revision() > 0 => Ok(()),
-            Err(_) => Err(ReadError::Unreachable {
-                waited: wait,
-                last: "the mirror did not receive its first snapshot".to_owned(),
-            }),
         }
+        Ok(())
+    }
+
+    /// Returns if a node has sent its state, and no quorum responds in time.
+    async fn until_quorum_is_missed(&self, earlier: &EarlierMirrors, min_revision: u64) {
+        let deadline = Instant::now() + earlier.quorum_timeout();
+        let mut reached = self.shared.reached.subscribe();
+        // The mirror owns the sender.
+        drop(reached.wait_for(|_| self.has_state(min_revision)).await);
+        sleep(CONFIRMATION_DELAY).await;
+        sleep_until(deadline).await;
+        if self.shared.has_quorum.load(Ordering::Acquire) {
+            // The node lags, and the mirror will catch up at another one.
+            return std::future::pending().await;
+        }
+        earlier.record_no_quorum();
+        tracing::warn!(
+            revision = self.revision(),
+            "no quorum responds; starting with the unconfirmed state of one node"
+        );
+    }
+
+    /// Whether it has received a snapshot, and is at least at this revision.
+    fn has_state(&self, min_revision: u64) -> bool {
+        let view = self.read();
+        view.resets > 0 && view.revision >= min_revision
     }
 
     /// Starts to reveal secrets if requested. The receiver gets the result for the initial state.
@@ -181,3 +222,5 @@ fn refused(problem: &WatchError) -> ReadError {
 }
 
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// How much later than a state its confirmation may arrive.
+const CONFIRMATION_DELAY: Duration = Duration::from_millis(100);

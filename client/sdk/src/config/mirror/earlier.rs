@@ -1,0 +1,59 @@
+//! What the mirrors of one client have learned, for those that it opens later.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+/// Shared by all mirrors of a client.
+#[derive(Default)]
+pub(crate) struct EarlierMirrors {
+    /// The revision of the last change that was delivered, by prefix.
+    changes: Mutex<BTreeMap<Bytes, u64>>,
+    /// When a mirror has waited for a quorum in vain, unless one has responded since.
+    missed_quorum: Mutex<Option<Instant>>,
+}
+
+impl EarlierMirrors {
+    pub(super) fn record_change(&self, prefix: &Bytes, revision: u64) {
+        let mut changes = self.changes.lock();
+        if changes.len() >= MAX_PREFIXES && !changes.contains_key(prefix) {
+            changes.pop_first();
+        }
+        let known = changes.entry(prefix.clone()).or_default();
+        *known = revision.max(*known);
+    }
+
+    /// The oldest state of a prefix that a mirror may start with, unless a quorum confirms an older one.
+    pub(super) fn min_revision(&self, prefix: &Bytes) -> u64 {
+        self.changes.lock().get(prefix).copied().unwrap_or(0)
+    }
+
+    /// Forgets a change that a revert has removed.
+    pub(super) fn forget_change(&self, prefix: &Bytes) {
+        self.changes.lock().remove(prefix);
+    }
+
+    pub(super) fn record_quorum(&self) {
+        *self.missed_quorum.lock() = None;
+    }
+
+    pub(super) fn record_no_quorum(&self) {
+        *self.missed_quorum.lock() = Some(Instant::now());
+    }
+
+    /// How long a new mirror waits for a quorum. A service that opens several in turn waits only once.
+    pub(super) fn quorum_timeout(&self) -> Duration {
+        match *self.missed_quorum.lock() {
+            Some(at) if at.elapsed() < QUORUM_TIMEOUT => Duration::ZERO,
+            _ => QUORUM_TIMEOUT,
+        }
+    }
+}
+
+/// Longer than a usual failover.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_PREFIXES: usize = 1024;
