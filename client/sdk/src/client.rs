@@ -29,6 +29,7 @@ use crate::{
         discovery::{Discovery, srv_name},
         node::{Needs, Node, Nodes, Route},
         session::{InFlight, Sessions},
+        tls,
     },
 };
 
@@ -52,7 +53,7 @@ pub(crate) struct Inner {
     options: ClientOptions,
     /// From the context, otherwise from the first response.
     cluster: OnceLock<String>,
-    /// Encrypts caches on disk. Derived from the client's private key, if it has one.
+    /// Encrypts caches on disk. Only for a client without a private key.
     cache_key: Option<SymmetricKey>,
     /// Verifies the signatures of emergency overrides.
     cluster_ca: Option<ClusterCa>,
@@ -60,7 +61,7 @@ pub(crate) struct Inner {
     agent: Option<PathBuf>,
     refreshing: AtomicBool,
     earlier_mirrors: EarlierMirrors,
-    /// Renew the certificate and resolve `srv:` endpoints until the client is dropped.
+    /// Reload and renew the certificate, and resolve `srv:` endpoints until the client is dropped.
     tasks: OnceLock<JoinSet<()>>,
 }
 
@@ -89,16 +90,16 @@ impl Client {
         let dialer = Dialer::new(Credentials::new(context)?, &options);
         let renewal = Arc::clone(&dialer.renewal);
         let nodes = Nodes::from_endpoints(&context.endpoints, dialer)?;
-        let key = crate::transport::tls::cache_key(context)?;
         let name_server = options.name_server;
         let client = Self::new(
             nodes,
             options,
             context.cluster.clone(),
-            Some(key),
+            None,
             Some(ClusterCa::of(context).renewed_by(&renewal.credentials)),
         );
         let mut tasks = JoinSet::new();
+        tasks.spawn(Arc::clone(&renewal.credentials).follow_files());
         tasks.spawn(renewal.run(Arc::downgrade(&client.inner)));
         let srv_names = context.endpoints.iter().filter_map(|it| srv_name(it));
         let srv_names: Vec<String> = srv_names.map(str::to_owned).collect();
@@ -146,6 +147,19 @@ impl Client {
     pub fn from_channel(channel: Channel, cluster: impl Into<String>) -> Self {
         Self::from_channels(vec![channel], cluster, ClientOptions::default())
             .expect("one channel is enough")
+    }
+
+    /// The client of an embedded replica, which provides the key for caches.
+    #[doc(hidden)]
+    pub fn of_replica(channel: Channel, cluster: &str, cache_key: Option<SymmetricKey>) -> Self {
+        let nodes = Nodes::from_channels(vec![channel]).expect("one channel is enough");
+        Self::new(
+            nodes,
+            ClientOptions::default(),
+            cluster.to_owned(),
+            cache_key,
+            None,
+        )
     }
 
     /// Creates a client from existing channels, one for each node.
@@ -263,8 +277,12 @@ impl Client {
         nodes.iter().map(|node| node.address().to_owned()).collect()
     }
 
-    pub(crate) fn cache_key(&self) -> Option<&SymmetricKey> {
-        self.inner.cache_key.as_ref()
+    /// The key for caches on disk. It changes with the private key of the client.
+    pub(crate) fn cache_key(&self) -> Option<SymmetricKey> {
+        match self.nodes().renewal() {
+            Some(renewal) => tls::cache_key(&renewal.credentials.in_use().context).ok(),
+            None => SymmetricKey::from_slice(self.inner.cache_key.as_ref()?.expose()),
+        }
     }
 
     pub(crate) fn cluster_ca(&self) -> Option<&ClusterCa> {

@@ -21,6 +21,7 @@ use std::{
 use holdfast_client::Client;
 use holdfast_proto::NodeName;
 use holdfast_raft::{Replica, ReplicaOptions, Timing};
+use holdfast_seal::NodeKey;
 use tokio::{
     net::TcpListener,
     sync::{mpsc, watch},
@@ -340,9 +341,11 @@ impl Node {
     }
 
     /// A client of the cluster through this node, without a network connection. Its identity is `client/embedded`, which may
-    /// do everything except reveal secrets until the policy is changed.
+    /// do everything except reveal secrets until the policy is changed. Its caches are encrypted with a key that is derived
+    /// from the node key.
     pub fn client(&self) -> Client {
-        Client::from_channel(self.channel(), &*self.context.cluster)
+        let cache_key = self.context.keys.node().map(NodeKey::cache_key);
+        Client::of_replica(self.channel(), &self.context.cluster, cache_key)
     }
 
     /// A channel for the generated clients of `holdfast_proto::v1`, as [`Node::client`] uses it.

@@ -129,6 +129,12 @@ impl NodeKey {
         EpochKey::unwrap_with(&self.0, lineage, epoch, recipient, wrap, check)
     }
 
+    /// The key for the caches of a program that embeds this node.
+    pub fn cache_key(&self) -> SymmetricKey {
+        let purpose = "holdfast-server 2026-12 node key: caches of configurations";
+        SymmetricKey::derive_from(purpose, self.0.seed().expose())
+    }
+
     pub(crate) fn pair(&self) -> &KeyPair {
         &self.0
     }

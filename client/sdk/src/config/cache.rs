@@ -12,6 +12,7 @@
 //!    than its mark. The next accepted state replaces it.
 //! 4. The reported age counts from when the cluster confirmed that there was nothing newer.
 //! 5. After the cluster has denied access, the cache is not used until it has allowed it again.
+//! 6. When the client gets another private key, the files are encrypted again, so that the next start can read them.
 
 mod file;
 mod location;
@@ -26,6 +27,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use arc_swap::ArcSwap;
 use holdfast_proto::{KeyRange, v1};
 use holdfast_seal::SymmetricKey;
 
@@ -144,7 +146,9 @@ pub enum CacheError {
 /// The cache of one prefix of one cluster, locked for this process.
 pub(crate) struct Cache {
     path: PathBuf,
-    key: SymmetricKey,
+    key: ArcSwap<SymmetricKey>,
+    /// Whether the key is that of the client, and changes with it.
+    has_client_key: bool,
     /// The associated data of the encryption.
     bound_to: Vec<u8>,
     newest: AtomicU64,
@@ -191,7 +195,8 @@ impl Cache {
         Ok(Self {
             bound_to: file::binding(cluster, prefix),
             path,
-            key,
+            key: ArcSwap::from_pointee(key),
+            has_client_key: false,
             newest: AtomicU64::new(0),
             _lock: lock,
         })

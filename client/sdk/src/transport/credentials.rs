@@ -12,7 +12,7 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
     },
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use arc_swap::ArcSwap;
@@ -30,6 +30,8 @@ pub(crate) struct Credentials {
     changes: Arc<AtomicU64>,
     /// Locked while the credentials change.
     seen: Mutex<FileStamps>,
+    /// The files that could not be used, so that this is logged once.
+    unusable: Mutex<Option<FileStamps>>,
     fallback: OnceLock<MemberFile>,
 }
 
@@ -67,6 +69,7 @@ impl Credentials {
             changes: Arc::default(),
             // Empty, since the files may have changed after the context was loaded.
             seen: Mutex::default(),
+            unusable: Mutex::default(),
             fallback: OnceLock::new(),
         })
     }
@@ -93,12 +96,26 @@ impl Credentials {
             if *seen != now {
                 match self.reload(file, &in_use) {
                     Ok(()) => *seen = now,
-                    // Possibly half written. The next connection tries again.
-                    Err(why) => tracing::warn!(%why, "the changed context files cannot be used"),
+                    // Possibly half written. The next look tries again.
+                    Err(why) => {
+                        if self.unusable.lock().replace(now.clone()) != Some(now) {
+                            tracing::warn!(%why, "the changed context files cannot be used");
+                        }
+                    }
                 }
             }
         }
         self.in_use.load_full()
+    }
+
+    /// Looks at the context's files regularly. A server that refuses a revoked certificate keeps its connection open, so
+    /// no new connection would read them.
+    pub(crate) async fn follow_files(self: Arc<Self>) {
+        while self.in_use().context.file.is_some() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let this = Arc::clone(&self);
+            drop(tokio::task::spawn_blocking(move || this.reloaded()).await);
+        }
     }
 
     fn reload(&self, file: &Path, in_use: &InUse) -> Result<(), String> {
@@ -213,3 +230,4 @@ fn file_stamps(context: &Path) -> FileStamps {
 
 /// Between the certificate and the CA in the fallback file.
 const SEPARATOR: &str = "\nCA\n";
+const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -107,6 +107,20 @@ impl Cache {
         self.set_mark(saved.serial, saved.view.revision(), saved.confirmed_at)
     }
 
+    /// Encrypts the files with another key. After an error, the previous key is still in use.
+    pub(super) fn change_key(&self, key: SymmetricKey) -> Result<(), CacheError> {
+        let saved = self.load_newest();
+        let previous = self.key.swap(Arc::new(key));
+        // The next accepted state replaces files that cannot be read.
+        let Ok(saved) = saved else { return Ok(()) };
+        self.save(&saved).inspect_err(|_| self.key.store(previous))
+    }
+
+    /// When the state on disk was last known to be current.
+    pub(super) fn confirmed_at(&self) -> Option<SystemTime> {
+        Some(from_millis(self.mark().ok()?.confirmed_at_ms))
+    }
+
     /// Records the latest revision and time at which the latest file was still current.
     pub(crate) fn set_mark(
         &self,
@@ -240,13 +254,13 @@ impl Cache {
             file,
             None,
             &bound_to,
-            &[Reader::Key(&self.key)],
+            &[Reader::Key(&self.key.load())],
         )
     }
 
     fn opener<R: Read>(&self, from: R, purpose: &[u8]) -> io::Result<StreamOpener<R>> {
         let bound_to = [&self.bound_to, purpose].concat();
-        StreamOpener::new(from, &bound_to, &Unlock::Key(&self.key))
+        StreamOpener::new(from, &bound_to, &Unlock::Key(&self.key.load()))
     }
 
     fn mark_path(&self) -> PathBuf {

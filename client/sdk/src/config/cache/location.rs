@@ -19,9 +19,7 @@ impl CacheLocation {
     pub(crate) async fn open(&self, client: &Client, prefix: &str) -> Result<Cache, CacheError> {
         let key = || match &self.key {
             Some(key) => SymmetricKey::from_slice(key.expose()),
-            None => client
-                .cache_key()
-                .and_then(|key| SymmetricKey::from_slice(key.expose())),
+            None => client.cache_key(),
         };
         if client.cluster_name().is_empty() {
             return Err(CacheError::NoCluster);
@@ -34,7 +32,12 @@ impl CacheLocation {
                 Err(CacheError::InUse { .. }) if Instant::now() < deadline => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                opened => return opened,
+                opened => {
+                    return Ok(Cache {
+                        has_client_key: self.key.is_none(),
+                        ..opened?
+                    });
+                }
             }
         }
     }

@@ -91,13 +91,20 @@ impl CacheWriter {
                 .as_ref()
                 .is_some_and(|written: &WrittenFile| written.endpoints != self.endpoints());
             let noted = self.note_denial(&mut is_denied).await;
+            let followed = self.follow_key().await;
+            // A failure may have left the two files with different keys.
+            is_due |= followed.is_err();
             let done = match (is_due, &mut written) {
                 (true, _) => self.save(&mut written).await,
                 (false, Some(written)) => self.mark(written).await,
                 (false, None) => Ok(()),
             };
             is_due &= done.is_err();
-            let problem = done.and(noted).err().map(|error| error.to_string());
+            let problem = done
+                .and(noted)
+                .and(followed)
+                .err()
+                .map(|error| error.to_string());
             self.status.send_if_modified(|status| {
                 let is_new = status.problem != problem;
                 if let Some(problem) = problem.as_ref().filter(|_| is_new) {
@@ -106,6 +113,18 @@ impl CacheWriter {
                 status.problem = problem;
                 is_new
             });
+        }
+    }
+
+    /// Encrypts the cache again if the client has a new identity.
+    async fn follow_key(&self) -> Result<(), CacheError> {
+        let key = self
+            .client
+            .cache_key()
+            .filter(|_| self.cache.has_client_key);
+        match key.filter(|key| key.expose() != self.cache.key.load().expose()) {
+            Some(key) => self.blocking(move |cache| cache.change_key(key)).await,
+            None => Ok(()),
         }
     }
 
@@ -133,7 +152,12 @@ impl CacheWriter {
         let (serial, revision) = (self.serial + 1, save_request.view.revision());
         let content = save_request.view.content_id();
         // If an older state was current at some time, so was this one, which replaced it.
-        let before = written.as_ref().map(|written| written.confirmed_at);
+        let before = match written {
+            None if save_request.confirmed_at.is_none() => {
+                self.blocking(|cache| Ok(cache.confirmed_at())).await?
+            }
+            _ => written.as_ref().map(|written| written.confirmed_at),
+        };
         let confirmed_at = save_request.confirmed_at.max(before);
         let confirmed_at = confirmed_at.unwrap_or(SystemTime::UNIX_EPOCH);
         let confirmed_at = confirmed_at.min(SystemTime::now());
@@ -193,16 +217,16 @@ impl CacheWriter {
         endpoints
     }
 
-    async fn blocking(
+    async fn blocking<R: Default + Send + 'static>(
         &self,
-        work: impl FnOnce(&Cache) -> Result<(), CacheError> + Send + 'static,
-    ) -> Result<(), CacheError> {
+        work: impl FnOnce(&Cache) -> Result<R, CacheError> + Send + 'static,
+    ) -> Result<R, CacheError> {
         let cache = Arc::clone(&self.cache);
         let done = tokio::task::spawn_blocking(move || work(&cache)).await;
         // The result is lost only if the runtime shuts down.
-        done.unwrap_or(Ok(()))
+        done.unwrap_or_else(|_| Ok(R::default()))
     }
 }
 
-/// Interval of the checks for new endpoints and for an outdated mark.
+/// Interval of the checks for new endpoints, a new key and an outdated mark.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
