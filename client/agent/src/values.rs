@@ -46,6 +46,8 @@ pub(crate) enum Item {
     Revealed(MirroredSecret),
     /// A secret without its plaintext, because the set does not use secrets or can do without this one.
     Sealed,
+    /// A secret that is denied or destroyed, with the reason. Only a file that uses it fails.
+    Refused(String),
 }
 
 /// Why a value is not available to a file. Contains no values.
@@ -63,6 +65,8 @@ pub(crate) enum LookupError {
         "{0:?} is a secret, but the set has no access to secrets; add secrets = true to its settings"
     )]
     NoSecretAccess(String),
+    #[error("the secret {key} is not available: {why}")]
+    Refused { key: String, why: String },
 }
 
 impl Values {
@@ -79,7 +83,7 @@ impl Values {
         match self.item(key)? {
             None => Ok(None),
             Some(Item::Plaintext(entry)) => Ok(entry.value.as_ref()),
-            Some(Item::Revealed(_) | Item::Sealed) => Err(LookupError::IsSecret(key.to_owned())),
+            Some(_) => Err(LookupError::IsSecret(key.to_owned())),
         }
     }
 
@@ -89,6 +93,10 @@ impl Values {
             None => Err(LookupError::Key(key.to_owned())),
             Some(Item::Plaintext(_)) => Err(LookupError::NotSecret(key.to_owned())),
             Some(Item::Revealed(secret)) => Ok(secret.secret()),
+            Some(Item::Refused(why)) => Err(LookupError::Refused {
+                key: key.to_owned(),
+                why: why.clone(),
+            }),
             Some(Item::Sealed) => Err(LookupError::NoSecretAccess(key.to_owned())),
         }
     }

@@ -18,7 +18,10 @@ use tonic::transport::Channel;
 
 use crate::{
     ClientOptions, ConnectError, Context, MemberFile, ReadRouting,
-    config::{mirror::EarlierMirrors, overrides::ClusterCa},
+    config::{
+        mirror::{EarlierMirrors, SecretFilter},
+        overrides::ClusterCa,
+    },
     reason::{self, FailureClass},
     transport::{
         attempt::Attempt,
@@ -41,8 +44,8 @@ pub struct Client {
     pub(crate) ignores_schemas: bool,
     pub(crate) hides_records: bool,
     pub(crate) skips_refused_secrets: bool,
-    /// Selects the secrets that the mirrors of this handle reveal.
-    pub(crate) needs_secret: fn(&holdfast_proto::Key) -> bool,
+    /// Selects the secrets that the mirrors of this handle reveal; `None`: all.
+    pub(crate) needs_secret: Option<SecretFilter>,
     /// The node for the first attempt of each call.
     pub(crate) first_node: Option<Arc<Node>>,
 }
@@ -207,7 +210,7 @@ impl Client {
             ignores_schemas: false,
             skips_refused_secrets: false,
             hides_records: false,
-            needs_secret: |_| true,
+            needs_secret: None,
             first_node: None,
             inner,
         }

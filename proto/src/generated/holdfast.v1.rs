@@ -6180,6 +6180,10 @@ pub struct RevealRequest {
     /// at once then ask for the large ones in turn. Earlier releases ignore it.
     #[prost(bool, tag = "6")]
     pub only_if_small: bool,
+    /// Deny by this node's policy, without waiting for a quorum to confirm it. For clients that can do without the secret, and
+    /// ask again later. Earlier releases ignore it.
+    #[prost(bool, tag = "7")]
+    pub by_local_policy: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]

@@ -173,7 +173,9 @@ impl Secrets for SecretsService {
             Ok(rule) => rule,
             // See [`NodeContext::permit`]: a lagging node never denies access on its own.
             Err(_) => {
-                self.context.barrier(deadline).await?;
+                if !request.by_local_policy {
+                    self.context.barrier(deadline).await?;
+                }
                 decide().map_err(|refusal| self.context.audit.note_failure(act.clone(), refusal))?
             }
         };

@@ -49,7 +49,9 @@ pub use epoch::{Check, Epoch, EpochError, EpochKey, EscrowProof, Lineage, Recipi
 pub use hybrid::{KeyPairError, PUBLIC_KEY_LENGTH, PublicKey};
 pub use keyring::{EpochRecord, Keyring, KeyringError};
 pub use node_key::{NodeKey, NodeKeyError, Protect, Unlock};
-pub use plaintext::{SECRET_NEWTYPE, Secret, SecretError};
+#[doc(hidden)]
+pub use plaintext::field;
+pub use plaintext::{Secret, SecretError, field::SECRET_NEWTYPE};
 pub use protector::{PassphraseCost, Protector};
 pub use rand_core::CryptoRng;
 pub use random::OsRandom;

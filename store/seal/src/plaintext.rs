@@ -1,13 +1,16 @@
 //! The plaintext of a secret, wiped from memory when dropped.
 
-use std::{fmt, marker::PhantomData, str::FromStr};
+pub mod field;
+mod reader;
+
+use std::{fmt, str::FromStr};
 
 use bytes::Bytes;
-use serde::de::{Deserialize, DeserializeOwned, Deserializer, Visitor};
+use serde::de::DeserializeOwned;
 use zeroize::{Zeroize, Zeroizing};
 
-/// The plaintext of a secret, or a value parsed from one. Wiped when dropped. Cannot be printed,
-/// cloned or serialized by accident: only [`Secret::expose`] gives access.
+/// The plaintext of a secret, or a value parsed from one. Each clone is wiped when dropped. Cannot be printed
+/// or serialized by accident: only [`Secret::expose`] gives access.
 ///
 /// ```
 /// # use holdfast_seal::Secret;
@@ -15,6 +18,11 @@ use zeroize::{Zeroize, Zeroizing};
 /// assert_eq!(format!("{password:?}"), "Secret(..)");
 /// assert_eq!(password.text().unwrap(), "hunter2");
 /// ```
+///
+/// ```compile_fail,E0277
+/// serde_json::to_string(&holdfast_seal::Secret::from("hunter2"));
+/// ```
+#[derive(Clone)]
 pub struct Secret<T: Zeroize = Vec<u8>>(Box<T>);
 
 /// Why a secret could not be converted. Never contains any of its content.
@@ -130,33 +138,6 @@ impl<T: Zeroize> fmt::Debug for Secret<T> {
     }
 }
 
-/// Reads the inner type from any format, and accepts secrets in a configuration.
-impl<'de, T> Deserialize<'de> for Secret<T>
-where
-    T: Deserialize<'de> + Zeroize,
-{
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct SecretVisitor<T>(PhantomData<T>);
-
-        impl<'de, T: Deserialize<'de> + Zeroize> Visitor<'de> for SecretVisitor<T> {
-            type Value = Secret<T>;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a secret")
-            }
-
-            fn visit_newtype_struct<D: Deserializer<'de>>(
-                self,
-                deserializer: D,
-            ) -> Result<Secret<T>, D::Error> {
-                T::deserialize(deserializer).map(Secret::new)
-            }
-        }
-
-        deserializer.deserialize_newtype_struct(SECRET_NEWTYPE, SecretVisitor(PhantomData))
-    }
-}
-
 /// The schema of the inner type, marked as `writeOnly`.
 #[cfg(feature = "schemas")]
 impl<T: schemars::JsonSchema + Zeroize> schemars::JsonSchema for Secret<T> {
@@ -174,9 +155,6 @@ impl<T: schemars::JsonSchema + Zeroize> schemars::JsonSchema for Secret<T> {
         schema
     }
 }
-
-/// The newtype name by which a deserializer recognises a field for a secret.
-pub const SECRET_NEWTYPE: &str = "$holdfast::Secret";
 
 #[cfg(test)]
 mod tests {

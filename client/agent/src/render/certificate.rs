@@ -80,6 +80,8 @@ pub(crate) enum CertificateProblem {
          needs a server and the rule read,reveal:certificates/{0}/"
     )]
     Incomplete(CertificateName),
+    #[error("the secret {key} is not available: {why}")]
+    Unavailable { key: String, why: String },
     #[error("{key}: {source}")]
     Refused {
         key: String,
@@ -122,6 +124,12 @@ impl CertificateContent {
         }
         let private_key = match item(values, &key) {
             Some(Item::Revealed(secret)) => secret.secret().expose(),
+            Some(Item::Refused(why)) => {
+                return Err(CertificateProblem::Unavailable {
+                    key,
+                    why: why.clone(),
+                });
+            }
             Some(_) => return Err(CertificateProblem::NotSecret(key)),
             None => {
                 return Err(CertificateProblem::MissingKey {
@@ -404,6 +412,10 @@ fn password(
             })?)
         }
         PasswordSource::Key(key) => {
+            if let Some(Item::Refused(why)) = item(values, key) {
+                let (key, why) = (key.clone(), why.clone());
+                return Err(CertificateProblem::Unavailable { key, why });
+            }
             let secret = values
                 .secret(key)
                 .ok()

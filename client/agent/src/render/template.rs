@@ -15,7 +15,7 @@ use minijinja::{
 use parking_lot::Mutex;
 
 use super::{Content, RenderError, SecretMode, limited_buffer::LimitedBuffer};
-use crate::values::Values;
+use crate::values::{LookupError, Values};
 
 /// What the functions of one rendering can access.
 struct Scope {
@@ -124,12 +124,16 @@ fn why(error: &Error, has_read_secrets: bool) -> String {
         (Some(name), Some(line)) => format!("line {line} of {name}: "),
         _ => String::new(),
     };
+    let source = std::error::Error::source(error);
+    // It names a key that exists, which is no secret.
+    if let Some(refused @ LookupError::Refused { .. }) = source.and_then(|it| it.downcast_ref()) {
+        return format!("{place}{refused}");
+    }
     let mut message = error.kind().to_string();
     if let Some(detail) = error.detail().filter(|_| !has_read_secrets) {
         message = format!("{message}: {detail}");
     }
-    let source = std::error::Error::source(error).and_then(|source| source.downcast_ref::<Error>());
-    match source {
+    match source.and_then(|source| source.downcast_ref::<Error>()) {
         Some(source) => format!("{place}{message}; {}", why(source, has_read_secrets)),
         None => format!("{place}{message}"),
     }

@@ -56,7 +56,7 @@ impl Feed {
     ) -> Result<Self, ReadError> {
         // Concurrently: while all servers are down, each waits for a timeout.
         let opening = prefixes.iter().map(async |prefix| {
-            let mirror = mirrors.mirror(prefix, reveals).await?;
+            let mirror = mirrors.partial_mirror(prefix, reveals).await?;
             Ok::<_, ReadError>((prefix.clone(), mirror))
         });
         let mirrors = future::try_join_all(opening).await?;
@@ -143,7 +143,10 @@ impl Feed {
 
     /// Why the mirrors cannot follow the cluster, if the cluster gave a reason.
     pub(crate) fn problem(&self) -> Option<String> {
-        self.mirrors.iter().find_map(|(_, mirror)| mirror.problem())
+        // A refused secret is reported by the file that uses it, except for the other versions of a certificate.
+        let (required, versions) = self.mirrors.split_at(self.required);
+        let failure = required.iter().find_map(|(_, mirror)| mirror.failure());
+        failure.or_else(|| versions.iter().find_map(|(_, mirror)| mirror.problem()))
     }
 
     /// The problem of a mirror whose history the cluster has lost.
@@ -245,10 +248,11 @@ impl Feed {
         }
         secret_of(mirror, entry)
             .map(Item::Revealed)
+            .or_else(|| Some(Item::Refused(mirror.refusal_of(entry)?.to_string())))
             .ok_or_else(|| NotReady::SecretPending {
                 key: entry.key.to_string(),
                 why: mirror
-                    .problem()
+                    .failure()
                     .map(|why| format!(": {why}"))
                     .unwrap_or_default(),
             })

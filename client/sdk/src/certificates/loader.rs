@@ -18,7 +18,7 @@ pub struct CertificateLoader<T> {
 impl<T> CertificateLoader<T> {
     /// Reveals only the private keys that this selects.
     pub(super) fn revealing(mut self, is_needed: fn(&holdfast_proto::Key) -> bool) -> Self {
-        self.source.client.needs_secret = is_needed;
+        self.source.client.needs_secret = Some(std::sync::Arc::new(is_needed));
         self
     }
 

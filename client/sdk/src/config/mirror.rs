@@ -4,6 +4,7 @@ mod complete;
 mod earlier;
 mod follower;
 mod probe;
+mod refusal;
 mod rights;
 mod secret_fetcher;
 mod snapshot;
@@ -11,6 +12,7 @@ mod start;
 mod view;
 
 use std::{
+    collections::BTreeSet,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, Ordering},
@@ -28,11 +30,12 @@ use tokio::{
 pub use self::view::{MirrorRead, MirrorView};
 pub(crate) use self::{
     earlier::EarlierMirrors,
-    secret_fetcher::{Refusals, RevealedSecret, Secrets},
+    refusal::{Refusal, Refusals},
+    secret_fetcher::{RevealedSecret, SecretFilter, Secrets},
     snapshot::{ChangeReceiver, MirrorSnapshot, SecretSnapshot},
 };
 use crate::{
-    Entry, Origin, ReadError, Reason, Secret, WatchError,
+    Entry, Key, Origin, Reason, Secret, WatchError,
     transport::{node::Node, response_meta::ResponseMeta},
 };
 
@@ -134,7 +137,9 @@ struct Shared {
     /// Why the mirror cannot follow the cluster.
     problem: watch::Sender<Option<Arc<WatchError>>>,
     /// Selects the secrets to reveal.
-    needs_secret: fn(&holdfast_proto::Key) -> bool,
+    needs_secret: SecretFilter,
+    /// The secrets that a service is using.
+    held: ArcSwap<BTreeSet<Key>>,
     /// The revealed secrets.
     secrets: ArcSwap<Secrets>,
     /// The newest state that was seen with all its secrets.
@@ -255,6 +260,12 @@ impl Mirror {
     /// Why the mirror cannot follow the cluster or reveal a secret; `None`: no problem. Unreachable
     /// servers are not reported here; they make the age grow.
     pub fn problem(&self) -> Option<String> {
+        self.failure().or_else(|| Some(self.refusal()?.to_string()))
+    }
+
+    /// [`Mirror::problem`], except for the secrets that it does without. For the agent.
+    #[doc(hidden)]
+    pub fn failure(&self) -> Option<String> {
         let following = self
             .shared
             .problem
@@ -263,16 +274,13 @@ impl Mirror {
             .map(ToString::to_string);
         let opening = self.shared.reveal_problem.lock();
         let opening = opening.as_ref().map(|problem| problem.text.clone());
-        let refusal = || Some(self.refusal()?.to_string());
-        following
-            .or(opening)
-            .or_else(|| self.denial())
-            .or_else(refusal)
+        following.or(opening).or_else(|| self.denial())
     }
 
-    /// Why it lacks a secret, with [`crate::Client::skipping_refused_secrets`].
-    pub fn refusal(&self) -> Option<ReadError> {
-        Some(self.shared.refused.load().get_min()?.1.error())
+    /// Names the secrets that a service is using. If it loses the right to one, that is a [denial](Self::denial), and the
+    /// mirror keeps the secret.
+    pub(crate) fn hold_secrets(&self, keys: BTreeSet<Key>) {
+        self.shared.held.store(Arc::new(keys));
     }
 
     /// Whether the last answer of a server has allowed it to follow the cluster. A server checks that before the history.
@@ -401,7 +409,8 @@ impl Shared {
             reached: watch::Sender::new(0),
             progress_wanted: Notify::new(),
             problem: watch::Sender::new(None),
-            needs_secret: |_| true,
+            needs_secret: Arc::new(|_| true),
+            held: ArcSwap::default(),
             secrets: ArcSwap::default(),
             complete: Mutex::new(None),
             reveal_problem: Mutex::new(None),

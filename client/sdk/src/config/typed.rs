@@ -7,11 +7,13 @@ mod explain;
 mod follower;
 mod health;
 mod layers;
+mod loader;
 mod open;
 mod override_watcher;
 mod start;
 mod status_reporter;
 mod tree;
+mod unused;
 
 pub use self::{
     error::{ConfigError, FieldError},
@@ -21,7 +23,7 @@ pub use self::{
 };
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     ops::Deref,
     sync::Arc,
@@ -77,7 +79,8 @@ use crate::{Layer, Mirror, Origin, Override, Reporter, config::cache::CacheStatu
 /// The key `billing/database/host` is the field `database.host`. Roles and nodes override it with
 /// `billing/database/host@role:web` or `…@node:db7`; nodes have priority. `@` is reserved for this
 /// purpose. Values in the store have types; fields for numbers and flags also accept text and bytes
-/// that parse as such. Secrets can only be read into fields of type [`Secret`](crate::Secret).
+/// that parse as such. Secrets can only be read into fields of type [`Secret`](crate::Secret). A secret
+/// that no field reads never rejects a configuration.
 ///
 /// Guarantees:
 /// 1. [`Config::load`] returns a validated state of exactly one revision, and never blocks.
@@ -183,6 +186,8 @@ struct Shared<T> {
 struct Loaded<T> {
     value: Arc<T>,
     revision: u64,
+    /// The keys of the secrets that the value contains.
+    secrets: BTreeSet<Key>,
     /// By field name, with the parts joined with `/`.
     sources: BTreeMap<String, Explanation>,
     active_override: Option<Arc<Override>>,
@@ -203,6 +208,7 @@ impl<T> Config<T> {
             shared: Arc::new(Shared::new(Loaded {
                 value: Arc::new(value),
                 revision: 0,
+                secrets: BTreeSet::new(),
                 sources: BTreeMap::new(),
                 active_override: None,
             })),
@@ -248,7 +254,7 @@ impl<T> Config<T> {
             confirmed: mirror.is_none_or(Mirror::is_confirmed),
             age: mirror.map_or(Duration::ZERO, |mirror| self.shared.age(mirror)),
             rejected,
-            problem: mirror.and_then(Mirror::problem),
+            problem: mirror.and_then(Mirror::failure),
             cached: cache.revision,
             cache_problem: cache.problem,
             pending: (pending != 0).then_some(pending),

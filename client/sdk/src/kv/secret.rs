@@ -226,22 +226,25 @@ impl SecretsClient {
         K: TryInto<Key>,
         K::Error: fmt::Display,
     {
-        self.reveal_sized(&read::parse_key(key)?, options, SecretSize::Unknown)
+        self.reveal_sized(&read::parse_key(key)?, options, SecretSize::Unknown, false)
             .await
     }
 
-    /// Refuses with [`Reason::TooLarge`] if a secret is not as small as expected.
+    /// Refuses with [`Reason::TooLarge`] if a secret is not as small as expected. With `by_local_policy`, a node denies
+    /// access without asking a quorum.
     pub(crate) async fn reveal_sized(
         &self,
         key: &Key,
         options: RevealOptions,
         size: SecretSize,
+        by_local_policy: bool,
     ) -> Result<Revealed, ReadError> {
         let request = v1::RevealRequest {
             key: key.to_bytes(),
             revision: options.revision.map_or(0, Revision::get),
             reason: options.reason,
             reason_is_generated: false,
+            by_local_policy,
             only_if_small: size == SecretSize::Small,
             consistency: match options.consistency {
                 Consistency::Linearizable => v1::Consistency::Linearizable,

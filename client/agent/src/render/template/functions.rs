@@ -170,5 +170,5 @@ fn value(stored: &Stored) -> Result<Value, Error> {
 }
 
 fn render_error(missing: LookupError) -> Error {
-    error(missing.to_string())
+    error(missing.to_string()).with_source(missing)
 }

@@ -2,12 +2,13 @@
 //!
 //! Invariants:
 //! 1. The cache is not used if the cluster denies access, or did when it last answered.
-//! 2. State from a single node without a majority is not used if the cache is newer.
+//! 2. State from a single node without a majority is not used if the cache is newer, or has a secret that the node
+//!    denies.
 //! 3. State from another history does not replace a cache that the policy allows, until an operator accepts it.
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use holdfast_proto::v1;
+use holdfast_proto::{Key, v1};
 
 use super::{Cache, CacheError, CachedState, StartPolicy};
 use crate::{Client, Mirror, MirrorOptions, ReadError};
@@ -54,6 +55,8 @@ pub(crate) struct ServerRequirements {
     pub(crate) require_server: bool,
     /// The history that the state must continue.
     seen: Option<v1::WatchSeen>,
+    /// The secrets of a cache that may be used instead.
+    cached_secrets: Vec<Key>,
 }
 
 impl ServerRequirements {
@@ -64,6 +67,7 @@ impl ServerRequirements {
             min_revision: 0,
             require_server: false,
             seen: None,
+            cached_secrets: Vec::new(),
         }
     }
 
@@ -92,7 +96,9 @@ impl ServerRequirements {
                 ),
             });
         }
-        Ok(mirror)
+        mirror
+            .unconfirmed_refusal(&self.cached_secrets)
+            .map_or(Ok(mirror), Err)
     }
 }
 
@@ -161,6 +167,7 @@ impl StartPolicy {
             }
             return source.load_from_server(requirements).await;
         }
+        requirements.cached_secrets = saved.secrets.keys().cloned().collect();
         // One timeout for the first state, and another one for revealing its secrets.
         let timeout = requirements.timeout.saturating_mul(2);
         let error = match tokio::time::timeout(timeout, source.load_from_server(requirements)).await

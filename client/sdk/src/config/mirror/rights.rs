@@ -8,18 +8,21 @@ use std::{
 use holdfast_proto::{Key, KeyRange, v1};
 use tokio::sync::Notify;
 
-use super::{Secrets, Shared};
+use super::{Secrets, Shared, refusal::Cause};
 use crate::{Capability, Client};
 
-/// Asks regularly, and notifies `dropped` if it has taken secrets away. Never returns.
-pub(super) async fn follow(client: &Client, shared: &Shared, dropped: &Notify) {
-    // The agent holds the rights, and asks for itself.
-    if client.uses_agent() {
-        return std::future::pending().await;
-    }
+/// Asks regularly, and notifies `changed` if secrets were taken away or may be available again. Never returns.
+pub(super) async fn follow(client: &Client, shared: &Shared, changed: &Notify) {
     let mut pause = FIRST_DELAY;
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, INTERVAL)).await;
+        // The agent holds the rights, and asks for itself.
+        if client.uses_agent() {
+            if shared.has_quorum.load(Ordering::Acquire) {
+                end_refusals(shared, changed, |_| true);
+            }
+            continue;
+        }
         // Only a server begins or ends a denial.
         let Some((allowed, with_reason)) = ask(client, shared).await else {
             continue;
@@ -27,6 +30,7 @@ pub(super) async fn follow(client: &Client, shared: &Shared, dropped: &Notify) {
         let is_in = |ranges: &[KeyRange], key: &Key| {
             ranges.iter().any(|range| range.contains(key.as_bytes()))
         };
+        end_refusals(shared, changed, |key| is_in(&allowed, key));
         let (secrets, mut has_changed) = (shared.secrets.load_full(), false);
         let (mut kept, mut lost) = (Secrets::clone(&secrets), None);
         for (key, secret) in secrets.iter() {
@@ -36,10 +40,10 @@ pub(super) async fn follow(client: &Client, shared: &Shared, dropped: &Notify) {
             if is_in(&allowed, key) {
                 continue;
             }
-            if client.skips_refused_secrets {
+            if client.skips_refused_secrets && !shared.held.load().contains(key) {
                 kept.remove(key);
                 has_changed = true;
-                dropped.notify_one();
+                changed.notify_one();
             } else {
                 lost.get_or_insert_with(|| format!("this identity may no longer reveal {key}; give its role the right again (`kvctl role set`)"));
             }
@@ -55,9 +59,25 @@ pub(super) async fn follow(client: &Client, shared: &Shared, dropped: &Notify) {
     }
 }
 
+/// Has secrets requested again. Each denied request would be a record in the audit log, so it waits for the right.
+fn end_refusals(shared: &Shared, changed: &Notify, is_allowed: impl Fn(&Key) -> bool) {
+    for (key, refusal) in shared.refused.load_full().iter() {
+        let has_ended = match refusal.cause {
+            Cause::Destroyed => false,
+            Cause::Denied => is_allowed(key),
+            Cause::Unconfirmed => true,
+        };
+        if has_ended {
+            shared.refused.rcu(|all| all.without(key));
+            changed.notify_one();
+        }
+    }
+}
+
 /// The keys that may be revealed, and those that need a reason.
 async fn ask(client: &Client, shared: &Shared) -> Option<(Vec<KeyRange>, Vec<KeyRange>)> {
-    let Some(key) = shared.secrets.load().keys().next().cloned() else {
+    let revealed = shared.secrets.load().keys().next().cloned();
+    let Some(key) = revealed.or_else(|| shared.refused.load().keys().next().cloned()) else {
         return Some((vec![KeyRange::all()], Vec::new()));
     };
     let asked = Some(KeyRange::single(&key));

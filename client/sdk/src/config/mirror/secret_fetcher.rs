@@ -20,7 +20,7 @@ use holdfast_proto::Key;
 use imbl::OrdMap;
 use tokio::sync::{Notify, oneshot};
 
-use super::{MirrorSnapshot, MirrorView, RevealProblem, Shared, rights};
+use super::{MirrorSnapshot, MirrorView, Refusal, Refusals, RevealProblem, Shared, rights};
 use crate::{
     Client, Consistency, Entry, MirrorReveal, ReadError, Reason, RevealOptions, Secret,
     config::rate_limit::RateLimit, kv::secret::SecretSize,
@@ -36,43 +36,8 @@ pub(crate) struct RevealedSecret {
     pub(crate) needs_reason: AtomicBool,
 }
 
-/// Why a mirror does without a version of a secret.
-#[derive(Clone, Debug)]
-pub(crate) struct Refusal {
-    pub(super) entry: Arc<Entry>,
-    /// Otherwise it is denied, which may end.
-    pub(super) is_destroyed: bool,
-    pub(super) message: String,
-}
-
-pub(crate) type Refusals = OrdMap<Key, Refusal>;
-
-impl Refusal {
-    /// `None` if the error may pass by itself.
-    fn of(entry: Arc<Entry>, error: &ReadError) -> Option<Self> {
-        let (is_destroyed, message) = match error {
-            ReadError::Denied { message } => (false, message.clone()),
-            ReadError::Refused {
-                reason: Reason::Destroyed,
-                message,
-            } => (true, message.clone()),
-            _ => return None,
-        };
-        Some(Self {
-            entry,
-            is_destroyed,
-            message,
-        })
-    }
-
-    pub(super) fn error(&self) -> ReadError {
-        let (reason, message) = (Reason::Destroyed, self.message.clone());
-        match self.is_destroyed {
-            true => ReadError::Refused { reason, message },
-            false => ReadError::Denied { message },
-        }
-    }
-}
+/// Selects secrets by their keys.
+pub(crate) type SecretFilter = Arc<dyn Fn(&Key) -> bool + Send + Sync>;
 
 /// The revealed secrets by key.
 pub(crate) type Secrets = OrdMap<Key, Arc<RevealedSecret>>;
@@ -95,14 +60,14 @@ impl SecretFetcher {
 
     /// Follows the mirror's changes and its rights. `first` receives the result for the initial state.
     pub(super) async fn run(self, first: oneshot::Sender<Result<(), ReadError>>) {
-        let dropped = Notify::new();
+        let rights_changed = Notify::new();
         tokio::select! {
-            () = self.follow(first, &dropped) => {}
-            () = rights::follow(&self.client, &self.shared, &dropped) => {}
+            () = self.follow(first, &rights_changed) => {}
+            () = rights::follow(&self.client, &self.shared, &rights_changed) => {}
         }
     }
 
-    async fn follow(&self, first: oneshot::Sender<Result<(), ReadError>>, dropped: &Notify) {
+    async fn follow(&self, first: oneshot::Sender<Result<(), ReadError>>, rights_changed: &Notify) {
         let mut first = Some(first);
         let mut changed = self.shared.changed.subscribe();
         let mut limit = RateLimit::new(UPDATE_INTERVAL);
@@ -124,13 +89,7 @@ impl SecretFetcher {
             if let Some(problem) = &problem {
                 tracing::warn!(problem = problem.text, "the mirror cannot reveal a secret");
             }
-            let again = problem.is_some()
-                || self
-                    .shared
-                    .refused
-                    .load()
-                    .values()
-                    .any(|it| !it.is_destroyed);
+            let again = problem.is_some();
             *self.shared.reveal_problem.lock() = problem;
             self.shared.secrets_checked.send_replace(());
             if let Some(first) = first.take() {
@@ -140,7 +99,7 @@ impl SecretFetcher {
             tokio::select! {
                 next = changed.changed() => if next.is_err() { return },
                 () = tokio::time::sleep(RETRY_DELAY), if again => {}
-                () = dropped.notified() => {}
+                () = rights_changed.notified() => {}
             }
         }
     }
@@ -149,27 +108,16 @@ impl SecretFetcher {
     /// the first one.
     async fn update(&self, view: &MirrorView) -> Result<(), ReadError> {
         self.remove_deleted(view);
-        let revealed = self.shared.secrets.load_full();
-        let before = self.shared.refused.load_full();
-        let is_destroyed = |entry: &Entry| {
-            before
-                .get(&entry.key)
-                .is_some_and(|it| it.is_destroyed && it.entry.is_same_version(entry))
-        };
-        let missing: Vec<Arc<Entry>> = view
-            .iter()
-            .filter(|entry| {
-                self.is_needed(entry) && !contains_version(&revealed, entry) && !is_destroyed(entry)
-            })
-            .cloned()
-            .collect();
+        let known = self.shared.snapshot(true).secrets;
+        let missing: Vec<Arc<Entry>> = known.missing(view).cloned().collect();
         // A dropped secret must not stay in memory while a server is slow.
-        drop(revealed);
+        drop(known);
+        let has_quorum = self.shared.has_quorum.load(Ordering::Acquire);
         let mut opening = futures::stream::iter(missing)
             .map(|entry| async {
                 (
                     Arc::clone(&entry),
-                    self.open(entry, SecretSize::Small).await,
+                    self.open(entry, SecretSize::Small, has_quorum).await,
                 )
             })
             .buffer_unordered(MAX_CONCURRENT);
@@ -180,12 +128,14 @@ impl SecretFetcher {
                     reason: Reason::TooLarge,
                     ..
                 }) => large.push(entry),
-                opened => failed = failed.and(self.record(entry, opened)),
+                opened => failed = failed.and(self.record(entry, opened, has_quorum)),
             }
         }
         for entry in large {
-            let opened = self.open(Arc::clone(&entry), SecretSize::Large).await;
-            failed = failed.and(self.record(entry, opened));
+            let opened = self
+                .open(Arc::clone(&entry), SecretSize::Large, has_quorum)
+                .await;
+            failed = failed.and(self.record(entry, opened, has_quorum));
         }
         failed
     }
@@ -195,6 +145,7 @@ impl SecretFetcher {
         &self,
         entry: Arc<Entry>,
         opened: Result<Arc<RevealedSecret>, ReadError>,
+        has_quorum: bool,
     ) -> Result<(), ReadError> {
         let (
             key,
@@ -208,14 +159,12 @@ impl SecretFetcher {
                 refused.rcu(|all| all.without(&key));
             }
             Err(error) => {
-                let Some(refusal) =
-                    Refusal::of(entry, &error).filter(|_| self.client.skips_refused_secrets)
+                let Some(refusal) = Refusal::of(entry, &error, has_quorum)
+                    .filter(|_| self.client.skips_refused_secrets)
                 else {
                     return Err(error);
                 };
-                if !refused.load().contains_key(&key) {
-                    tracing::warn!(%error, "the mirror does without a secret");
-                }
+                tracing::info!(%error, "the mirror does without a secret");
                 refused.rcu(|all| all.update(key.clone(), refusal.clone()));
             }
         }
@@ -230,6 +179,7 @@ impl SecretFetcher {
         &self,
         entry: Arc<Entry>,
         size: SecretSize,
+        has_quorum: bool,
     ) -> Result<Arc<RevealedSecret>, ReadError> {
         let mut options = RevealOptions {
             revision: Some(entry.modified),
@@ -237,12 +187,16 @@ impl SecretFetcher {
             ..RevealOptions::default()
         };
         let mut client = self.client.clone();
-        if !self.shared.has_quorum.load(Ordering::Acquire) {
+        if !has_quorum {
             options.consistency = Consistency::Local;
             client.first_node = self.shared.node.load_full();
         }
         let secrets = client.secrets();
-        let revealed = secrets.reveal_sized(&entry.key, options, size).await?;
+        // Agents of earlier releases refuse fields that they do not know.
+        let by_local_policy = !has_quorum && client.skips_refused_secrets && !client.uses_agent();
+        let revealed = secrets
+            .reveal_sized(&entry.key, options, size, by_local_policy)
+            .await?;
         if !revealed.entry.is_same_version(&entry) {
             return Err(ReadError::Refused {
                 reason: Reason::Reverted,
@@ -292,13 +246,6 @@ impl SecretFetcher {
     }
 }
 
-/// Whether this version was revealed.
-fn contains_version(revealed: &Secrets, entry: &Entry) -> bool {
-    revealed
-        .get(&entry.key)
-        .is_some_and(|revealed| revealed.entry.is_same_version(entry))
-}
-
 const MAX_CONCURRENT: usize = 8;
 /// While keys change without a pause. Each update looks at all of them.
 const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
@@ -342,7 +289,7 @@ mod tests {
         let mut shared = Shared::new();
         shared.view.store(Arc::new(view(&sealed)));
         assert!(!shared.snapshot(true).is_complete());
-        shared.needs_secret = |_| false;
+        shared.needs_secret = Arc::new(|_| false);
         assert!(shared.snapshot(true).is_complete());
     }
 

@@ -5,7 +5,7 @@ use std::{sync::Arc, time::SystemTime};
 use holdfast_proto::Key;
 use tokio::sync::watch;
 
-use super::{MirrorView, Refusals, RevealedSecret, Secrets, Shared};
+use super::{MirrorView, Refusal, Refusals, RevealedSecret, SecretFilter, Secrets, Shared};
 use crate::{Entry, Secret};
 
 /// The revealed secrets of a mirror at one time.
@@ -13,7 +13,7 @@ pub(crate) struct SecretSnapshot {
     pub(super) revealed: Arc<Secrets>,
     pub(super) refused: Arc<Refusals>,
     /// Which secrets the mirror reveals, if any.
-    pub(super) needs: Option<fn(&Key) -> bool>,
+    pub(super) needs: Option<SecretFilter>,
 }
 
 /// The state of a mirror at one time.
@@ -41,7 +41,7 @@ impl Shared {
             secrets: Arc::new(SecretSnapshot {
                 revealed: self.secrets.load_full(),
                 refused: self.refused.load_full(),
-                needs: reveals.then_some(self.needs_secret),
+                needs: reveals.then(|| Arc::clone(&self.needs_secret)),
             }),
             confirmed_at,
         }
@@ -74,19 +74,24 @@ impl SecretSnapshot {
         self.revealed.iter().filter_map(belongs).collect()
     }
 
-    /// Whether secrets of a view have yet to be revealed.
-    pub(crate) fn has_missing(&self, view: &MirrorView) -> bool {
-        let is_refused = |entry: &Entry| {
-            self.refused
-                .get(&entry.key)
-                .is_some_and(|it| it.entry.is_same_version(entry))
-        };
-        let is_closed = |entry: &Arc<Entry>| {
-            entry.is_secret() && self.get(entry).is_none() && !is_refused(entry)
-        };
-        self.needs.is_some_and(|needs| {
-            view.iter()
-                .any(|entry| is_closed(entry) && needs(&entry.key))
+    /// Why the mirror does without exactly this version.
+    pub(crate) fn refusal(&self, entry: &Entry) -> Option<&Refusal> {
+        let refusal = self.refused.get(&entry.key);
+        refusal.filter(|refusal| refusal.entry.is_same_version(entry))
+    }
+
+    /// The secrets of a view that have yet to be revealed.
+    pub(super) fn missing<'a>(
+        &'a self,
+        view: &'a MirrorView,
+    ) -> impl Iterator<Item = &'a Arc<Entry>> {
+        self.needs.iter().flat_map(move |needs| {
+            view.iter().filter(move |entry| {
+                entry.is_secret()
+                    && self.get(entry).is_none()
+                    && self.refusal(entry).is_none()
+                    && needs(&entry.key)
+            })
         })
     }
 }
@@ -94,7 +99,7 @@ impl SecretSnapshot {
 impl MirrorSnapshot {
     /// Whether all of its secrets were revealed.
     pub(crate) fn is_complete(&self) -> bool {
-        !self.secrets.has_missing(&self.view)
+        self.secrets.missing(&self.view).next().is_none()
     }
 }
 

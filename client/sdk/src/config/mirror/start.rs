@@ -13,7 +13,8 @@ use tokio::{
 };
 
 use super::{
-    EarlierMirrors, Mirror, Shared, Task, follower::Follower, secret_fetcher::SecretFetcher,
+    EarlierMirrors, Mirror, Refusal, Shared, Task, follower::Follower,
+    secret_fetcher::SecretFetcher,
 };
 use crate::{
     Client, KeyPrefix, MirrorOptions, MirrorReveal, ReadError, Reason, WatchError, WatchOptions,
@@ -51,7 +52,7 @@ impl Client {
     ) -> Result<Mirror, ReadError> {
         let (prefix, earlier) = (prefix.into(), self.earlier_mirrors());
         let min_revision = earlier.min_revision(&prefix);
-        let (mut mirror, problem) = self.start_mirror(prefix, &options, Shared::new(), seen);
+        let (mut mirror, problem) = self.start_mirror(prefix, &options, self.mirror_state(), seen);
         let current = async {
             tokio::select! {
                 current = mirror.until_current(problem, min_revision) => current,
@@ -90,15 +91,29 @@ impl Client {
     ) -> Mirror {
         let initial = Shared {
             initial_age: Some(saved.age()),
-            ..Shared::new()
+            ..self.mirror_state()
         };
         initial.view.store(Arc::new(saved.view.clone()));
         initial.secrets.store(Arc::new(saved.secrets.clone()));
+        if self.skips_refused_secrets {
+            let secrets = initial.snapshot(options.reveal.is_some()).secrets;
+            let missing = secrets.missing(&saved.view).cloned();
+            let refused = missing.map(|entry| (entry.key.clone(), Refusal::not_cached(entry)));
+            initial.refused.store(Arc::new(refused.collect()));
+        }
         *initial.complete.lock() = Some(initial.snapshot(options.reveal.is_some()));
         initial.problem.send_replace(problem.map(Arc::new));
         let (mut mirror, _) = self.start_mirror(prefix, &options, initial, Some(saved.seen()));
         drop(mirror.reveal_secrets(self, options.reveal));
         mirror
+    }
+
+    fn mirror_state(&self) -> Shared {
+        let mut shared = Shared::new();
+        if let Some(needs_secret) = &self.needs_secret {
+            shared.needs_secret = Arc::clone(needs_secret);
+        }
+        shared
     }
 
     fn start_mirror(
@@ -108,10 +123,7 @@ impl Client {
         shared: Shared,
         seen: Option<v1::WatchSeen>,
     ) -> (Mirror, watch::Receiver<Option<Arc<WatchError>>>) {
-        let shared = Arc::new(Shared {
-            needs_secret: self.needs_secret,
-            ..shared
-        });
+        let shared = Arc::new(shared);
         let check = options.check.max(MIN_CHECK_INTERVAL);
         let watch = WatchOptions {
             snapshot: true,

@@ -3,10 +3,10 @@
 
 mod parts;
 
-use std::{borrow::Cow, fmt, str::FromStr};
+use std::{fmt, str::FromStr};
 
 use holdfast_proto::{Value, ValueKind};
-use holdfast_seal::SECRET_NEWTYPE;
+use holdfast_seal::{SECRET_NEWTYPE, field::Reference};
 use serde::de::{
     self, Deserialize, DeserializeOwned, DeserializeSeed, Deserializer, Expected, IntoDeserializer,
     Unexpected, VariantAccess, Visitor,
@@ -17,65 +17,100 @@ use serde_json::Value as Json;
 use self::parts::{Items, JsonMap, Map, Variant};
 use super::{
     error::FieldError,
-    tree::{Fields, Leaf, Tree},
+    tree::{self, Fields, Stored, Tree},
 };
 use crate::Entry;
 
-/// Deserializes a complete configuration.
+/// Deserializes a complete configuration. Secrets are references: see [`holdfast_seal::field`].
+///
+/// For `flatten` and tagged enums, serde takes text before it knows that the field is a number or a flag. Such a text is
+/// parsed after its field has refused it, and the configuration is read again.
 pub(super) fn read<T: DeserializeOwned>(fields: &Fields<'_>) -> Result<T, FieldError> {
-    T::deserialize(Reader {
-        node: Node::Branch(fields),
-        in_secret: false,
-    })
+    loop {
+        let error = match T::deserialize(Reader::new(Node::Branch(fields))) {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+        let is_refused =
+            |stored: &Stored<'_>| stored.text().is_some_and(|text| error.is_about(text));
+        let Some(stored) = tree::find(fields, &is_refused) else {
+            return Err(error);
+        };
+        let parsed = stored.text().and_then(number_or_flag);
+        if parsed.is_none_or(|parsed| stored.parsed.set(parsed).is_err()) {
+            return Err(Reader::new(Node::Stored(stored))
+                .add_found(error)
+                .at(stored.field));
+        }
+    }
+}
+
+fn number_or_flag(text: &str) -> Option<Json> {
+    let text = text.trim().to_ascii_lowercase();
+    let parsed = text.parse::<u64>().map(Json::from);
+    let parsed = parsed.or_else(|_| text.parse::<i64>().map(Json::from));
+    let parsed = parsed.or_else(|_| text.parse::<f64>().map(Json::from));
+    let parsed = parsed.or_else(|_| text.parse::<bool>().map(Json::from));
+    // JSON has no infinity.
+    parsed.ok().filter(|parsed| !parsed.is_null())
 }
 
 /// Deserializes a single value.
 pub(super) fn read_leaf<T: DeserializeOwned>(entry: &Entry) -> Result<T, FieldError> {
-    T::deserialize(Reader {
-        node: Node::Leaf(Leaf::Value(entry)),
-        in_secret: false,
-    })
+    if entry.is_secret() {
+        return Err(FieldError::new(
+            "it is a secret; read it with `secrets().reveal`",
+        ));
+    }
+    T::deserialize(Reader::new(Node::Stored(&Stored::new("", entry))))
 }
 
 #[derive(Clone, Copy)]
 enum Node<'t> {
     Branch(&'t Fields<'t>),
-    Leaf(Leaf<'t>),
+    Stored(&'t Stored<'t>),
+    Json(&'t Json),
 }
 
 #[derive(Clone, Copy)]
 struct Reader<'t> {
     node: Node<'t>,
-    /// The target is a [`Secret`], so secret values may be read.
+    /// The target is within a [`crate::Secret`].
     in_secret: bool,
 }
 
 /// A leaf value that may be read into the target.
 enum Plain<'t> {
-    Text(Cow<'t, str>),
+    Text(&'t str),
     Bytes(&'t [u8]),
     Integer(i64),
     Float(f64),
     Boolean(bool),
     List(&'t [String]),
-    Json(Cow<'t, Json>),
+    Json(&'t Json),
+    /// The name of its field.
+    Secret(&'t str),
 }
 
 impl<'t> Reader<'t> {
-    fn of(tree: &'t Tree<'t>) -> Self {
-        let node = match tree {
-            Tree::Branch(fields) => Node::Branch(fields),
-            Tree::Leaf(leaf) => Node::Leaf(*leaf),
-        };
+    fn new(node: Node<'t>) -> Self {
         Self {
             node,
             in_secret: false,
         }
     }
 
+    fn of(tree: &'t Tree<'t>) -> Self {
+        Self::new(match tree {
+            Tree::Branch(fields) => Node::Branch(fields),
+            Tree::Stored(stored) => Node::Stored(stored),
+            Tree::Json(json) => Node::Json(json),
+        })
+    }
+
     fn of_json(json: &'t Json, in_secret: bool) -> Self {
         Self {
-            node: Node::Leaf(Leaf::Json(json)),
+            node: Node::Json(json),
             in_secret,
         }
     }
@@ -84,12 +119,12 @@ impl<'t> Reader<'t> {
     fn found(&self) -> String {
         match self.node {
             Node::Branch(_) => "fields".to_owned(),
-            Node::Leaf(Leaf::Secret(..)) => "a secret".to_owned(),
-            Node::Leaf(Leaf::Value(entry)) => match &entry.value {
+            Node::Stored(stored) if stored.entry.is_secret() => "a secret".to_owned(),
+            Node::Stored(stored) => match &stored.entry.value {
                 Some(value) => value.kind().to_string(),
                 None => "nothing".to_owned(),
             },
-            Node::Leaf(Leaf::Json(json)) => kind_of(json).to_owned(),
+            Node::Json(json) => kind_of(json).to_owned(),
         }
     }
 
@@ -98,46 +133,40 @@ impl<'t> Reader<'t> {
     }
 
     fn plain(&self) -> Result<Option<Plain<'t>>, FieldError> {
-        let text_or_bytes = |bytes: &'t [u8]| match std::str::from_utf8(bytes) {
-            Ok(text) => Plain::Text(Cow::Borrowed(text)),
-            Err(_) => Plain::Bytes(bytes),
-        };
-        let plain = match self.node {
+        let stored = match self.node {
             Node::Branch(_) => return Ok(None),
-            Node::Leaf(Leaf::Secret(_, secret)) if self.in_secret => text_or_bytes(secret.expose()),
-            Node::Leaf(Leaf::Secret(..)) => {
-                return Err(FieldError::new(
-                    "it is a secret, but the field is not; use the type `Secret`",
-                ));
-            }
-            Node::Leaf(Leaf::Json(json)) => Plain::Json(Cow::Borrowed(json)),
-            Node::Leaf(Leaf::Value(entry)) => match entry.value.as_ref() {
-                None | Some(Value::Sealed(_)) => return Ok(None),
-                Some(Value::Text(text)) => Plain::Text(Cow::Borrowed(text)),
-                Some(Value::Bytes(bytes)) => text_or_bytes(bytes),
-                Some(Value::Integer(number)) => Plain::Integer(*number),
-                Some(Value::Float(number)) => Plain::Float(*number),
-                Some(Value::Boolean(flag)) => Plain::Boolean(*flag),
-                Some(Value::List(items)) => Plain::List(items),
-                Some(Value::Json(document)) => {
-                    let parsed = serde_json::from_str(document).map_err(|error| {
-                        let (line, column) = (error.line(), error.column());
-                        FieldError::new(format!(
-                            "it is not valid JSON (line {line}, column {column})"
-                        ))
-                    })?;
-                    Plain::Json(Cow::Owned(parsed))
-                }
-            },
+            Node::Json(json) => return Ok(Some(Plain::Json(json))),
+            Node::Stored(stored) => stored,
         };
-        Ok(Some(plain))
+        if let Some(parsed) = stored.parsed.get() {
+            return Ok(Some(Plain::Json(parsed)));
+        }
+        Ok(Some(match &stored.entry.value {
+            None => return Ok(None),
+            Some(Value::Sealed(_)) => Plain::Secret(stored.field),
+            Some(Value::Text(text)) => Plain::Text(text),
+            Some(Value::Bytes(bytes)) => stored.text().map_or(Plain::Bytes(bytes), Plain::Text),
+            Some(Value::Integer(number)) => Plain::Integer(*number),
+            Some(Value::Float(number)) => Plain::Float(*number),
+            Some(Value::Boolean(flag)) => Plain::Boolean(*flag),
+            Some(Value::List(items)) => Plain::List(items),
+            Some(Value::Json(document)) => {
+                let parsed = serde_json::from_str(document).map_err(|error| {
+                    let (line, column) = (error.line(), error.column());
+                    FieldError::new(format!(
+                        "it is not valid JSON (line {line}, column {column})"
+                    ))
+                })?;
+                Plain::Json(stored.parsed.get_or_init(|| parsed))
+            }
+        }))
     }
 
     /// Reads a number or flag, also from text.
-    fn parsed<'de, T, V>(self, visitor: V) -> Result<V::Value, FieldError>
+    fn parsed<T, V>(self, visitor: V) -> Result<V::Value, FieldError>
     where
-        T: FromStr + IntoDeserializer<'de, FieldError>,
-        V: Visitor<'de>,
+        T: FromStr + IntoDeserializer<'t, FieldError>,
+        V: Visitor<'t>,
     {
         match self.plain()? {
             // `TRUE` and `False`, as spreadsheets and Python write them, are flags, too.
@@ -171,18 +200,19 @@ macro_rules! parsed {
     };
 }
 
-impl<'de> Deserializer<'de> for Reader<'_> {
+impl<'de> Deserializer<'de> for Reader<'de> {
     type Error = FieldError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
         let Some(plain) = self.plain()? else {
             return match self.node {
                 Node::Branch(fields) => visitor.visit_map(Map::new(fields)),
-                Node::Leaf(_) => Err(self.mismatch(&visitor)),
+                _ => Err(self.mismatch(&visitor)),
             };
         };
         match plain {
-            Plain::Text(text) => visitor.visit_str(&text),
+            Plain::Text(text) => visitor.visit_borrowed_str(text),
+            Plain::Secret(field) => visitor.visit_newtype_struct(Reference::new(field)),
             Plain::Bytes(bytes) => visitor.visit_bytes(bytes),
             Plain::Integer(number) => visitor.visit_i64(number),
             Plain::Float(number) => visitor.visit_f64(number),
@@ -191,7 +221,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
                 let items = items.iter().map(String::as_str);
                 visitor.visit_seq(SeqDeserializer::new(items))
             }
-            Plain::Json(json) => match &*json {
+            Plain::Json(json) => match json {
                 Json::Null => visitor.visit_unit(),
                 Json::Bool(flag) => visitor.visit_bool(*flag),
                 Json::Number(number) => match (number.as_u64(), number.as_i64(), number.as_f64()) {
@@ -226,7 +256,7 @@ impl<'de> Deserializer<'de> for Reader<'_> {
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
         match self.node {
-            Node::Leaf(Leaf::Json(Json::Null)) => visitor.visit_none(),
+            Node::Json(Json::Null) => visitor.visit_none(),
             _ => visitor.visit_some(self),
         }
     }
@@ -259,8 +289,15 @@ impl<'de> Deserializer<'de> for Reader<'_> {
         name: &'static str,
         visitor: V,
     ) -> Result<V::Value, FieldError> {
-        self.in_secret |= name == SECRET_NEWTYPE;
-        let read = visitor.visit_newtype_struct(self);
+        let is_secret = matches!(self.node, Node::Stored(stored) if stored.entry.is_secret());
+        let read = match name {
+            SECRET_NEWTYPE if is_secret => return self.deserialize_any(visitor),
+            SECRET_NEWTYPE => {
+                self.in_secret = true;
+                visitor.visit_some(self)
+            }
+            _ => visitor.visit_newtype_struct(self),
+        };
         read.map_err(|error| match self.in_secret {
             true => error.without_secret(),
             false => error,
@@ -290,11 +327,11 @@ impl<'de> Deserializer<'de> for Reader<'_> {
             };
         }
         match self.plain()? {
-            Some(Plain::Text(text)) => match unknown(&text) {
+            Some(Plain::Text(text)) => match unknown(text) {
                 Some(error) => Err(error),
-                None => visitor.visit_enum(StrDeserializer::new(&text)),
+                None => visitor.visit_enum(StrDeserializer::new(text)),
             },
-            Some(Plain::Json(json)) => match &*json {
+            Some(Plain::Json(json)) => match json {
                 Json::String(text) => match unknown(text) {
                     Some(error) => Err(error),
                     None => visitor.visit_enum(StrDeserializer::new(text)),
@@ -333,7 +370,7 @@ impl Reader<'_> {
     }
 }
 
-impl<'de> VariantAccess<'de> for Reader<'_> {
+impl<'de> VariantAccess<'de> for Reader<'de> {
     type Error = FieldError;
 
     fn unit_variant(self) -> Result<(), FieldError> {
@@ -366,8 +403,15 @@ impl de::Error for FieldError {
         Self::custom_error(message.to_string())
     }
 
-    fn invalid_type(_: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        Self::expecting(expected)
+    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        match found {
+            // Only the references to secrets are newtypes.
+            Unexpected::NewtypeStruct => Self::new(
+                "a secret is stored for a field that is not secret; use the type `Secret`",
+            ),
+            Unexpected::Str(text) => Self::expecting(expected).about(text),
+            _ => Self::expecting(expected),
+        }
     }
 
     fn invalid_value(_: Unexpected<'_>, expected: &dyn Expected) -> Self {

@@ -95,6 +95,8 @@ pub struct FieldError {
     lacks_found: bool,
     /// The message comes from the field's own type and may quote the value.
     is_custom: bool,
+    /// The address of a text that the field has refused, until it is known whose value that is.
+    refused_text: Option<usize>,
 }
 
 impl ConfigError {
@@ -161,6 +163,7 @@ impl FieldError {
             message: message.into(),
             lacks_found: false,
             is_custom: false,
+            refused_text: None,
         }
     }
 
@@ -172,8 +175,25 @@ impl FieldError {
         }
     }
 
+    /// Records which text was refused. Its address tells it from equal texts of other fields.
+    pub(super) fn about(mut self, text: &str) -> Self {
+        self.refused_text = (!text.is_empty()).then(|| text.as_ptr().addr());
+        self
+    }
+
+    pub(super) fn is_about(&self, text: &str) -> bool {
+        self.refused_text == Some(text.as_ptr().addr())
+    }
+
+    /// Names the field, whose parts are joined with `/`.
+    pub(super) fn at(mut self, field: &str) -> Self {
+        self.path = field.rsplit('/').map(str::to_owned).collect();
+        self
+    }
+
     /// Adds what was found, if the message lacks it.
     pub(super) fn with_found(mut self, found: impl FnOnce() -> String) -> Self {
+        self.refused_text = None;
         if std::mem::take(&mut self.lacks_found) {
             self.message = format!("{}, found {}", self.message, found());
         }

@@ -1,35 +1,20 @@
-//! Building a configuration from each state of a prefix, and the task that does so after each
-//! change.
+//! The task that builds a configuration after each change of its prefix.
 
-use std::{collections::BTreeMap, sync::Arc, time::SystemTime};
+use std::{sync::Arc, time::SystemTime};
 
-use holdfast_proto::Timestamp;
 use serde::de::DeserializeOwned;
-use serde_json::Value as Json;
 use tokio::sync::watch;
 
 use super::{
-    ConfigError, Explanation, Loaded, Rejected, Shared, deserialize,
-    layers::{Chosen, Place},
-    open::Validator,
-    override_watcher::OverrideWatcher,
-    tree,
+    ConfigError, Loaded, Rejected, Shared, loader::ConfigLoader, override_watcher::OverrideWatcher,
 };
 use crate::{
-    Layer, Mirror, MirrorView, Override,
+    Mirror, Override,
     config::{
         cache::SaveRequest,
-        mirror::{ChangeReceiver, MirrorSnapshot, SecretSnapshot},
+        mirror::{ChangeReceiver, MirrorSnapshot},
     },
 };
-
-/// Converts a state of the prefix into a configuration.
-pub(super) struct ConfigLoader<T> {
-    pub(super) prefix: String,
-    pub(super) place: Place,
-    pub(super) defaults: Option<Json>,
-    pub(super) validator: Validator<T>,
-}
 
 /// The task that builds a configuration from each state of the mirror.
 pub(super) struct Follower<T> {
@@ -43,37 +28,6 @@ pub(super) struct Follower<T> {
     pub(super) override_watcher: Option<OverrideWatcher>,
     /// The last accepted state. Kept only if overrides are allowed.
     pub(super) accepted: Option<MirrorSnapshot>,
-}
-
-impl<T: DeserializeOwned> ConfigLoader<T> {
-    /// Builds a configuration from a state and its revealed secrets, with an optional override.
-    pub(super) fn build(
-        &self,
-        view: &MirrorView,
-        secrets: &SecretSnapshot,
-        active_override: Option<&Arc<Override>>,
-    ) -> Result<Loaded<T>, ConfigError> {
-        if view.is_empty() {
-            return Err(ConfigError::Empty {
-                prefix: self.prefix.clone(),
-            });
-        }
-        let chosen = self.place.choose(&self.prefix, view)?;
-        let overlay = active_override.map(|active_override| active_override.tree());
-        let fields = tree::build(self.defaults.as_ref(), &chosen, secrets, overlay)?;
-        let value = deserialize::read(&fields)?;
-        (self.validator)(&value).map_err(ConfigError::Invalid)?;
-        Ok(Loaded {
-            value: Arc::new(value),
-            revision: view.revision(),
-            sources: sources(
-                self.defaults.as_ref(),
-                chosen,
-                active_override.map(|active_override| &**active_override),
-            ),
-            active_override: active_override.cloned(),
-        })
-    }
 }
 
 impl<T: DeserializeOwned + Send + Sync> Follower<T> {
@@ -95,7 +49,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
         let now = self.mirror.snapshot();
         let active = self.active();
         // Wait for secrets that are still being revealed: another notification will follow.
-        if !now.is_complete() && self.mirror.problem().is_none() {
+        if !now.is_complete() && self.mirror.failure().is_none() {
             self.accept_complete(&now, active.as_ref());
             self.shared.mark_outdated(&self.mirror);
             self.shared.pending.send_replace(now.view.revision());
@@ -119,6 +73,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
         if override_changed && let Some(accepted) = self.accepted.clone() {
             match self.build(&accepted, active.as_ref()) {
                 Ok(loaded) => {
+                    self.mirror.hold_secrets(loaded.secrets.clone());
                     self.shared.change_override(loaded);
                     self.publish_override_problem();
                 }
@@ -164,6 +119,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
         if loaded.active_override.is_none() || self.build(&snapshot, None).is_ok() {
             self.requests.send_replace(Some(SaveRequest::of(&snapshot)));
         }
+        self.mirror.hold_secrets(loaded.secrets.clone());
         self.shared.accept(loaded);
         if let Some(override_watcher) = &mut self.override_watcher {
             // An override that did not match the previous state may match this one.
@@ -207,7 +163,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
     }
 
     fn reject(&self, revision: u64, error: ConfigError) {
-        let error = match (error, self.mirror.problem()) {
+        let error = match (error, self.mirror.failure()) {
             (ConfigError::Secret { key, .. }, Some(why)) => ConfigError::Secret { key, why },
             (error, _) => error,
         };
@@ -222,79 +178,5 @@ async fn changed(override_watcher: &mut Option<OverrideWatcher>) {
     match override_watcher {
         Some(override_watcher) => override_watcher.changed().await,
         None => std::future::pending().await,
-    }
-}
-
-/// Describes the origin of each field.
-fn sources(
-    defaults: Option<&Json>,
-    chosen: BTreeMap<String, Chosen>,
-    active_override: Option<&Override>,
-) -> BTreeMap<String, Explanation> {
-    let mut sources = BTreeMap::new();
-    if let Some(Json::Object(fields)) = defaults {
-        name_defaults("", fields, &mut sources);
-    }
-    let of_keys = chosen.into_iter().map(|(field, Chosen { layer, entry })| {
-        let explanation = Explanation {
-            layer,
-            key: Some(entry.key.clone()),
-            revision: Some(entry.modified),
-            author: entry.author.clone(),
-            note: entry.note.clone(),
-            at: Some(entry.at),
-        };
-        (field, explanation)
-    });
-    sources.extend(of_keys);
-    if let Some(active_override) = active_override {
-        for field in active_override.fields() {
-            // The override also replaces fields above and below.
-            let is_of = |name: &str, other: &str| {
-                name.strip_prefix(other)
-                    .is_some_and(|rest| rest.starts_with('/'))
-            };
-            sources.retain(|name, _| !is_of(name, &field) && !is_of(&field, name));
-            sources.insert(field, of_override(active_override));
-        }
-    }
-    sources
-}
-
-fn of_override(active_override: &Override) -> Explanation {
-    let signed = active_override
-        .signed()
-        .duration_since(SystemTime::UNIX_EPOCH);
-    let signed_ms = signed.map_or(0, |since| since.as_millis());
-    Explanation {
-        layer: Layer::Override,
-        key: None,
-        revision: None,
-        author: active_override.signer().to_owned(),
-        note: active_override.reason().to_owned(),
-        at: Some(Timestamp::from_millis(signed_ms as u64)),
-    }
-}
-
-fn name_defaults(
-    above: &str,
-    fields: &serde_json::Map<String, Json>,
-    sources: &mut BTreeMap<String, Explanation>,
-) {
-    for (name, value) in fields {
-        let field = format!("{above}{name}");
-        if let Json::Object(fields) = value {
-            name_defaults(&format!("{field}/"), fields, sources);
-            continue;
-        }
-        let explanation = Explanation {
-            layer: Layer::Default,
-            key: None,
-            revision: None,
-            author: String::new(),
-            note: String::new(),
-            at: None,
-        };
-        sources.insert(field, explanation);
     }
 }

@@ -17,8 +17,9 @@ use tokio::{sync::watch, task::JoinSet};
 
 use super::{
     Config, ConfigError, Live, Shared,
-    follower::{ConfigLoader, Follower},
+    follower::Follower,
     layers::Place,
+    loader::ConfigLoader,
     override_watcher::OverrideWatcher,
     start::{ConfigSource, InitialConfig},
     status_reporter::{self, StatusReporter},
@@ -117,7 +118,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         self
     }
 
-    /// Reveals the secrets under the prefix. `reason` is recorded in the audit log.
+    /// Reveals the secrets that the type has fields for. `reason` is recorded in the audit log. Within `flatten` and enums,
+    /// it reveals all secrets that this identity may reveal, because the fields depend on the values.
     pub fn reveal(mut self, reason: impl Into<String>) -> Self {
         let reason = reason.into();
         self.mirror.reveal = Some(MirrorReveal { reason });
@@ -218,6 +220,9 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             defaults: defaults?,
             validator,
         };
+        // Only a secret that a field reads can reject the configuration.
+        let mut client = client.skipping_refused_secrets();
+        client.needs_secret = Some(loader.secret_filter());
         let cache = match cache {
             Some(place) => {
                 let cache = place.open(&client, &loader.prefix).await;
@@ -264,6 +269,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             snapshot,
         } = started?;
         let revision = first.revision;
+        mirror.hold_secrets(first.secrets.clone());
         let shared = Arc::new(Shared::new(first));
         let schema = schema.map(|mut schema| {
             schema.defaults = loader.defaults.clone().unwrap_or_default();

@@ -12,7 +12,7 @@ use std::{
 use serde::de::DeserializeOwned;
 
 use super::{
-    ConfigError, Loaded, Rejected, follower::ConfigLoader, override_watcher::OverrideWatcher,
+    ConfigError, Loaded, Rejected, loader::ConfigLoader, override_watcher::OverrideWatcher,
 };
 use crate::{
     Client, Mirror, MirrorOptions, MirrorView, ReadError, StartPolicy,
@@ -114,7 +114,15 @@ impl<T: DeserializeOwned + Send + Sync + 'static> StateSource for ConfigSource<'
             .unwrap_or_else(|| mirror.snapshot());
         self.seen_revision
             .store(snapshot.view.revision(), Ordering::Relaxed);
-        let first = self.build(&snapshot.view, &snapshot.secrets)?;
+        let first = self.build(&snapshot.view, &snapshot.secrets);
+        // A denial also rules out the cache.
+        if let Err(ConfigError::Secret { key, .. }) = &first
+            && let Some(entry) = snapshot.view.get(key.as_bytes())
+            && let Some(refusal) = snapshot.secrets.refusal(entry)
+        {
+            return Err(self.read_error(refusal.error()));
+        }
+        let first = first?;
         let is_complete = first.active_override.is_none()
             || self
                 .loader

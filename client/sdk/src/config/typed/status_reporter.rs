@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::{ConfigError, Shared, follower::ConfigLoader, layers::Place};
+use super::{ConfigError, Shared, layers::Place, loader::ConfigLoader};
 use crate::{
     Mirror, Origin, Report, ReportItem, ReportState, ReportedOverride, Reporter, Rollout, Subject,
 };
@@ -61,7 +61,7 @@ impl<T: Send + Sync> StatusReporter<T> {
     fn report(&self) -> Report {
         let loaded = self.shared.loaded.load_full();
         let revision = loaded.revision;
-        let problem = self.mirror.problem();
+        let problem = self.mirror.failure();
         let problem = problem.or_else(|| self.shared.override_problem.borrow().clone());
         let rejected = self.shared.rejected.lock().clone();
         let pending = *self.shared.pending.borrow();

@@ -1,36 +1,66 @@
 //! The tree of fields that serde deserializes.
 
-use std::collections::BTreeMap;
+use std::{cell::OnceCell, collections::BTreeMap};
 
 use serde_json::{Map, Value as Json};
 
 use super::{ConfigError, layers::Chosen};
-use crate::{Entry, Secret, Value, config::mirror::SecretSnapshot};
+use crate::{Entry, Value};
 
 pub(super) type Fields<'a> = BTreeMap<&'a str, Tree<'a>>;
 
 /// A group of fields, or a value.
 pub(super) enum Tree<'a> {
     Branch(Fields<'a>),
-    Leaf(Leaf<'a>),
+    Stored(Stored<'a>),
+    /// From the defaults or an override.
+    Json(&'a Json),
 }
 
-/// A value.
-#[derive(Clone, Copy)]
-pub(super) enum Leaf<'a> {
-    /// From the store.
-    Value(&'a Entry),
-    /// A revealed secret from the store.
-    Secret(&'a Entry, &'a Secret),
-    /// From the defaults, an override or a JSON value.
-    Json(&'a Json),
+/// A value or a secret from the store.
+pub(super) struct Stored<'a> {
+    /// With its parts joined with `/`.
+    pub(super) field: &'a str,
+    pub(super) entry: &'a Entry,
+    /// What is read instead of the text: a JSON document, or the number or flag that a field has asked for.
+    pub(super) parsed: OnceCell<Json>,
+}
+
+impl<'a> Stored<'a> {
+    pub(super) fn new(field: &'a str, entry: &'a Entry) -> Self {
+        Self {
+            field,
+            entry,
+            parsed: OnceCell::new(),
+        }
+    }
+
+    /// Its text, or its bytes if they are text.
+    pub(super) fn text(&self) -> Option<&'a str> {
+        match self.entry.value.as_ref()? {
+            Value::Text(text) => Some(text),
+            Value::Bytes(bytes) => std::str::from_utf8(bytes).ok(),
+            _ => None,
+        }
+    }
+}
+
+/// The first value from the store with a property.
+pub(super) fn find<'a>(
+    fields: &'a Fields<'a>,
+    is_wanted: &impl Fn(&Stored<'_>) -> bool,
+) -> Option<&'a Stored<'a>> {
+    fields.values().find_map(|tree| match tree {
+        Tree::Branch(below) => find(below, is_wanted),
+        Tree::Stored(stored) => is_wanted(stored).then_some(stored),
+        Tree::Json(_) => None,
+    })
 }
 
 /// Combines the defaults, the selected entries and an emergency override, in increasing priority.
 pub(super) fn build<'a>(
     defaults: Option<&'a Json>,
     chosen: &'a BTreeMap<String, Chosen>,
-    secrets: &'a SecretSnapshot,
     overlay: Option<&'a Map<String, Json>>,
 ) -> Result<Fields<'a>, ConfigError> {
     let mut root = match defaults {
@@ -39,17 +69,7 @@ pub(super) fn build<'a>(
     };
     // Ordered by name, so that a key precedes those below it.
     for (field, Chosen { entry, .. }) in chosen {
-        let leaf = match (entry.is_secret(), secrets.get(entry)) {
-            (false, _) => Leaf::Value(entry),
-            (true, Some(secret)) => Leaf::Secret(entry, secret),
-            (true, None) => {
-                return Err(ConfigError::Secret {
-                    key: entry.key.clone(),
-                    why: "no reason to reveal it was given; set one with `reveal`".to_owned(),
-                });
-            }
-        };
-        insert(&mut root, field, leaf, entry)?;
+        insert(&mut root, field, Stored::new(field, entry))?;
     }
     if let Some(overlay) = overlay {
         apply_overlay(&mut root, overlay);
@@ -68,7 +88,7 @@ fn apply_overlay<'a>(fields: &mut Fields<'a>, overlay: &'a Map<String, Json>) {
                 fields.insert(name, Tree::Branch(of_json(overlay)));
             }
             (_, value) => {
-                fields.insert(name, Tree::Leaf(Leaf::Json(value)));
+                fields.insert(name, Tree::Json(value));
             }
         }
     }
@@ -77,31 +97,30 @@ fn apply_overlay<'a>(fields: &mut Fields<'a>, overlay: &'a Map<String, Json>) {
 fn insert<'a>(
     fields: &mut Fields<'a>,
     field: &'a str,
-    leaf: Leaf<'a>,
-    entry: &Entry,
+    stored: Stored<'a>,
 ) -> Result<(), ConfigError> {
     let Some((part, rest)) = field.split_once('/') else {
-        fields.insert(field, Tree::Leaf(leaf));
+        fields.insert(field, Tree::Stored(stored));
         return Ok(());
     };
     let below = fields
         .entry(part)
         .or_insert_with(|| Tree::Branch(Fields::new()));
     // An imported table or section without names is filled by later keys.
-    if matches!(below, Tree::Leaf(Leaf::Value(above)) if matches!(&above.value, Some(Value::Json(text)) if text == "{}"))
+    if matches!(below, Tree::Stored(above) if matches!(&above.entry.value, Some(Value::Json(text)) if text == "{}"))
     {
         *below = Tree::Branch(Fields::new());
     }
     match below {
-        Tree::Branch(fields) => insert(fields, rest, leaf, entry),
-        Tree::Leaf(Leaf::Value(above) | Leaf::Secret(above, _)) => Err(ConfigError::Clash {
-            key: above.key.clone(),
-            below: entry.key.clone(),
+        Tree::Branch(fields) => insert(fields, rest, stored),
+        Tree::Stored(above) => Err(ConfigError::Clash {
+            key: above.entry.key.clone(),
+            below: stored.entry.key.clone(),
         }),
         // Keys have priority over a default.
-        Tree::Leaf(Leaf::Json(_)) => {
+        Tree::Json(_) => {
             let mut fields = Fields::new();
-            insert(&mut fields, rest, leaf, entry)?;
+            insert(&mut fields, rest, stored)?;
             *below = Tree::Branch(fields);
             Ok(())
         }
@@ -112,7 +131,7 @@ fn of_json(fields: &Map<String, Json>) -> Fields<'_> {
     let fields = fields.iter().map(|(name, value)| {
         let tree = match value {
             Json::Object(fields) => Tree::Branch(of_json(fields)),
-            value => Tree::Leaf(Leaf::Json(value)),
+            value => Tree::Json(value),
         };
         (name.as_str(), tree)
     });

@@ -24,7 +24,7 @@ impl<'t> Map<'t> {
     }
 }
 
-impl<'de> MapAccess<'de> for Map<'_> {
+impl<'de> MapAccess<'de> for Map<'de> {
     type Error = FieldError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
@@ -65,7 +65,7 @@ impl<'t> JsonMap<'t> {
     }
 }
 
-impl<'de> MapAccess<'de> for JsonMap<'_> {
+impl<'de> MapAccess<'de> for JsonMap<'de> {
     type Error = FieldError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
@@ -104,7 +104,7 @@ impl<'t> Items<'t> {
     }
 }
 
-impl<'de> SeqAccess<'de> for Items<'_> {
+impl<'de> SeqAccess<'de> for Items<'de> {
     type Error = FieldError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(
@@ -126,14 +126,14 @@ pub(super) struct Variant<'t> {
     pub(super) content: Reader<'t>,
 }
 
-impl<'de, 't> EnumAccess<'de> for Variant<'t> {
+impl<'de> EnumAccess<'de> for Variant<'de> {
     type Error = FieldError;
-    type Variant = Reader<'t>;
+    type Variant = Reader<'de>;
 
     fn variant_seed<V: DeserializeSeed<'de>>(
         self,
         seed: V,
-    ) -> Result<(V::Value, Reader<'t>), FieldError> {
+    ) -> Result<(V::Value, Reader<'de>), FieldError> {
         let variant = seed.deserialize(StrDeserializer::<FieldError>::new(self.name))?;
         Ok((variant, self.content))
     }

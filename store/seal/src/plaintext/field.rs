@@ -1,0 +1,186 @@
+//! A [`Secret`] as a field of a configuration.
+//!
+//! For `flatten` and tagged enums, serde copies values into a buffer before it knows the types of their fields. That
+//! buffer is not wiped, and any `String` could read from it. So a deserializer passes only a [`Reference`], which no
+//! other type resolves.
+
+use std::{
+    any::type_name,
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    fmt, iter,
+    marker::PhantomData,
+};
+
+use serde::de::{
+    Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor,
+    value::{MapAccessDeserializer, MapDeserializer, SeqAccessDeserializer},
+};
+use serde_json::Value as Json;
+use zeroize::Zeroize;
+
+use super::{Secret, reader::PlaintextReader};
+
+/// Runs `read`, in which references to these secrets can be resolved. Also returns the names that fields have asked for,
+/// including those without a secret.
+pub fn resolving<R>(
+    secrets: BTreeMap<String, Secret>,
+    read: impl FnOnce() -> R,
+) -> (R, BTreeSet<String>) {
+    let requested = BTreeSet::new();
+    let _outer = RestoreScope(SCOPE.replace(Some(Scope { secrets, requested })));
+    let result = read();
+    (result, SCOPE.take().unwrap_or_default().requested)
+}
+
+/// Stands for the secret of a name. Pass it to [`Visitor::visit_newtype_struct`].
+///
+/// It appears as a newtype, so no stored value can imitate it.
+pub struct Reference<'a, E>(&'a str, PhantomData<E>);
+
+impl<'a, E> Reference<'a, E> {
+    /// `name` is a key of the map of [`resolving`].
+    pub fn new(name: &'a str) -> Self {
+        Self(name, PhantomData)
+    }
+}
+
+impl<'de, E: Error> Deserializer<'de> for Reference<'_, E> {
+    type Error = E;
+
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, E> {
+        visitor.visit_newtype_struct(MapDeserializer::new(iter::once((SECRET_NEWTYPE, self.0))))
+    }
+
+    serde::forward_to_deserialize_any! {
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit
+        unit_struct newtype_struct seq tuple tuple_struct map struct enum identifier ignored_any
+    }
+}
+
+/// Reads the inner type from any format, and accepts secrets in a configuration.
+impl<'de, T: Deserialize<'de> + Zeroize> Deserialize<'de> for Secret<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = deserializer.deserialize_newtype_struct(SECRET_NEWTYPE, Field(PhantomData));
+        value.map(Self::new)
+    }
+}
+
+struct Field<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for Field<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a secret")
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
+        match SCOPE.with_borrow(Option::is_some) {
+            true => content.deserialize_any(ReferenceOrValue(PhantomData)),
+            false => T::deserialize(content),
+        }
+    }
+
+    /// For a deserializer that knows that the content is no reference.
+    fn visit_some<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
+        T::deserialize(content)
+    }
+}
+
+/// A field for a secret also accepts a value that is not stored as a secret.
+struct ReferenceOrValue<T>(PhantomData<T>);
+
+impl<'de, T: Deserialize<'de>> ReferenceOrValue<T> {
+    fn read<E: Error>(content: impl Deserializer<'de>) -> Result<T, E> {
+        // The type's own error may quote the secret.
+        T::deserialize(content).map_err(|_| {
+            let name = type_name::<T>();
+            E::custom(format!(
+                "the secret does not match the type of its field, {name}"
+            ))
+        })
+    }
+}
+
+impl<'de, T: Deserialize<'de>> Visitor<'de> for ReferenceOrValue<T> {
+    type Value = T;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a secret")
+    }
+
+    fn visit_newtype_struct<D: Deserializer<'de>>(self, reference: D) -> Result<T, D::Error> {
+        let name = BTreeMap::<String, String>::deserialize(reference)?.remove(SECRET_NEWTYPE);
+        let secret = SCOPE.with_borrow_mut(|scope| scope.as_mut()?.request(name?));
+        let secret = secret.ok_or_else(|| D::Error::custom("the secret was not revealed"))?;
+        Self::read(PlaintextReader(secret.expose()))
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+        self.visit_bytes(text.as_bytes())
+    }
+
+    fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<T, E> {
+        Self::read(PlaintextReader(bytes))
+    }
+
+    fn visit_bool<E: Error>(self, flag: bool) -> Result<T, E> {
+        Self::read(Json::from(flag))
+    }
+
+    fn visit_i64<E: Error>(self, number: i64) -> Result<T, E> {
+        Self::read(Json::from(number))
+    }
+
+    fn visit_u64<E: Error>(self, number: u64) -> Result<T, E> {
+        Self::read(Json::from(number))
+    }
+
+    fn visit_f64<E: Error>(self, number: f64) -> Result<T, E> {
+        Self::read(Json::from(number))
+    }
+
+    fn visit_unit<E: Error>(self) -> Result<T, E> {
+        Self::read(Json::Null)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<T, A::Error> {
+        Self::read(SeqAccessDeserializer::new(items))
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, fields: A) -> Result<T, A::Error> {
+        Self::read(MapAccessDeserializer::new(fields))
+    }
+}
+
+#[derive(Default)]
+struct Scope {
+    secrets: BTreeMap<String, Secret>,
+    requested: BTreeSet<String>,
+}
+
+impl Scope {
+    fn request(&mut self, name: String) -> Option<Secret> {
+        let secret = self.secrets.get(&name).cloned();
+        self.requested.insert(name);
+        secret
+    }
+}
+
+/// Drops the secrets also if a field's type panics.
+struct RestoreScope(Option<Scope>);
+
+impl Drop for RestoreScope {
+    fn drop(&mut self) {
+        SCOPE.set(self.0.take());
+    }
+}
+
+thread_local! {
+    /// Serde passes no state through its buffer.
+    static SCOPE: RefCell<Option<Scope>> = const { RefCell::new(None) };
+}
+
+/// The newtype name by which a deserializer recognises a field for a secret.
+pub const SECRET_NEWTYPE: &str = "$holdfast::Secret";
