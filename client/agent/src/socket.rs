@@ -20,6 +20,7 @@
 //! it cannot tell which service owns one.
 
 mod access;
+mod answers;
 mod forward;
 mod gateway;
 mod limits;

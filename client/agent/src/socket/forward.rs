@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_client::forward::{Forwarding, NotForwarded, refusal};
-use holdfast_proto::{KeyRange, v1};
+use holdfast_proto::{Key, KeyRange, v1};
 use http::uri::PathAndQuery;
 use prost::Message as _;
 use tonic::{
@@ -43,7 +43,8 @@ pub(super) async fn forward(
         .map_err(|error| failed(shared, error, how.to_leader, String::new()))
 }
 
-/// Reads a range from a server or, with local consistency and no response, from the agent's mirrors.
+/// Reads a range from a server. With local consistency, the agent's mirrors answer if no server does, or if the server
+/// has missed a change that they have.
 pub(super) async fn range(
     shared: &Shared,
     path: &PathAndQuery,
@@ -53,22 +54,28 @@ pub(super) async fn range(
     let request = v1::RangeRequest::decode(message.clone())
         .map_err(|_| refusal(Code::InvalidArgument, "invalid", "the request is malformed"))?;
     let is_local = request.consistency() == v1::Consistency::Local;
+    let range = KeyRange::from(request.range.clone().unwrap_or_default());
+    let of_mirror = || offline::range(shared, &request).map(|copy| encode(&copy));
+    let is_behind = |response: &Response<Bytes>| {
+        v1::RangeResponse::decode(response.get_ref().clone())
+            .is_ok_and(|page| shared.mirrors.is_ahead_of(&range, page.revision))
+    };
     match send_unless_offline(shared, path, message, is_local, timeout).await {
+        Ok(response) if is_local && request.revision == 0 && is_behind(&response) => of_mirror(),
         Ok(response) => Ok(response),
-        Err(NotForwarded::Refused(status)) => Err(server_error(&status)),
-        Err(NotForwarded::Unreachable(_) | NotForwarded::Unknown(_)) if is_local => {
-            let response = offline::range(shared, &request)?;
-            Ok(Response::new(response.encode_to_vec().into()))
+        Err(NotForwarded::Refused(status)) if is_local && status.code() == Code::OutOfRange => {
+            of_mirror().map_err(|_| server_error(&status))
         }
+        Err(NotForwarded::Refused(status)) => Err(server_error(&status)),
+        Err(NotForwarded::Unreachable(_) | NotForwarded::Unknown(_)) if is_local => of_mirror(),
         Err(error) => {
-            let range = KeyRange::from(request.range.unwrap_or_default());
             let alternative = offline::alternative(shared, &range);
             Err(failed(shared, error, false, alternative))
         }
     }
 }
 
-/// Opens a secret on a server, which records the caller or, if no server responds, from the agent's mirrors.
+/// Opens a secret on a server, which records the caller or, if no server responds with it, from the agent's mirrors.
 pub(super) async fn reveal(
     shared: &Shared,
     path: &PathAndQuery,
@@ -76,19 +83,63 @@ pub(super) async fn reveal(
     caller: &AuthenticatedPeer,
     timeout: Duration,
 ) -> Result<Response<Bytes>, Status> {
-    let request: v1::RevealRequest =
+    let mut request: v1::RevealRequest =
         access::decode(&message).map_err(|denial| denial.status(caller))?;
     // A specific version is the same everywhere.
     let is_local = request.consistency() == v1::Consistency::Local || request.revision != 0;
-    reveal_for(
-        shared,
-        path,
-        request,
-        &caller.peer.to_string(),
-        is_local,
-        timeout,
-    )
-    .await
+    let caller = caller.peer.to_string();
+    let response = reveal_for(shared, path, request.clone(), &caller, is_local, timeout).await;
+    if request.consistency() != v1::Consistency::Local || !is_outdated(shared, &request, &response)
+    {
+        return response;
+    }
+    // A quorum comes first, because only servers write the audit log.
+    request.set_consistency(v1::Consistency::Linearizable);
+    match reveal_for(shared, path, request.clone(), &caller, false, LOCAL_TIMEOUT).await {
+        Err(status) if status.code() == Code::Unavailable => {
+            name_caller(&mut request, &caller);
+            offline::reveal(shared, &request).map(|copy| encode(&copy))
+        }
+        response => response,
+    }
+}
+
+/// Whether a node has missed a change of a secret that the agent's mirrors have.
+fn is_outdated(
+    shared: &Shared,
+    request: &v1::RevealRequest,
+    response: &Result<Response<Bytes>, Status>,
+) -> bool {
+    let Ok(key) = Key::new(request.key.clone()) else {
+        return false;
+    };
+    let Some((view, _)) = shared.mirrors.copy(&KeyRange::single(&key), 0) else {
+        return false;
+    };
+    let known = view.get(key.as_bytes()).map(|entry| entry.modified.get());
+    match response {
+        Ok(response) => v1::RevealResponse::decode(response.get_ref().clone()).is_ok_and(|it| {
+            let reached = it.header.unwrap_or_default().revision;
+            // A key that the copy lacks was deleted by its last change at the latest.
+            request.revision == 0 && reached < known.unwrap_or(view.changed())
+        }),
+        Err(status) => {
+            known.is_some() && matches!(status.code(), Code::OutOfRange | Code::NotFound)
+        }
+    }
+}
+
+/// Adds the caller to the reason for the audit log.
+pub(super) fn name_caller(request: &mut v1::RevealRequest, caller: &str) {
+    request.reason_is_generated = request.reason.trim().is_empty();
+    request.reason = match request.reason.trim() {
+        "" => caller.to_owned(),
+        reason => format!("{caller}: {reason}"),
+    };
+}
+
+fn encode(message: &impl prost::Message) -> Response<Bytes> {
+    Response::new(message.encode_to_vec().into())
 }
 
 /// Like [`reveal`], for a caller with this description. `is_local`: a mirror may answer.
@@ -100,11 +151,7 @@ pub(super) async fn reveal_for(
     is_local: bool,
     timeout: Duration,
 ) -> Result<Response<Bytes>, Status> {
-    request.reason_is_generated = request.reason.trim().is_empty();
-    request.reason = match request.reason.trim() {
-        "" => caller.to_owned(),
-        reason => format!("{caller}: {reason}"),
-    };
+    name_caller(&mut request, caller);
     let message = request.encode_to_vec().into();
     let mut response = send_unless_offline(shared, path, message, is_local, timeout).await;
     let has_checked = |response: &Response<Bytes>| {
@@ -124,8 +171,7 @@ pub(super) async fn reveal_for(
         Err(NotForwarded::Unreachable(_) | NotForwarded::Unknown(_))
             if is_local && shared.reachability.is_unreachable() =>
         {
-            let response = offline::reveal(shared, &request)?;
-            Ok(Response::new(response.encode_to_vec().into()))
+            offline::reveal(shared, &request).map(|copy| encode(&copy))
         }
         Err(error) => {
             let alternative = match shared.mirrors.revealing(&KeyRange::prefix(request.key)) {

@@ -18,7 +18,9 @@ use tokio::{
 };
 use tonic::{Code, Response, Status};
 
-use super::{PreloadedMirrors, Reachability, Shared, access::Route, forward, offline};
+use super::{
+    PreloadedMirrors, Reachability, Shared, access::Route, answers::NewerAnswers, forward, offline,
+};
 use crate::{settings::AllowEntry, values::MirrorPool};
 
 /// The servers, or else the agent's mirrors. It authorizes nothing.
@@ -28,6 +30,7 @@ pub(crate) struct Gateway {
     lacks_quorum: Arc<watch::Sender<bool>>,
     /// Held while a large secret is revealed. Several would fill a narrow link until every call times out.
     large_reveal: Mutex<()>,
+    answers: Arc<NewerAnswers>,
 }
 
 /// What to read below a prefix.
@@ -47,13 +50,12 @@ pub(crate) struct Query<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Source {
     Quorum,
-    /// Or else a mirror.
+    /// Or a mirror, if it is newer.
     AnyNode,
-    Mirror,
 }
 
 /// The entries of a range at one revision.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Snapshot {
     pub(crate) entries: Vec<v1::Entry>,
     pub(crate) revision: u64,
@@ -86,19 +88,29 @@ impl Gateway {
         tasks.spawn(async move { probing.reachability.probe(&probing.client).await });
         let lacks_quorum = Arc::new(watch::Sender::new(false));
         tasks.spawn(await_quorum(client.clone(), Arc::clone(&lacks_quorum)));
+        let answers = Arc::new(NewerAnswers::default());
+        tasks.spawn(Arc::clone(&answers).prune(Arc::clone(&shared)));
         Self {
             shared,
             lacks_quorum,
             large_reveal: Mutex::default(),
+            answers,
         }
     }
 
     /// Reads linearizably, and without a quorum the newest state that is left.
     pub(crate) async fn read(&self, query: Query<'_>) -> Result<Snapshot, Status> {
+        let reads_fields = query.revision == 0 && !query.keys_only && !query.is_recursive;
+        let reveals = query.reveal_for.is_some();
         if !self.shared.reachability.is_unreachable() && !*self.lacks_quorum.borrow() {
             match self.read_pages(query, Source::Quorum).await {
                 Err(status) if status.code() == Code::Unavailable => {
                     _ = self.lacks_quorum.send_replace(true)
+                }
+                Ok(answer) if reads_fields => {
+                    self.answers
+                        .record(&self.shared.mirrors, query.prefix, reveals, &answer);
+                    return Ok(answer);
                 }
                 result => return result,
             }
@@ -108,18 +120,14 @@ impl Gateway {
         while self.mirrored(query.prefix).is_none() && Instant::now() < limit {
             sleep(POLL_INTERVAL).await;
         }
-        let known = self.mirrored(query.prefix).map_or(0, |view| view.changed());
-        let of_node = self.read_pages(query, Source::AnyNode).await;
-        // The node that is left may have missed what this agent has already served.
-        let reached = match &of_node {
-            Ok(snapshot) if query.revision == 0 && snapshot.revision < known => snapshot.revision,
-            Err(status) if status.code() == Code::OutOfRange => 0,
-            _ => return of_node,
-        };
-        match self.read_pages(query, Source::Mirror).await {
-            Ok(snapshot) if snapshot.revision > reached => Ok(snapshot),
-            _ => of_node,
-        }
+        let served = self
+            .answers
+            .find(query.prefix, reveals)
+            .filter(|_| reads_fields);
+        let left = self.read_pages(query, Source::AnyNode).await?;
+        Ok(served
+            .filter(|served| served.revision > left.revision)
+            .unwrap_or(left))
     }
 
     /// Reads only with a quorum.
@@ -176,7 +184,7 @@ impl Gateway {
         let response = match response {
             // The node that is left has not received this version.
             Err(status) if is_stale && status.code() == Code::OutOfRange => {
-                (request.reason, request.reason_is_generated) = (caller.to_owned(), true);
+                forward::name_caller(&mut request, caller);
                 offline::reveal(&self.shared, &request)?
             }
             Err(status) if status.code() == Code::Unavailable => {
@@ -221,7 +229,6 @@ impl Gateway {
             };
             let page = match (first_page.take(), source) {
                 (Some(page), _) => page,
-                (None, Source::Mirror) => offline::range(&self.shared, &request)?,
                 // `forward::range` would advise a local read, which these callers cannot ask for.
                 (None, Source::Quorum) => {
                     let message = request.encode_to_vec().into();

@@ -1,6 +1,6 @@
 //! Mirrors of all prefixes that services may read, opened before the first request.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use holdfast_client::{Mirror, MirrorView, Origin};
 use holdfast_proto::{Backoff, KeyRange, v1};
@@ -86,6 +86,15 @@ impl PreloadedMirrors {
             .filter(|(view, _)| has_revision(view))
     }
 
+    /// Whether the [copy](Self::copy) of a range has a change that a node at this revision has missed.
+    pub(super) fn is_ahead_of(&self, range: &KeyRange, revision: u64) -> bool {
+        let is_newer = |view: &MirrorView| view.changed() > revision;
+        // The first condition is cheap, and rarely holds.
+        self.covering(range)
+            .is_some_and(|mirror| is_newer(&mirror.read()))
+            && self.copy(range, 0).is_some_and(|(view, _)| is_newer(&view))
+    }
+
     fn find(&self, range: &KeyRange, must_reveal: bool) -> Option<Mirror> {
         let mirrors = self.mirrors.read();
         let matching = mirrors.iter().filter(|((prefix, reveals), _)| {
@@ -93,7 +102,7 @@ impl PreloadedMirrors {
         });
         // If the cluster denies a prefix to the agent, its old copy must not be served.
         let allowed = matching.filter(|(_, mirror)| !mirror.is_denied());
-        let freshest = allowed.min_by_key(|(_, mirror)| mirror.age());
+        let freshest = allowed.min_by_key(|(_, mirror)| (Reverse(mirror.revision()), mirror.age()));
         freshest.map(|(_, mirror)| mirror.clone())
     }
 }

@@ -1,6 +1,6 @@
 //! Watches of services. Each is served by a watch of the agent, which continues when servers fail.
 //!
-//! If a caller requests a snapshot and no server responds in time, it receives the agent's copy with its age, and
+//! If a caller requests a snapshot and no server responds in time, or only one that lags, it receives the agent's copy with its age, and
 //! then the changes since that revision as soon as a server responds.
 
 use std::{sync::Arc, time::Duration};
@@ -161,6 +161,11 @@ impl WatchSession {
                 self.send(header, Body::Progress(v1::WatchProgress { revision }))
                     .await;
             }
+            WatchItem::Reset { revision, .. }
+                if self.needs_snapshot && self.is_lagging(revision) =>
+            {
+                self.send_local_copy().await;
+            }
             WatchItem::Reset { revision, entries } => {
                 if !self.needs_snapshot {
                     let compacted = v1::WatchCompacted {
@@ -175,7 +180,17 @@ impl WatchSession {
         }
     }
 
-    /// Sends the agent's copy as the snapshot, because no server has responded in time.
+    /// Whether a node at this revision has missed a change that the agent has. In a cluster that was reverted, the
+    /// watch could not continue from the agent's copy.
+    fn is_lagging(&self, revision: u64) -> bool {
+        let mirrors = &self.shared.mirrors;
+        mirrors.is_ahead_of(&self.range, revision)
+            && mirrors
+                .covering(&self.range)
+                .is_some_and(|mirror| !mirror.is_reverted())
+    }
+
+    /// Sends the agent's copy as the snapshot.
     async fn send_local_copy(&mut self) {
         let Some((view, freshness)) = self.shared.mirrors.copy(&self.range, 0) else {
             return;

@@ -143,7 +143,7 @@ impl<T: Send + Sync + 'static> Live<T> {
             state,
         } = opened?;
         if let Some(kept) = &kept {
-            kept.save(&state);
+            kept.save(&state).await;
         }
         let shared = Arc::new(Shared {
             in_use: ArcSwap::from_pointee(first),
@@ -308,17 +308,17 @@ impl<T: Send + Sync> Follower<T> {
             let has_problem = self.shared.problem.lock().is_some();
             tokio::select! {
                 goes_on = self.changes.changed() => match goes_on {
-                    true => self.update(),
+                    true => self.update().await,
                     false => return,
                 },
                 () = tokio::time::sleep(INTERVAL) => if has_problem {
-                    self.update();
+                    self.update().await;
                 },
             }
         }
     }
 
-    fn update(&self) {
+    async fn update(&self) {
         let state = self.mirror.snapshot();
         let in_use = self.shared.in_use.load_full();
         let version = match (self.build)(&self.name, &state, Some(&in_use)) {
@@ -334,7 +334,7 @@ impl<T: Send + Sync> Follower<T> {
             }
         };
         if let Some(kept) = &self.kept {
-            kept.save(&state);
+            kept.save(&state).await;
         }
         self.shared.note_problem(&self.name, None);
         if (version.revision, &version.certificates) != (in_use.revision, &in_use.certificates) {

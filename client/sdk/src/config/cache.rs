@@ -35,7 +35,7 @@ pub use self::writer::CacheStatus;
 pub(crate) use self::{
     location::CacheLocation,
     start::{ServerRequirements, StartError, StateSource},
-    writer::{CacheWriter, SaveRequest},
+    writer::{CacheQueue, CacheWriter, SaveRequest},
 };
 use crate::{MirrorView, config::mirror::Secrets};
 

@@ -9,8 +9,8 @@ use crate::{
     Secret, StartPolicy, WatchError,
     config::{
         cache::{
-            CacheLocation, CacheWriter, CachedState, SaveRequest, ServerRequirements, StartError,
-            StateSource,
+            CacheLocation, CacheQueue, CacheWriter, CachedState, SaveRequest, ServerRequirements,
+            StartError, StateSource,
         },
         mirror::MirrorSnapshot,
         rate_limit::RateLimit,
@@ -79,8 +79,7 @@ pub enum KeptMirrorError {
 
 struct CacheTasks {
     _tasks: JoinSet<()>,
-    requests: watch::Sender<Option<SaveRequest>>,
-    status: Arc<watch::Sender<CacheStatus>>,
+    queue: CacheQueue,
     /// The mirror started from the cache.
     from_cache: bool,
 }
@@ -189,8 +188,7 @@ impl KeptMirrorBuilder {
         }
         let cache = Arc::new(CacheTasks {
             _tasks: tasks,
-            requests,
-            status,
+            queue: CacheQueue { requests, status },
             from_cache: is_kept,
         });
         Ok(KeptMirror { mirror, cache })
@@ -204,27 +202,26 @@ impl KeptMirror {
         &self.mirror
     }
 
-    /// Writes a state of the mirror to the cache, in the background.
-    pub(crate) fn save(&self, state: &MirrorSnapshot) {
-        let request = SaveRequest::of(state);
-        self.cache.requests.send_replace(Some(request));
+    /// Writes a state of the mirror to the cache.
+    pub(crate) async fn save(&self, state: &MirrorSnapshot) {
+        self.cache.queue.save(SaveRequest::of(state)).await;
     }
 
     /// The state of the cache on disk.
     pub fn cache_status(&self) -> CacheStatus {
-        self.cache.status.borrow().clone()
+        self.cache.queue.status.borrow().clone()
     }
 
     /// Whether the cache contains the initial state or a newer one, and can be written.
     pub fn is_kept(&self) -> bool {
-        let status = self.cache.status.borrow();
+        let status = self.cache.queue.status.borrow();
         (self.cache.from_cache || status.revision > 0) && status.problem.is_none()
     }
 
     /// Waits until the cache contains the initial state or a newer one. Call it in a program that
     /// exits soon. Also returns if the cache cannot be written, see [`CacheStatus::problem`].
     pub async fn until_kept(&self) {
-        let mut status = self.cache.status.subscribe();
+        let mut status = self.cache.queue.status.subscribe();
         let is_kept = |status: &CacheStatus| status.revision > 0 || status.problem.is_some();
         if !self.cache.from_cache {
             // Fails only if the writer was dropped, and `self` owns it.

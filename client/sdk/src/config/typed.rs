@@ -351,11 +351,17 @@ impl<T> Shared<T> {
             self.health
                 .send_modify(|health| health.values_changed(by_rollout));
         }
+        let is_new = (&before.sources, &before.active_override)
+            != (&loaded.sources, &loaded.active_override);
         self.swap(loaded);
         *self.rejected.lock() = None;
         *self.outdated.lock() = None;
         self.pending.send_replace(0);
-        self.values.send_replace(value);
+        // The same state arrives again with each new snapshot and each check of the secrets.
+        self.values.send_if_modified(|current| {
+            *current = value;
+            is_new
+        });
         self.processed.send_replace(revision);
     }
 

@@ -44,6 +44,28 @@ pub struct CacheStatus {
     pub refused: Option<String>,
 }
 
+/// Passes states to a [`CacheWriter`].
+#[derive(Clone, Default)]
+pub(crate) struct CacheQueue {
+    pub(crate) requests: watch::Sender<Option<SaveRequest>>,
+    pub(crate) status: Arc<watch::Sender<CacheStatus>>,
+}
+
+impl CacheQueue {
+    /// Writes a state before a service uses it, so that a restart cannot return to an older one. A disk that fails or
+    /// hangs does not keep the state from the service.
+    pub(crate) async fn save(&self, request: SaveRequest) {
+        let revision = request.view.revision();
+        let mut status = self.status.subscribe();
+        // Without a cache, there is no receiver.
+        if self.requests.send(Some(request)).is_ok() {
+            let saved =
+                status.wait_for(|status| status.revision == revision || status.problem.is_some());
+            drop(tokio::time::timeout(SAVE_TIMEOUT, saved).await);
+        }
+    }
+}
+
 /// Writes accepted states, and records until when they were current.
 pub(crate) struct CacheWriter {
     pub(crate) cache: Arc<Cache>,
@@ -230,3 +252,5 @@ impl CacheWriter {
 
 /// Interval of the checks for new endpoints, a new key and an outdated mark.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Enough for the four syncs of a save on the slowest supported disk.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -22,6 +22,17 @@ impl Mirror {
         Some((complete.view, age.unwrap_or(Duration::MAX).max(self.age())))
     }
 
+    /// A revision that [`Mirror::complete_view`] has reached, without a look at the keys. For the agent.
+    #[doc(hidden)]
+    pub fn complete_revision(&self) -> u64 {
+        match (&self._secret_fetcher, &*self.shared.complete.lock()) {
+            (None, _) => self.revision(),
+            (Some(_), complete) => complete
+                .as_ref()
+                .map_or(0, |complete| complete.view.revision()),
+        }
+    }
+
     /// [`Mirror::secret`], and its version in [`Mirror::complete_view`]. None if it is deleted or denied by now. For the agent.
     #[doc(hidden)]
     pub fn secret_versions(&self, key: &[u8]) -> impl Iterator<Item = MirroredSecret> + use<> {

@@ -3,7 +3,6 @@
 use std::{sync::Arc, time::SystemTime};
 
 use serde::de::DeserializeOwned;
-use tokio::sync::watch;
 
 use super::{
     ConfigError, Loaded, Rejected, Shared, loader::ConfigLoader, override_watcher::OverrideWatcher,
@@ -11,7 +10,7 @@ use super::{
 use crate::{
     Mirror, Override,
     config::{
-        cache::SaveRequest,
+        cache::{CacheQueue, SaveRequest},
         mirror::{ChangeReceiver, MirrorSnapshot},
     },
 };
@@ -23,7 +22,7 @@ pub(super) struct Follower<T> {
     pub(super) mirror: Mirror,
     pub(super) shared: Arc<Shared<T>>,
     /// Passes accepted states to the cache writer.
-    pub(super) requests: watch::Sender<Option<SaveRequest>>,
+    pub(super) cache: CacheQueue,
     /// Watches the emergency override, if one is allowed.
     pub(super) override_watcher: Option<OverrideWatcher>,
     /// The last accepted state. Kept only if overrides are allowed.
@@ -40,22 +39,22 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
                 },
                 () = changed(&mut self.override_watcher) => true,
             };
-            self.update(override_changed);
+            self.update(override_changed).await;
         }
     }
 
     /// Builds a configuration from the current state and accepts it if possible.
-    fn update(&mut self, override_changed: bool) {
+    async fn update(&mut self, override_changed: bool) {
         let now = self.mirror.snapshot();
         let active = self.active();
         // Wait for secrets that are still being revealed: another notification will follow.
         if !now.is_complete() && self.mirror.failure().is_none() {
-            self.accept_complete(&now, active.as_ref());
+            self.accept_complete(&now, active.as_ref()).await;
             self.shared.mark_outdated(&self.mirror);
             self.shared.pending.send_replace(now.view.revision());
         } else {
             match self.build(&now, active.as_ref()) {
-                Ok(loaded) => return self.accept(loaded, now),
+                Ok(loaded) => return self.accept(loaded, now).await,
                 Err(error) => {
                     // The override may be the cause, so try without it.
                     let in_use = self.other_in_use(active.as_ref());
@@ -63,7 +62,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
                         && let Ok(loaded) = self.build(&now, in_use.as_ref())
                     {
                         self.reject_override(&error);
-                        return self.accept(loaded, now);
+                        return self.accept(loaded, now).await;
                     }
                     self.reject(now.view.revision(), error);
                 }
@@ -84,7 +83,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
     }
 
     /// Accepts the last complete state before `now`, so that steady changes of secrets do not hold back all others.
-    fn accept_complete(&mut self, now: &MirrorSnapshot, active: Option<&Arc<Override>>) {
+    async fn accept_complete(&mut self, now: &MirrorSnapshot, active: Option<&Arc<Override>>) {
         let processed = *self.shared.processed.borrow();
         if let Some(complete) = self.mirror.complete_snapshot()
             && complete.view.changed() > processed
@@ -92,7 +91,7 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
             && let Ok(loaded) = self.build(&complete, active)
         {
             let confirmed_at = complete.confirmed_at.unwrap_or(SystemTime::UNIX_EPOCH);
-            self.accept(loaded, complete);
+            self.accept(loaded, complete).await;
             *self.shared.outdated.lock() = Some(confirmed_at);
         }
     }
@@ -114,10 +113,10 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
             .build(&snapshot.view, &snapshot.secrets, active_override)
     }
 
-    fn accept(&mut self, loaded: Loaded<T>, snapshot: MirrorSnapshot) {
+    async fn accept(&mut self, loaded: Loaded<T>, snapshot: MirrorSnapshot) {
         // The cached state must be a complete configuration without the override.
         if loaded.active_override.is_none() || self.build(&snapshot, None).is_ok() {
-            self.requests.send_replace(Some(SaveRequest::of(&snapshot)));
+            self.cache.save(SaveRequest::of(&snapshot)).await;
         }
         self.mirror.hold_secrets(loaded.secrets.clone());
         self.shared.accept(loaded);

@@ -13,7 +13,7 @@ use std::{
 
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
-use tokio::{sync::watch, task::JoinSet};
+use tokio::task::JoinSet;
 
 use super::{
     Config, ConfigError, Live, Shared,
@@ -27,7 +27,7 @@ use super::{
 use crate::{
     Client, ConfigSchema, MirrorOptions, MirrorReveal, Secret, StartPolicy, Subject,
     config::{
-        cache::{CacheLocation, CacheWriter},
+        cache::{CacheLocation, CacheQueue, CacheWriter},
         overrides::{Administrators, ClusterCa},
         schema::publish::publish,
     },
@@ -284,19 +284,15 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             shared.reject(rejected);
         }
         shared.note_override_problem(override_watcher.as_ref().and_then(OverrideWatcher::problem));
-        let (requests, pending_requests) = watch::channel(None);
-        if save_request.is_some() {
-            requests.send_replace(save_request);
-        }
-        let cache_status = Arc::default();
+        let queue = CacheQueue::default();
         if let Some(cache) = cache {
             let writer = CacheWriter {
                 serial: cache.newest(),
                 cache,
                 client,
                 mirror: mirror.clone(),
-                requests: pending_requests,
-                status: Arc::clone(&cache_status),
+                requests: queue.requests.subscribe(),
+                status: Arc::clone(&queue.status),
                 administrators: administrators.subscribe(),
             };
             tasks.spawn(writer.run());
@@ -313,12 +309,15 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             tasks.spawn(status_reporter.run());
         }
         let changes = mirror.watch_from(revision);
+        if let Some(request) = save_request {
+            queue.save(request).await;
+        }
         let follower = Follower {
             loader,
             changes,
             mirror: mirror.clone(),
             shared: Arc::clone(&shared),
-            requests,
+            cache: queue.clone(),
             accepted: override_watcher.is_some().then_some(snapshot),
             override_watcher,
         };
@@ -326,7 +325,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         let live = Some(Arc::new(Live {
             mirror,
             _tasks: tasks,
-            cache: cache_status,
+            cache: queue.status,
             reporter,
         }));
         Ok(Config { shared, live })
