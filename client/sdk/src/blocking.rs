@@ -3,17 +3,18 @@
 //! It has its own runtime with one thread. Do not use it inside another tokio runtime, which it
 //! would block (tokio panics in this case).
 
-use std::{fmt, future::Future, sync::Arc, time::Duration};
+use std::{fmt, future::Future, ops::Deref, path::Path, sync::Arc, time::Duration};
 
 use holdfast_proto::{Key, KeyRange, LeaseId, Revision, Value};
+use serde::{Serialize, de::DeserializeOwned};
 use tokio::runtime::{Builder, Runtime};
 
 use crate::{
-    ClientOptions, ConnectError, Context, DeleteOptions, Deleted, DestroyOptions, Diff, Found,
-    History, HistoryOptions, LockError, LockOptions, Mirror, Page, PutOptions, RangeOptions,
-    ReadError, ReadOptions, RevealOptions, Revealed, RolledBack, Secret, SecretPutOptions,
-    SecretWritten, Transacted, Transaction, WatchError, WatchItem, WatchOptions, WriteError,
-    Written,
+    ClientOptions, ConfigBuilder, ConnectError, Context, DeleteOptions, Deleted, DestroyOptions,
+    Diff, Found, History, HistoryOptions, LockError, LockOptions, Mirror, Page, PutOptions,
+    RangeOptions, ReadError, ReadOptions, RevealOptions, Revealed, RolledBack, Secret,
+    SecretPutOptions, SecretWritten, Transacted, Transaction, TypedReadError, WatchError,
+    WatchItem, WatchOptions, WriteError, Written,
 };
 
 /// A blocking client of one cluster. Clones share the connections.
@@ -37,14 +38,14 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Client {
     client: crate::Client,
-    runtime: Arc<Runtime>,
+    runtime: Arc<OwnedRuntime>,
 }
 
 /// A watch as an iterator, which ends after the first error.
 #[derive(Debug)]
 pub struct Watch {
     watch: crate::Watch,
-    runtime: Arc<Runtime>,
+    runtime: Arc<OwnedRuntime>,
     over: bool,
 }
 
@@ -52,7 +53,7 @@ pub struct Watch {
 #[derive(Debug)]
 pub struct Lease {
     lease: crate::Lease,
-    runtime: Arc<Runtime>,
+    runtime: Arc<OwnedRuntime>,
 }
 
 /// An acquired lock. Dropping it releases the lock in the background if the client still exists;
@@ -60,7 +61,7 @@ pub struct Lease {
 #[derive(Debug)]
 pub struct LockGuard {
     guard: crate::LockGuard,
-    runtime: Arc<Runtime>,
+    runtime: Arc<OwnedRuntime>,
 }
 
 impl Client {
@@ -71,17 +72,70 @@ impl Client {
 
     /// Connects. Fails if no server responds within `options.request_timeout`.
     pub fn with_options(context: &Context, options: ClientOptions) -> Result<Self, ConnectError> {
+        let this = Self::lazy(context, options)?;
+        this.wait(this.client.wait_for_server())?;
+        Ok(this)
+    }
+
+    /// Connects on first use, for services that must start while all servers are down.
+    pub fn lazy(context: &Context, options: ClientOptions) -> Result<Self, ConnectError> {
+        Self::new(|| crate::Client::lazy(context, options))
+    }
+
+    /// As [`crate::Client::agent`].
+    pub fn agent(socket: impl AsRef<Path>) -> Result<Self, ConnectError> {
+        Self::new(|| crate::Client::agent(socket))
+    }
+
+    fn new(
+        create: impl FnOnce() -> Result<crate::Client, ConnectError>,
+    ) -> Result<Self, ConnectError> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("holdfast-client")
             .enable_all()
             .build()
             .map_err(|error| ConnectError::Runtime(error.to_string()))?;
-        let client = runtime.block_on(crate::Client::with_options(context, options))?;
-        Ok(Self {
-            client,
-            runtime: Arc::new(runtime),
-        })
+        let mut client = runtime.block_on(async { create() })?;
+        let runtime = Arc::new(OwnedRuntime(Some(runtime)));
+        client.runtime = Some(Arc::clone(&runtime));
+        Ok(Self { client, runtime })
+    }
+
+    /// As [`crate::Client::config`]. End it with [`ConfigBuilder::open_blocking`]. The configuration follows the cluster
+    /// also after this client is dropped.
+    ///
+    /// ```no_run
+    /// use holdfast_client::{ClientOptions, Context, blocking::Client};
+    ///
+    /// # #[derive(serde::Deserialize)] struct Billing { timeout_seconds: u64 }
+    /// let client = Client::lazy(&Context::discover()?, ClientOptions::default())?;
+    /// let config = client.config::<Billing>("billing/").cache("cache").open_blocking()?;
+    /// let mut changes = config.subscribe();
+    /// while client.wait(changes.changed()).is_ok() {
+    ///     println!("{} s", config.load().timeout_seconds);
+    /// }
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn config<T>(&self, prefix: impl Into<String>) -> ConfigBuilder<T> {
+        self.client.config(prefix)
+    }
+
+    /// As [`crate::Client::get_as`].
+    pub fn get_as<T: DeserializeOwned>(
+        &self,
+        key: impl TryInto<Key, Error: fmt::Display>,
+    ) -> Result<Option<T>, TypedReadError> {
+        self.wait(self.client.get_as(key))
+    }
+
+    /// As [`crate::Client::put_config`], which **deletes the other keys** below the prefix.
+    pub fn put_config(
+        &self,
+        prefix: impl Into<String>,
+        config: &impl Serialize,
+    ) -> Result<Transacted, WriteError> {
+        self.wait(self.client.put_config(prefix, config))
     }
 
     /// The async client, for methods without a wrapper. Run them with [`Client::wait`].
@@ -310,5 +364,25 @@ impl LockGuard {
     pub fn release(self) -> Result<(), LockError> {
         let Self { guard, runtime } = self;
         runtime.block_on(guard.release())
+    }
+}
+
+/// A runtime that one of its own tasks may drop.
+#[derive(Debug)]
+pub(crate) struct OwnedRuntime(Option<Runtime>);
+
+impl Deref for OwnedRuntime {
+    type Target = Runtime;
+
+    fn deref(&self) -> &Runtime {
+        self.0.as_ref().expect("only `drop` takes the runtime")
+    }
+}
+
+impl Drop for OwnedRuntime {
+    fn drop(&mut self) {
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
     }
 }

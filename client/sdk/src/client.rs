@@ -48,6 +48,9 @@ pub struct Client {
     pub(crate) needs_secret: Option<SecretFilter>,
     /// The node for the first attempt of each call.
     pub(crate) first_node: Option<Arc<Node>>,
+    /// The runtime of a blocking client. The tasks of mirrors have handles, so it runs until the last mirror is dropped.
+    #[cfg(feature = "blocking")]
+    pub(crate) runtime: Option<Arc<crate::blocking::OwnedRuntime>>,
 }
 
 pub(crate) struct Inner {
@@ -212,6 +215,8 @@ impl Client {
             hides_records: false,
             needs_secret: None,
             first_node: None,
+            #[cfg(feature = "blocking")]
+            runtime: None,
             inner,
         }
     }

@@ -94,6 +94,11 @@ pub mod transit;
 mod transport;
 pub mod units;
 
+/// Configurations for unit tests, without a cluster.
+pub mod testing {
+    pub use crate::config::typed::memory::MemoryStore;
+}
+
 #[doc(hidden)]
 pub use transport::coalescing_writer;
 

@@ -4,10 +4,13 @@
 mod deserialize;
 mod error;
 mod explain;
+#[cfg(feature = "formats")]
+mod file;
 mod follower;
 mod health;
 mod layers;
 mod loader;
+pub(crate) mod memory;
 mod open;
 mod override_watcher;
 mod start;
@@ -86,7 +89,7 @@ use crate::{Layer, Mirror, Origin, Override, Reporter, config::cache::CacheStatu
 /// 1. [`Config::load`] returns a validated state of exactly one revision, and never blocks.
 /// 2. An invalid state changes nothing: the service keeps its configuration, and [`Config::status`]
 ///    has the rejected revision and the reason.
-/// 3. A prefix without keys is an error, at the start and later. If a single key is deleted, the
+/// 3. A prefix without keys is an error, except with [`ConfigBuilder::allow_empty_start`]. If a single key is deleted, the
 ///    field returns to its default, or the update is rejected if there is none.
 /// 4. Errors and `Debug` output contain no values. Errors of a field's own `Deserialize` are
 ///    included, except for secrets.
@@ -94,7 +97,7 @@ use crate::{Layer, Mirror, Origin, Override, Reporter, config::cache::CacheStatu
 ///    rejected and why. See [`crate::FleetClient::list`] and `kvctl fleet`.
 pub struct Config<T> {
     shared: Arc<Shared<T>>,
-    /// `None` for [`Config::fixed`].
+    /// `None` without a cluster.
     live: Option<Arc<Live>>,
 }
 
@@ -202,7 +205,8 @@ struct Live {
 }
 
 impl<T> Config<T> {
-    /// Creates a configuration that never changes, for tests.
+    /// Creates a configuration that never changes, for tests. To test the keys and their changes too, use a
+    /// [`MemoryStore`](crate::testing::MemoryStore).
     pub fn fixed(value: T) -> Self {
         Self {
             shared: Arc::new(Shared::new(Loaded {
@@ -288,7 +292,7 @@ impl<T> Config<T> {
     /// `false`: not within `timeout`.
     pub async fn wait_for(&self, revision: u64, timeout: Duration) -> bool {
         let Some(live) = &self.live else {
-            return false;
+            return (1..=*self.shared.processed.borrow()).contains(&revision);
         };
         let waiting = async {
             if !live.mirror.wait_for(revision, timeout).await {
@@ -400,6 +404,17 @@ impl<T> Shared<T> {
             }
             is_new
         });
+    }
+
+    /// Accepts or rejects a state that comes from no cluster.
+    fn offer(&self, revision: u64, built: Result<Loaded<T>, ConfigError>) {
+        match built {
+            Ok(loaded) => self.accept(loaded),
+            Err(error) => {
+                tracing::warn!(revision, %error, "a configuration change was rejected");
+                self.reject(Rejected { revision, error });
+            }
+        }
     }
 
     fn reject(&self, rejected: Rejected) {

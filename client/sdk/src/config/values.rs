@@ -52,7 +52,7 @@ impl Client {
     }
 
     /// Writes the fields of a structure to the keys below a prefix, in one transaction: what a [`Config`](crate::Config) of
-    /// the same type reads. Other keys below the prefix are deleted, except secrets and the overrides of nodes and roles.
+    /// the same type reads. **Other keys below the prefix are deleted**, except secrets and the overrides of nodes and roles.
     ///
     /// ```no_run
     /// #[derive(serde::Serialize)]

@@ -32,6 +32,22 @@ pub struct Entry {
 }
 
 impl Entry {
+    /// An entry that no cluster has written.
+    pub(crate) fn local(key: Key, value: Value, revision: u64) -> Self {
+        let revision = Revision::new(revision).expect("the first write has revision 1");
+        Self {
+            key,
+            value: Some(value),
+            created: revision,
+            modified: revision,
+            version: 1,
+            lease: None,
+            author: String::new(),
+            note: String::new(),
+            at: Timestamp::from_millis(0),
+        }
+    }
+
     /// Whether both are the same version of a key. A reverted cluster uses revisions again.
     pub(crate) fn is_same_version(&self, other: &Self) -> bool {
         (self.modified, self.at) == (other.modified, other.at)

@@ -49,6 +49,15 @@ impl Shared {
 }
 
 impl SecretSnapshot {
+    /// Secrets that come from no mirror.
+    pub(crate) fn new(revealed: Secrets) -> Self {
+        Self {
+            revealed: Arc::new(revealed),
+            refused: Arc::default(),
+            needs: None,
+        }
+    }
+
     /// The plaintext of exactly this version, if it was revealed.
     pub(crate) fn get(&self, entry: &Entry) -> Option<&Secret> {
         let revealed = self.revealed.get(&entry.key)?;

@@ -1,6 +1,6 @@
 //! Errors of configurations. No message contains a value.
 
-use std::fmt;
+use std::{fmt, path::PathBuf};
 
 use holdfast_proto::Key;
 use serde::de::Expected;
@@ -11,7 +11,7 @@ use crate::{CacheError, ReadError, config::cache::StartError};
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// There are no keys under the prefix. An empty configuration is never accepted.
+    /// There are no keys under the prefix. See [`crate::ConfigBuilder::allow_empty_start`].
     #[error("there is no key under {prefix}; write the configuration first, or check the prefix")]
     Empty {
         /// The prefix.
@@ -55,6 +55,17 @@ pub enum ConfigError {
         /// Why there is no state from the cache.
         cache: String,
     },
+    /// The local file cannot be read, or is invalid.
+    #[error("the settings file {} cannot be used: {why}", path.display())]
+    File {
+        /// The file.
+        path: PathBuf,
+        /// The reason.
+        why: String,
+    },
+    /// [`crate::ConfigBuilder::open_blocking`] was called for an async client.
+    #[error("an async client cannot block; call `open().await`, or use `blocking::Client`")]
+    NotBlocking,
     /// The cache folder cannot be used.
     #[error("{0}")]
     Cache(String),

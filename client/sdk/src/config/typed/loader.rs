@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::SystemTime,
 };
 
@@ -29,6 +32,8 @@ pub(super) struct ConfigLoader<T> {
     pub(super) place: Place,
     pub(super) defaults: Option<Json>,
     pub(super) validator: Validator<T>,
+    /// Whether a prefix without keys is valid. Ends with the first state that has keys.
+    pub(super) accepts_empty: AtomicBool,
 }
 
 impl<T: DeserializeOwned> ConfigLoader<T> {
@@ -39,7 +44,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         secrets: &SecretSnapshot,
         active_override: Option<&Arc<Override>>,
     ) -> Result<Loaded<T>, ConfigError> {
-        if view.is_empty() {
+        if view.is_empty() && !self.accepts_empty.load(Ordering::Relaxed) {
             return Err(ConfigError::Empty {
                 prefix: self.prefix.clone(),
             });
@@ -49,6 +54,7 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         let fields = tree::build(self.defaults.as_ref(), &chosen, overlay)?;
         let (value, secrets) = read(&fields, &chosen, secrets)?;
         (self.validator)(&value).map_err(ConfigError::Invalid)?;
+        self.record_used(view);
         Ok(Loaded {
             value: Arc::new(value),
             revision: view.revision(),
@@ -60,6 +66,12 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
             ),
             active_override: active_override.cloned(),
         })
+    }
+
+    /// Once the service has had keys, their deletion does not return it to its defaults.
+    pub(super) fn record_used(&self, view: &MirrorView) {
+        self.accepts_empty
+            .fetch_and(view.is_empty(), Ordering::Relaxed);
     }
 
     /// Selects the secrets that this configuration may read: not those of other nodes, roles or fields.

@@ -20,6 +20,7 @@ use super::{
     follower::Follower,
     layers::Place,
     loader::ConfigLoader,
+    memory::MemoryStore,
     override_watcher::OverrideWatcher,
     start::{ConfigSource, InitialConfig},
     status_reporter::{self, StatusReporter},
@@ -34,11 +35,12 @@ use crate::{
     default_instance,
 };
 
-/// Settings of a [`Config`]. Created by [`Client::config`].
+/// Settings of a [`Config`]. Created by [`Client::config`], or without a cluster by [`MemoryStore::config`].
 #[must_use = "nothing is read before `open`"]
 pub struct ConfigBuilder<T> {
-    client: Client,
+    source: Source,
     prefix: String,
+    allows_empty_start: bool,
     place: Place,
     defaults: Result<Option<Json>, ConfigError>,
     validator: Validator<T>,
@@ -53,6 +55,15 @@ pub struct ConfigBuilder<T> {
     of: PhantomData<fn() -> T>,
 }
 
+/// Where the keys come from.
+#[derive(Clone)]
+pub(super) enum Source {
+    Cluster(Client),
+    Memory(MemoryStore),
+    #[cfg(feature = "formats")]
+    File(PathBuf),
+}
+
 /// Returns why a value must not be used.
 pub(super) type Validator<T> = Box<dyn Fn(&T) -> Result<(), String> + Send + Sync>;
 
@@ -60,9 +71,16 @@ impl Client {
     /// Opens the configuration under a prefix as the caller's type. Field names start after the
     /// prefix, which usually ends with `/`.
     pub fn config<T>(&self, prefix: impl Into<String>) -> ConfigBuilder<T> {
-        ConfigBuilder {
-            client: self.clone(),
-            prefix: prefix.into(),
+        ConfigBuilder::new(Source::Cluster(self.clone()), prefix.into())
+    }
+}
+
+impl<T> ConfigBuilder<T> {
+    pub(super) fn new(source: Source, prefix: String) -> Self {
+        Self {
+            source,
+            prefix,
+            allows_empty_start: false,
             place: Place::default(),
             defaults: Ok(None),
             validator: Box::new(|_| Ok(())),
@@ -105,6 +123,13 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             )),
             Err(error) => Err(ConfigError::Defaults(error.to_string())),
         };
+        self
+    }
+
+    /// Starts with the defaults if the prefix has no keys yet, as on the first day of an embedded replica. A server or
+    /// the cache must still say so. Once the service has had keys, it keeps them if all are deleted.
+    pub fn allow_empty_start(mut self) -> Self {
+        self.allows_empty_start = true;
         self
     }
 
@@ -193,8 +218,39 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Loads the configuration and follows the cluster. Fails if there is none, or if it is
     /// invalid, since a service must not start with a partial configuration.
     pub async fn open(self) -> Result<Config<T>, ConfigError> {
+        match self.source.clone() {
+            Source::Cluster(client) => self.open_in_cluster(client).await,
+            _ => self.open_blocking(),
+        }
+    }
+
+    /// Like [`ConfigBuilder::open`], without an async runtime: for `blocking::Client`, a [`MemoryStore`] or a file.
+    pub fn open_blocking(self) -> Result<Config<T>, ConfigError> {
+        match self.source.clone() {
+            #[cfg(feature = "blocking")]
+            Source::Cluster(client) if let Some(runtime) = client.runtime.clone() => {
+                runtime.block_on(self.open_in_cluster(client))
+            }
+            Source::Cluster(_) => Err(ConfigError::NotBlocking),
+            Source::Memory(store) => store.open(self.mirror.reveal.is_some(), self.into_loader()?),
+            #[cfg(feature = "formats")]
+            Source::File(path) => super::file::open(path, self.into_loader()?),
+        }
+    }
+
+    fn into_loader(self) -> Result<ConfigLoader<T>, ConfigError> {
+        Ok(ConfigLoader {
+            prefix: self.prefix,
+            place: self.place,
+            defaults: self.defaults?,
+            validator: self.validator,
+            accepts_empty: self.allows_empty_start.into(),
+        })
+    }
+
+    async fn open_in_cluster(self, client: Client) -> Result<Config<T>, ConfigError> {
         let Self {
-            client,
+            allows_empty_start,
             prefix,
             place,
             defaults,
@@ -218,6 +274,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 ..place
             },
             defaults: defaults?,
+            accepts_empty: allows_empty_start.into(),
             validator,
         };
         // Only a secret that a field reads can reject the configuration.

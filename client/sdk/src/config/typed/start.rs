@@ -62,6 +62,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigSource<'_, T> {
         let saved = cache.load_with_endpoints(client).await;
         if let Ok(saved) = &saved {
             self.administrators.set_if_unknown(&saved.administrators);
+            self.loader.record_used(&saved.view);
         }
         self.check_override().await;
         policy.start(self, client, cache, saved).await

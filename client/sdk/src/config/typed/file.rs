@@ -1,0 +1,136 @@
+//! A settings file as the source of a configuration, for development without a cluster.
+
+use std::{
+    fs::File,
+    io::Read as _,
+    path::{Path, PathBuf},
+    sync::{Arc, Weak},
+    thread,
+    time::Duration,
+};
+
+use holdfast_formats::{FileFormat, SettingsFile, limits};
+use serde::de::DeserializeOwned;
+
+use super::{
+    Config, ConfigBuilder, ConfigError, Loaded, Shared, loader::ConfigLoader, open::Source,
+};
+use crate::{
+    Entry, Key, MirrorView,
+    config::mirror::{SecretSnapshot, Secrets},
+};
+
+impl<T> Config<T> {
+    /// Reads a settings file instead of a cluster, and follows its changes. The file has the keys that `kvctl import`
+    /// would write below the prefix, and its name tells the format. Fields of type [`Secret`](crate::Secret) get their
+    /// values from the file, too. Options for the cache, reports, schemas and emergency overrides have no effect.
+    ///
+    /// ```no_run
+    /// use holdfast_client::{Client, Config, Context};
+    ///
+    /// # #[derive(serde::Deserialize)] struct Billing {}
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let source = match std::env::var_os("BILLING_SETTINGS") {
+    ///     Some(file) => Config::<Billing>::from_file(file),
+    ///     None => Client::connect(&Context::discover()?).await?.config("billing/"),
+    /// };
+    /// let config = source.reveal("billing starts").open().await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn from_file(path: impl Into<PathBuf>) -> ConfigBuilder<T> {
+        ConfigBuilder::new(Source::File(path.into()), String::new())
+    }
+}
+
+pub(super) fn open<T: DeserializeOwned + Send + Sync + 'static>(
+    path: PathBuf,
+    loader: ConfigLoader<T>,
+) -> Result<Config<T>, ConfigError> {
+    // The program may change its working folder.
+    let path = std::path::absolute(&path).map_err(|error| unusable(&path, error))?;
+    let follower = FileFollower {
+        content: read(&path),
+        path: path.clone(),
+        loader,
+        revision: 1,
+    };
+    let shared = Arc::new(Shared::new(follower.build()?));
+    let config = Arc::downgrade(&shared);
+    thread::Builder::new()
+        .name("holdfast-file".to_owned())
+        .spawn(move || follower.run(&config))
+        .map_err(|error| unusable(&path, error))?;
+    Ok(Config { shared, live: None })
+}
+
+struct FileFollower<T> {
+    path: PathBuf,
+    loader: ConfigLoader<T>,
+    /// What was last accepted or rejected.
+    content: Result<Vec<u8>, ConfigError>,
+    revision: u64,
+}
+
+impl<T: DeserializeOwned> FileFollower<T> {
+    /// Runs until the configuration is dropped.
+    fn run(mut self, config: &Weak<Shared<T>>) {
+        let mut previous = self.content.clone();
+        loop {
+            thread::sleep(POLL_INTERVAL);
+            let Some(config) = config.upgrade() else {
+                return;
+            };
+            let now = read(&self.path);
+            // A file that is still changing may be half written.
+            if now == previous && now != self.content {
+                self.content = previous;
+                self.revision += 1;
+                config.offer(self.revision, self.build());
+            }
+            previous = now;
+        }
+    }
+
+    fn build(&self) -> Result<Loaded<T>, ConfigError> {
+        let (path, bytes) = (&self.path, self.content.as_ref().map_err(Clone::clone)?);
+        let format = FileFormat::detect(path, bytes);
+        let mut file = SettingsFile::new(format.ok_or_else(|| unusable(path, UNKNOWN_FORMAT))?);
+        file.path.clone_from(path);
+        let content = file.read(bytes).map_err(|error| unusable(path, error))?;
+        let mut entries = Vec::new();
+        for parameter in content.document.entries {
+            let key = Key::try_from(&parameter.key).map_err(|error| unusable(path, error))?;
+            entries.push(Arc::new(Entry::local(key, parameter.value, self.revision)));
+        }
+        let view = MirrorView::of(entries, self.revision..=self.revision);
+        match self
+            .loader
+            .build(&view, &SecretSnapshot::new(Secrets::default()), None)
+        {
+            Err(ConfigError::Empty { .. }) => Err(unusable(path, "it has no settings; add some")),
+            built => built,
+        }
+    }
+}
+
+/// Reads enough to tell that a file exceeds the limit.
+fn read(path: &Path) -> Result<Vec<u8>, ConfigError> {
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|file| {
+            file.take(limits::FILE_BYTES as u64 + 1)
+                .read_to_end(&mut bytes)
+        })
+        .map_err(|error| unusable(path, error))?;
+    Ok(bytes)
+}
+
+fn unusable(path: &Path, why: impl ToString) -> ConfigError {
+    ConfigError::File {
+        path: path.to_owned(),
+        why: why.to_string(),
+    }
+}
+
+const UNKNOWN_FORMAT: &str = "its name tells no format; end it with .toml, .yaml, .json, .env, .ini, .properties, .config or .reg";
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
