@@ -4,9 +4,8 @@
 //! text that only looks like a date. Inside a list it is `{"$datetime": TEXT}`.
 
 use holdfast_proto::{Value, limits};
-use serde_json::Value as Json;
 
-use super::yaml;
+use super::{ordered_json::Json, yaml};
 
 /// A table or a section without names.
 pub(super) fn empty_table() -> Value {
@@ -87,8 +86,10 @@ pub(super) fn as_date(document: &Json) -> Option<&str> {
 
 /// The text of the date that a part of a document is.
 pub(super) fn as_nested_date(json: &Json) -> Option<&str> {
-    let names = json.as_object().filter(|names| names.len() == 1)?;
-    as_date(names.get(DATE)?)
+    match json {
+        Json::Object(names) if names.len() == 1 => as_date(names.get(DATE)?),
+        _ => None,
+    }
 }
 
 fn is_date(text: &str) -> bool {

@@ -31,6 +31,7 @@ mod lines;
 mod marker;
 mod name;
 mod node;
+mod ordered_json;
 mod pairs;
 mod plain;
 mod properties;

@@ -3,10 +3,11 @@
 use std::{collections::HashSet, rc::Rc};
 
 use holdfast_proto::{Value, limits};
-use serde_json::Value as Json;
+use indexmap::IndexMap;
 
 use super::{
     Format, FormatError, Problem, WarningReason, document, findings::Findings, marker, name,
+    ordered_json::Json,
 };
 
 /// A value in a file. Aliases share its parts.
@@ -48,7 +49,7 @@ impl Node {
     pub(super) fn spelled(mut self, text: &str) -> Self {
         if let Content::Scalar(Value::Float(number)) = self.content
             && number.is_finite()
-            && Json::from(number).to_string().as_str() != text
+            && Json::float(number).to_string().as_str() != text
         {
             self.warning.get_or_insert(WarningReason::Spelling);
         }
@@ -173,9 +174,10 @@ fn list(key: &str, node: &Node, found: &mut Findings) -> Result<Value, FormatErr
     for (reason, line) in list.warnings {
         found.warn(key, Some(line), reason);
     }
-    let items = json.as_array().into_iter().flatten();
-    let texts: Option<_> = items.map(|item| item.as_str().map(str::to_owned)).collect();
-    Ok(texts.map_or_else(|| Value::Json(json.to_string()), Value::List))
+    Ok(match json.as_texts() {
+        Some(texts) => texts.into(),
+        None => Value::Json(json.to_string()),
+    })
 }
 
 struct List<'a> {
@@ -194,9 +196,9 @@ impl List<'_> {
         }
         Ok(match &node.content {
             Content::Null => Json::Null,
-            Content::Scalar(Value::Boolean(flag)) => (*flag).into(),
-            Content::Scalar(Value::Integer(number)) => (*number).into(),
-            Content::Scalar(Value::Float(number)) if number.is_finite() => (*number).into(),
+            Content::Scalar(Value::Boolean(flag)) => Json::Bool(*flag),
+            Content::Scalar(Value::Integer(number)) => Json::Number((*number).into()),
+            Content::Scalar(Value::Float(number)) if number.is_finite() => Json::float(*number),
             Content::Scalar(Value::Text(text)) => text.as_str().into(),
             Content::Scalar(_) => return Err(NO_JSON.at(self.key, node.line)),
             Content::Date(text) => document::nested_date(text),
@@ -205,7 +207,7 @@ impl List<'_> {
                 Json::Array(items.collect::<Result<_, _>>()?)
             }
             Content::Table(names) => {
-                let mut table = serde_json::Map::new();
+                let mut table = IndexMap::new();
                 for (name, item) in names.iter() {
                     self.bytes += name.len();
                     let value = self.convert_part(item)?;

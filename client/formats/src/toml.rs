@@ -1,11 +1,13 @@
 //! The TOML format.
 
 use ::toml::{
-    Spanned, Value as Toml,
+    Spanned,
     de::{DeTable, DeValue},
+    value::Datetime,
 };
 use holdfast_proto::Value;
-use serde_json::Value as Json;
+use indexmap::IndexMap;
+use serde::Serialize;
 use toml_parser::lexer::TokenKind;
 
 use super::{
@@ -15,6 +17,7 @@ use super::{
     lines::Lines,
     marker,
     node::{self, Content, Node},
+    ordered_json::Json,
     plain_text,
     tree::{Form, Table, Tree},
 };
@@ -74,6 +77,9 @@ fn fits(text: &str, lines: &Lines, found: &mut Findings) -> bool {
 }
 
 fn table(names: DeTable<'_>, lines: &Lines) -> Content {
+    // The parser sorts by name, unless the program turns on its feature `preserve_order`.
+    let mut names = Vec::from_iter(names);
+    names.sort_by_key(|(name, _)| name.span().start);
     let names = names.into_iter();
     let names = names.map(|(name, value)| (name.into_inner().into_owned(), node(value, lines)));
     Content::Table(names.collect())
@@ -101,6 +107,21 @@ fn node(value: Spanned<DeValue<'_>>, lines: &Lines) -> Node {
         DeValue::Table(names) => table(names, lines),
     };
     Node::new(line, content)
+}
+
+/// A value to write. Unlike those of `toml::Value`, its tables always keep their order.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum Toml {
+    Leaf(::toml::Value),
+    Array(Vec<Toml>),
+    Table(IndexMap<String, Toml>),
+}
+
+impl<T: Into<::toml::Value>> From<T> for Toml {
+    fn from(value: T) -> Self {
+        Self::Leaf(value.into())
+    }
 }
 
 pub(super) fn write(top: &Table<'_>) -> Result<String, RenderError> {
@@ -136,7 +157,8 @@ fn written(form: &Form<'_>) -> Toml {
 }
 
 fn date(text: &str) -> Toml {
-    text.parse().map_or_else(|_| text.into(), Toml::Datetime)
+    text.parse::<Datetime>()
+        .map_or_else(|_| text.into(), Toml::from)
 }
 
 fn from_json(json: &Json) -> Toml {

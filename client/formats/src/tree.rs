@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_proto::Value;
-use serde_json::Value as Json;
 
-use super::{Format, RenderError, document, marker, name, plain_text};
+use super::{Format, RenderError, document, marker, name, ordered_json::Json, plain_text};
 
 /// The names to write.
 pub(super) type Table<'a> = BTreeMap<String, Tree<'a>>;
@@ -47,11 +46,11 @@ pub(super) fn has_own_form(value: &Value, format: Format) -> bool {
     };
     let is_own = |part: &Json| match document::as_nested_date(part) {
         Some(date) => is_own_date(date),
-        None => !part.is_null() || format != Format::Toml,
+        None => *part != Json::Null || format != Format::Toml,
     };
     json.is_some_and(|json| match &json {
         Json::Object(names) => names.is_empty(),
-        Json::Array(items) => !items.iter().all(Json::is_string) && document::all(&json, &is_own),
+        Json::Array(_) => json.as_texts().is_none() && document::all(&json, &is_own),
         json => document::as_date(json).is_some_and(is_own_date),
     })
 }
@@ -95,7 +94,11 @@ fn form(value: &Value, format: Format, is_plain: bool) -> Result<Form<'_>, &'sta
         _ if !has_own_form && !is_plain => Form::Marker(value),
         Value::Json(text) => {
             let json = serde_json::from_str(text).map_err(|_| "invalid JSON")?;
-            let fits_toml = |part: &Json| !part.is_null() && (part.is_i64() || !part.is_u64());
+            let fits_toml = |part: &Json| match part {
+                Json::Null => false,
+                Json::Number(number) => number.is_i64() || !number.is_u64(),
+                _ => true,
+            };
             if format == Format::Toml && !document::all(&json, &fits_toml) {
                 return Err("null, or a number beyond 63 bits");
             }

@@ -7,13 +7,14 @@ mod scalar;
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_proto::Value;
 use serde::Serialize;
-use serde_json::Value as Json;
 use serde_yaml_ng::value::Value as Yaml;
 use zeroize::Zeroize as _;
 
 pub(super) use self::{read::read, scalar::is_timestamp};
 use super::{
-    document, marker, plain_text,
+    document, marker,
+    ordered_json::Json,
+    plain_text,
     tree::{Form, Table, Tree},
 };
 

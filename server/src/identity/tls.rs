@@ -278,8 +278,14 @@ pub(crate) fn client_builder(
 
 /// aws-lc-rs, with X25519MLKEM768 first.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    static PROVIDER: LazyLock<Arc<CryptoProvider>> =
-        LazyLock::new(|| Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+        // The feature `prefer-post-quantum` of rustls would also reorder the groups for the program's other connections.
+        provider
+            .kx_groups
+            .sort_by_key(|group| group.name() != rustls::NamedGroup::X25519MLKEM768);
+        Arc::new(provider)
+    });
     PROVIDER.clone()
 }
 

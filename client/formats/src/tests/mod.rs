@@ -5,6 +5,7 @@ mod dotnet;
 mod errors;
 mod export;
 mod limits;
+mod order;
 mod other_programs;
 mod owners;
 mod people;

@@ -3,6 +3,7 @@
 
 mod administrators;
 mod fields;
+mod names;
 mod proof;
 mod text;
 
@@ -57,6 +58,7 @@ pub struct Override {
     expires: SystemTime,
     reason: String,
     fields: Arc<Map<String, Json>>,
+    names: Arc<[String]>,
 }
 
 /// The parameters of a new override.
@@ -269,6 +271,7 @@ impl Override {
             expires: document.expires,
             reason: document.reason.clone(),
             fields: Arc::new(fields),
+            names: names::list(document.format, &document.fields).into(),
         };
         Ok((read, document))
     }
@@ -317,7 +320,7 @@ impl Override {
 
     /// The overridden fields, such as `database/host`.
     pub fn fields(&self) -> Vec<String> {
-        fields::names(&self.fields)
+        self.names.to_vec()
     }
 
     pub(crate) fn tree(&self) -> &Map<String, Json> {

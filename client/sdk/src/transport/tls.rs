@@ -7,8 +7,8 @@
 use std::sync::Arc;
 
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
-    SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, DistinguishedName, Error, NamedGroup,
+    RootCertStore, SignatureScheme,
     client::{
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_cert_signed_by_trust_anchor,
@@ -56,7 +56,7 @@ fn builder(
     roots: RootCertStore,
     pins: Vec<[u8; 32]>,
 ) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
+    let provider = Arc::new(provider());
     let verifier = NodeVerifier {
         subjects: roots.subjects(),
         roots,
@@ -69,6 +69,16 @@ fn builder(
         .expect("the provider knows TLS 1.3")
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
+}
+
+/// aws-lc-rs, with X25519MLKEM768 first.
+fn provider() -> CryptoProvider {
+    let mut provider = aws_lc_rs::default_provider();
+    // The feature `prefer-post-quantum` of rustls would also reorder the groups for the program's other connections.
+    provider
+        .kx_groups
+        .sort_by_key(|group| group.name() != NamedGroup::X25519MLKEM768);
+    provider
 }
 
 fn with_http2(mut config: ClientConfig) -> Arc<ClientConfig> {
@@ -188,4 +198,16 @@ pub(crate) fn cache_key(context: &Context) -> Result<SymmetricKey, ConnectError>
         "holdfast-client 2026-11 private key: caches of configurations",
         key.secret_der(),
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn post_quantum_key_exchange_comes_first() {
+        let config = builder("home", RootCertStore::empty(), Vec::new());
+        let first = config.crypto_provider().kx_groups[0];
+        assert_eq!(first.name(), NamedGroup::X25519MLKEM768);
+    }
 }

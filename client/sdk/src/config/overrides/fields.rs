@@ -31,23 +31,6 @@ pub(super) fn parse(
     Ok(fields)
 }
 
-/// The names of all values, with their parts joined with `/`.
-pub(super) fn names(fields: &Map<String, Json>) -> Vec<String> {
-    let mut names = Vec::new();
-    collect_names("", fields, &mut names);
-    names
-}
-
-fn collect_names(above: &str, fields: &Map<String, Json>, names: &mut Vec<String>) {
-    for (name, value) in fields {
-        let name = format!("{above}{name}");
-        match value {
-            Json::Object(fields) => collect_names(&format!("{name}/"), fields, names),
-            _ => names.push(name),
-        }
-    }
-}
-
 fn check_names(fields: &Map<String, Json>) -> Result<(), OverrideError> {
     for (name, value) in fields {
         if name.is_empty() || name.contains(['/', '@']) {

@@ -35,9 +35,8 @@ async fn write(client: &Client, schema: &ConfigSchema) -> Result<(), WriteError>
     let key = schema.key().map_err(|error| WriteError::Invalid {
         message: error.to_string(),
     })?;
-    let value = Value::Json(schema.to_json());
     let expected = match client.get(key.clone()).await {
-        Ok(Some(found)) if *found.value() == value => return Ok(()),
+        Ok(Some(found)) if is_same(found.value(), schema) => return Ok(()),
         Ok(found) => {
             let present = found.as_ref().map(Found::value);
             Record::check_place(&key, present)
@@ -52,7 +51,13 @@ async fn write(client: &Client, schema: &ConfigSchema) -> Result<(), WriteError>
         expected,
         ..PutOptions::default()
     };
+    let value = Value::Json(schema.to_json());
     client.put_with(key, value, options).await.map(drop)
+}
+
+/// Does not compare texts, because the order of their names depends on the program's features of serde_json.
+fn is_same(stored: &Value, schema: &ConfigSchema) -> bool {
+    matches!(stored, Value::Json(text) if ConfigSchema::from_json(text).is_ok_and(|stored| stored == *schema))
 }
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
