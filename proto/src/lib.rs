@@ -8,6 +8,8 @@
 //!
 //! This crate contains no business logic, and accesses no clock, disk or network.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 pub mod access;
 pub mod backoff;
 #[cfg(feature = "grpc")]

@@ -69,6 +69,8 @@
 //! * `schemas`: publish the schema of a configuration type
 //! * `schema-checks`: check configurations against schemas
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 mod admin;
 #[cfg(feature = "blocking")]
 pub mod blocking;
@@ -206,6 +208,11 @@ pub use transport::response_meta::Origin;
 #[cfg(doctest)]
 #[doc = include_str!("../../../docs/services.md")]
 struct ServicesPage;
+
+/// Compiles the example of this crate's README.
+#[cfg(doctest)]
+#[doc = include_str!("../README.md")]
+struct CrateReadme;
 
 /// Compiles the examples of the page for safe changes.
 #[cfg(all(doctest, feature = "schemas"))]

@@ -23,6 +23,8 @@
 //!
 //! Not here: a client, a node, the clock, and the rights of an author, which the server's `admission` checks.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 pub mod certificate;
 pub mod cluster_version;
 pub mod duration;

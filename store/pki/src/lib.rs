@@ -12,6 +12,8 @@
 //! Not here: the keys of the store that hold a certificate (`holdfast-model`), signing (`holdfast-server`), files on
 //! disk and the network.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 mod ber;
 mod chain;
 mod error;

@@ -22,6 +22,8 @@
 //! Not here: disk, clock, threads, network, and signatures (nodes sign with their certificates). Randomness is
 //! an argument: [`OsRandom`], or a deterministic generator in tests.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
+
 pub mod envelope;
 pub mod epoch;
 pub mod keyring;
