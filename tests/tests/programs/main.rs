@@ -16,6 +16,7 @@ mod kvctl_safety;
 mod kvctl_secrets;
 mod lock;
 mod monitoring;
+mod new_project;
 mod operator_certificates;
 mod other_users;
 mod package;
