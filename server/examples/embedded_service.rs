@@ -36,7 +36,6 @@ async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
         None => replica.found("shop"),
     };
     let node = Arc::new(replica.start().await?);
-    node.ready_within(Duration::from_secs(30)).await?;
 
     let service = Router::new()
         .route("/{key}", get(read).put(write))

@@ -205,9 +205,14 @@ pub use reason::Reason;
 pub use transport::response_meta::Origin;
 
 /// Compiles the examples of the page for services.
-#[cfg(doctest)]
+#[cfg(all(doctest, feature = "blocking", feature = "formats"))]
 #[doc = include_str!("../../../docs/services.md")]
 struct ServicesPage;
+
+/// Compiles the example of the repository's README.
+#[cfg(doctest)]
+#[doc = include_str!("../../../README.md")]
+struct Readme;
 
 /// Compiles the example of this crate's README.
 #[cfg(doctest)]
