@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use std::{net::TcpListener, path::Path, time::Duration};
+use std::{collections::BTreeMap, net::TcpListener, path::Path, time::Duration};
 
 use holdfast_server::{
     Embedded,
-    client::{Client, Role},
+    client::{Client, Role, Secret, certificates::IssueCertificate},
     node::Node,
 };
 
@@ -156,4 +156,61 @@ async fn mistakes_are_explained() {
         .name("n1")
         .join("nonsense");
     assert!(token.start().await.is_err());
+}
+
+#[tokio::test]
+async fn a_replica_that_restarts_alone_serves_its_configuration_and_certificate() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = async |client: &Client, cache: &str| {
+        let builder = client.config::<BTreeMap<String, Secret<String>>>("shop/");
+        let builder = builder.reveal("start").allow_empty_start();
+        builder
+            .cache(folder.path().join(cache))
+            .open()
+            .await
+            .unwrap()
+    };
+    let node = first(folder.path()).await;
+    let client = node.client();
+    let config = open(&client, "cache").await;
+    assert!(config.load().is_empty());
+    let other = next(folder.path(), "n2", &client).await;
+    client.keyring().create_recovery(3, 2).await.unwrap();
+    client
+        .access()
+        .change_grant("client/embedded", &["revealer"], &[])
+        .await
+        .unwrap();
+    let web = IssueCertificate {
+        names: vec!["shop.example".to_owned()],
+        ..IssueCertificate::default()
+    };
+    let written = client
+        .secrets()
+        .put("shop/password", "hunter2")
+        .await
+        .unwrap();
+    client
+        .certificates()
+        .issue(&"web".parse().unwrap(), web)
+        .await
+        .unwrap();
+    assert!(config.wait_for(written.revision.get(), TIMEOUT).await);
+    drop((config, other, node));
+
+    let alone = Embedded::new(folder.path().join("n1"))
+        .start()
+        .await
+        .unwrap();
+    let client = alone.client();
+    for cache in ["cache", "new cache"] {
+        let config = open(&client, cache).await;
+        assert_eq!(config.load()["password"].expose(), "hunter2");
+        assert!(!config.status().confirmed);
+    }
+    client
+        .tls_certificate("web".parse().unwrap())
+        .open()
+        .await
+        .unwrap();
 }

@@ -9,7 +9,9 @@ use std::{
 use holdfast_client::{Client, ClientOptions, KeptMirror, StartPolicy};
 use holdfast_tests::{
     harness::{Agent, Cluster, wait},
-    nightly, recovery,
+    nightly,
+    operator::Operator,
+    recovery,
 };
 use rand::RngExt as _;
 
@@ -440,4 +442,46 @@ async fn an_agent_killed_while_caching_leaves_a_valid_cache() {
     lose_everything_but_the_cache(&mut cluster, &mut agent);
     agent.start().unwrap();
     until("it is back", || installed(&agent) == Some(number + 1)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_denied_secret_holds_back_only_the_files_that_use_it() {
+    let (mut cluster, client) = one_node().await;
+    let operator = Operator::of(&cluster);
+    recovery::set_up(&operator.context, &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    operator
+        .ok("role set app --allow read:app/ --allow reveal:app/password")
+        .await;
+    let identity = operator.create("identity issue app --role app").await;
+    for key in ["app/password", "app/admin"] {
+        client.secrets().put(key, PASSWORD).await.unwrap();
+    }
+    put(&client, &[("app/name", "app/password")]).await;
+    let mut agent = Agent::new(&cluster, "agent", APP).unwrap();
+    agent.set(&identity.context, APP).unwrap();
+    let template =
+        "{{ secret('app/password') }} {{ key('app/name') }} {{ secret(key('app/name')) }}";
+    agent.write("app.j2", template).unwrap();
+    let has = |agent: &Agent, text| agent.read("app/current/app.conf").contains(text);
+    agent.start().unwrap();
+    until("the file", || has(&agent, PASSWORD)).await;
+
+    until_kept(&agent, "revealed").await;
+    lose_everything_but_the_cache(&mut cluster, &mut agent);
+    agent.start().unwrap();
+    until("the file from the cache", || has(&agent, PASSWORD)).await;
+
+    cluster.repair().unwrap();
+    put(&client.with_timeout(TIMEOUT), &[("app/name", "app/admin")]).await;
+    until("the reason", || {
+        agent
+            .log()
+            .contains("the secret app/admin is not available")
+    })
+    .await;
+    operator.ok("role set app --allow read,reveal:app/").await;
+    until("the file with the new right", || has(&agent, "app/admin")).await;
 }

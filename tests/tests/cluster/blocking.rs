@@ -1,6 +1,7 @@
 //! The blocking client of the SDK, without an async runtime.
 
 use std::{
+    collections::BTreeMap,
     sync::mpsc,
     thread,
     time::{Duration, Instant},
@@ -227,4 +228,27 @@ fn calls_fail_at_their_deadline_with_all_servers_down() {
         matches!(refused, Err(ConnectError::Unreachable { .. })),
         "{refused:?}"
     );
+}
+
+#[test]
+fn a_configuration_outlives_its_client_and_starts_without_servers() {
+    let mut servers = Servers::start(1);
+    let (writer, context) = (servers.client(), servers.cluster.context().unwrap());
+    let cache = servers.cluster.folder().join("cache");
+    let open = || {
+        let client = Client::lazy(&context, ClientOptions::default()).unwrap();
+        client
+            .config::<BTreeMap<String, u16>>("app/")
+            .cache(&cache)
+            .open_blocking()
+            .unwrap()
+    };
+    writer.put("app/port", 80).unwrap();
+    let config = open();
+    let revision = writer.put("app/port", 81).unwrap().revision.get();
+    assert!(writer.wait(config.wait_for(revision, TIMEOUT)));
+
+    drop(config);
+    servers.cluster.kill_all();
+    assert_eq!(open().load()["port"], 81);
 }

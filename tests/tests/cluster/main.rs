@@ -42,6 +42,7 @@ mod rollouts;
 mod schemas;
 mod secret_faults;
 mod service;
+mod service_start;
 mod sessions;
 mod transports;
 mod witness;

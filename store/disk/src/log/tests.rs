@@ -243,3 +243,33 @@ fn full_disk_refuses_appends_and_accepts_votes() {
     drop(log);
     append(&open(dir.path()), vec![entry(1, 0)]).unwrap();
 }
+
+/// Otherwise a node that is killed, and restarts without a quorum, serves the state before its last write.
+#[test]
+fn an_idle_log_writes_its_committed_position() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path());
+    append(&log, vec![entry(1, 0), entry(1, 1)]).unwrap();
+    let after_a_kill = || {
+        let copy = tempfile::tempdir().unwrap();
+        std::fs::create_dir(copy.path().join("log")).unwrap();
+        for file in std::fs::read_dir(dir.path().join("log")).unwrap() {
+            let file = file.unwrap();
+            std::fs::copy(file.path(), copy.path().join("log").join(file.file_name())).unwrap();
+        }
+        Log::open(copy.path(), LogOptions::default())
+            .ok()?
+            .state()
+            .committed
+    };
+    let started = std::time::Instant::now();
+    for position in [at(1, 0), at(1, 1)] {
+        log.save_committed(Some(position)).unwrap();
+        while after_a_kill() != Some(position) {
+            assert!(
+                started.elapsed().as_secs() < 30,
+                "{position} was not written"
+            );
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use holdfast_client::{Client, DestroyOptions, Secret};
+use holdfast_client::{Client, Consistency, DestroyOptions, ReadOptions, RevealOptions, Secret};
 use holdfast_tests::harness::{
     Cluster, ClusterOptions, Process, binaries,
     fabric::{End, Link},
@@ -169,6 +169,13 @@ async fn a_lagging_survivor_does_not_bring_back_an_older_secret() {
     let caller = served.caller("billing");
     cluster.kill(2);
     let patch = json!({ "data": { "password": "rotated" } });
+    cluster
+        .client()
+        .await
+        .unwrap()
+        .put("billing/db/pool", 30)
+        .await
+        .unwrap();
     let version = caller.ok("PATCH secret/data/billing/db", patch).await["version"].take();
     until_installed(&served, "rotated").await;
 
@@ -186,6 +193,34 @@ async fn a_lagging_survivor_does_not_bring_back_an_older_secret() {
     for path in ["billing/db", &format!("billing/db?version={version}")] {
         assert_eq!(caller.fields(path).await["password"], "rotated");
     }
+
+    let socket = Client::agent(served.agent.join("s.sock")).unwrap();
+    let consistency = Consistency::Local;
+    let pool = socket
+        .get_with(
+            "billing/db/pool",
+            ReadOptions {
+                consistency,
+                ..ReadOptions::default()
+            },
+        )
+        .await;
+    assert_eq!(pool.unwrap().unwrap().value().to_string(), "30");
+    let local = RevealOptions {
+        consistency,
+        ..RevealOptions::default()
+    };
+    let revealed = socket
+        .secrets()
+        .reveal_with("billing/db/password", local)
+        .await;
+    assert_eq!(revealed.unwrap().secret.text(), Ok("rotated"));
+    let config = socket
+        .config::<Database>("billing/db/")
+        .reveal("start")
+        .open()
+        .await;
+    assert_eq!(config.unwrap().load().password.expose(), "rotated");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -268,4 +303,27 @@ async fn a_node_of_another_cluster_counts_as_down() {
         assert_eq!(config.open().await.unwrap().load().pool, 20);
         served.start().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn an_answer_that_is_newer_than_the_mirror_is_repeated_without_servers() {
+    let (mut cluster, direct) = proxied().await;
+    let served = served(&cluster).await;
+    let caller = served.caller("billing");
+    // Large secrets elsewhere keep the mirror incomplete for seconds.
+    cluster
+        .fabric()
+        .set(End::Node(0), End::Outside, Link::megabits_per_second(10));
+    let secrets = direct.secrets();
+    for number in 0..20 {
+        secrets
+            .put(format!("billing/large/{number}"), vec![b'x'; 500_000])
+            .await
+            .unwrap();
+    }
+    secrets.put("billing/db/password", "new").await.unwrap();
+    assert_eq!(caller.fields("billing/db").await["password"], "new");
+    cluster.kill_all();
+    assert_eq!(caller.fields("billing/db").await["password"], "new");
 }

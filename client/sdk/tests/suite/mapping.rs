@@ -1,0 +1,122 @@
+//! Secrets and text in configuration types for which serde buffers values.
+
+use std::{collections::BTreeMap, fmt::Debug};
+
+use holdfast_client::{Config, ConfigError, Secret, testing::MemoryStore};
+use serde::{Deserialize, de::DeserializeOwned};
+
+#[derive(Clone, Debug, Deserialize)]
+struct Flat<T> {
+    #[serde(flatten)]
+    inner: T,
+}
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(tag = "kind", rename_all = "lowercase")]
+enum Login {
+    Password {
+        user: String,
+        port: u16,
+        tls: bool,
+        password: Secret<String>,
+    },
+    Card {
+        pin: Secret<u32>,
+        key: Option<Secret>,
+    },
+}
+
+fn store() -> MemoryStore {
+    let store = MemoryStore::new();
+    // The same text in a field for text and in one for a number.
+    store.put_all([
+        ("a/kind", "password"),
+        ("a/user", "80"),
+        ("a/port", "80"),
+        ("a/tls", "True"),
+    ]);
+    store.put_secret("a/password", "hunter2");
+    store
+}
+
+fn open<T: DeserializeOwned + Send + Sync + 'static>(
+    store: &MemoryStore,
+) -> Result<Config<T>, ConfigError> {
+    store.config("a/").reveal("test").open_blocking()
+}
+
+#[test]
+fn flattened_and_tagged_types_read_secrets_and_numbers_from_text() {
+    let store = store();
+    let config = open::<Flat<Login>>(&store).unwrap();
+    assert!(!format!("{:?}", *config.load()).contains("hunter2"));
+    let Login::Password {
+        user,
+        port,
+        tls,
+        password,
+    } = config.load().inner.clone()
+    else {
+        panic!("the other variant");
+    };
+    assert_eq!((user.as_str(), port, tls), ("80", 80, true));
+    assert_eq!(password.expose(), "hunter2");
+
+    store.put("a/port", "eighty");
+    let error = config.status().rejected.unwrap().error;
+    assert_eq!(error.to_string(), "port: expected u16, found text");
+
+    store.put_secret("a/pin", "1234");
+    store.put_secret("a/key", vec![0xff, 0]);
+    store.put("a/kind", "card");
+    let Login::Card { pin, key } = config.load().inner.clone() else {
+        panic!("{config:?}");
+    };
+    assert_eq!(*pin.expose(), 1234);
+    assert_eq!(key.unwrap().expose(), &[0xff, 0]);
+
+    store.put_secret("a/pin", "hunter3");
+    let error = format!("{:?}", config.status().rejected.unwrap());
+    assert!(
+        error.contains("u32") && !error.contains("hunter3"),
+        "{error}"
+    );
+}
+
+#[test]
+#[allow(dead_code, reason = "the fields are only printed")]
+fn no_other_type_gets_a_buffered_secret() {
+    #[derive(Debug, Deserialize)]
+    struct Field<T> {
+        password: T,
+    }
+    #[derive(Debug, Deserialize)]
+    struct Newtype<T>(T);
+
+    fn assert_refused<T: DeserializeOwned + Debug + Send + Sync + 'static>() {
+        let error = open::<Flat<T>>(&store()).unwrap_err().to_string();
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+    assert_refused::<Field<String>>();
+    assert_refused::<Field<Option<Vec<u8>>>>();
+    assert_refused::<Field<Newtype<String>>>();
+    assert_refused::<Field<Newtype<Newtype<String>>>>();
+    assert_refused::<BTreeMap<String, serde_json::Value>>();
+}
+
+#[test]
+fn only_a_secret_that_a_field_reads_must_be_revealed() {
+    #[derive(Debug, Deserialize)]
+    struct User {
+        user: String,
+    }
+    let store = store();
+    let flat = store.config::<Flat<User>>("a/").open_blocking().unwrap();
+    assert_eq!(flat.load().inner.user, "80");
+    let error = store.config::<Login>("a/").open_blocking().unwrap_err();
+    assert!(matches!(error, ConfigError::Secret { .. }), "{error}");
+
+    store.put_secret("a/password/old", "below another secret");
+    store.put_secret("a/ops@example.com", "no valid name");
+    store.config::<User>("a/").open_blocking().unwrap();
+}
