@@ -212,8 +212,8 @@ impl Reconciler {
         let built = self.build(&values).await;
         if may_be_older && !built.as_ref().is_ok_and(|built| self.is_installed(built)) {
             let why = format!(
-                "the cached values are of revision {revision}, which is older than the installed one; \
-                 waiting for a server"
+                "the available values are of revision {revision}, which is older than the installed one; \
+                 waiting for a server that is up to date"
             );
             return self.report_problem(0, why);
         }

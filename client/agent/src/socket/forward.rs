@@ -55,6 +55,9 @@ pub(super) async fn range(
         .map_err(|_| refusal(Code::InvalidArgument, "invalid", "the request is malformed"))?;
     let is_local = request.consistency() == v1::Consistency::Local;
     let range = KeyRange::from(request.range.clone().unwrap_or_default());
+    if is_local {
+        shared.mirrors.until_started(&range).await;
+    }
     let of_mirror = || offline::range(shared, &request).map(|copy| encode(&copy));
     let is_behind = |response: &Response<Bytes>| {
         v1::RangeResponse::decode(response.get_ref().clone())
@@ -87,6 +90,12 @@ pub(super) async fn reveal(
         access::decode(&message).map_err(|denial| denial.status(caller))?;
     // A specific version is the same everywhere.
     let is_local = request.consistency() == v1::Consistency::Local || request.revision != 0;
+    if request.consistency() == v1::Consistency::Local {
+        shared
+            .mirrors
+            .until_started(&KeyRange::prefix(request.key.clone()))
+            .await;
+    }
     let caller = caller.peer.to_string();
     let response = reveal_for(shared, path, request.clone(), &caller, is_local, timeout).await;
     if request.consistency() != v1::Consistency::Local || !is_outdated(shared, &request, &response)

@@ -77,7 +77,7 @@ impl Gateway {
     ) -> Self {
         let shared = Arc::new(Shared {
             client: client.clone(),
-            mirrors: PreloadedMirrors::default(),
+            mirrors: PreloadedMirrors::new(AllowEntry::mirrors(allowed)),
             reachability: Reachability::new(),
         });
         for (prefix, reveals) in AllowEntry::mirrors(allowed) {

@@ -5,13 +5,19 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 use holdfast_client::{Mirror, MirrorView, Origin};
 use holdfast_proto::{Backoff, KeyRange, v1};
 use parking_lot::RwLock;
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 
 use crate::values::{MirrorPool, secret_of};
 
 /// The open mirrors, by prefix and by whether they contain plaintext secrets.
-#[derive(Default)]
 pub(super) struct PreloadedMirrors {
     mirrors: RwLock<BTreeMap<(String, bool), Mirror>>,
+    /// Those whose first attempt to open has not ended.
+    starting: watch::Sender<Vec<(String, bool)>>,
+    start_deadline: Instant,
 }
 
 /// The age and origin of a mirror. Must be read before the mirror's contents.
@@ -22,15 +28,38 @@ pub(super) struct Freshness {
 }
 
 impl PreloadedMirrors {
+    /// `expected` are the arguments with which [`Self::open`] will be called.
+    pub(super) fn new(expected: impl IntoIterator<Item = (String, bool)>) -> Self {
+        Self {
+            mirrors: RwLock::default(),
+            starting: watch::Sender::new(expected.into_iter().collect()),
+            start_deadline: Instant::now() + START_TIMEOUT,
+        }
+    }
+
+    /// After a start, waits for the mirrors of a range. Only they can tell that a node has an older state than the cache.
+    pub(super) async fn until_started(&self, range: &KeyRange) {
+        let covers =
+            |(prefix, _): &(String, bool)| range.is_within(&KeyRange::prefix(prefix.clone()));
+        let mut starting = self.starting.subscribe();
+        let started = starting.wait_for(|starting| !starting.iter().any(covers));
+        drop(timeout_at(self.start_deadline, started).await);
+    }
+
     /// Opens a mirror. Retries with increasing delays, because each attempt may transfer all values.
     pub(super) async fn open(&self, mirrors: &Arc<MirrorPool>, prefix: String, reveals: bool) {
         let mut delay = BACKOFF.pauses();
+        let key = (prefix.clone(), reveals);
+        let end_start = || {
+            self.starting
+                .send_modify(|starting| starting.retain(|other| *other != key))
+        };
         loop {
             match mirrors.partial_mirror(&prefix, reveals).await {
                 Ok(mirror) => {
                     tracing::info!(prefix, reveals, "a prefix is available to services");
                     self.mirrors.write().insert((prefix, reveals), mirror);
-                    return;
+                    return end_start();
                 }
                 Err(error) => {
                     tracing::warn!(prefix, %error, "cannot open a prefix for services yet");
@@ -39,6 +68,7 @@ impl PreloadedMirrors {
                         let plain = (prefix.clone(), false);
                         self.mirrors.write().insert(plain, mirror);
                     }
+                    end_start();
                     tokio::time::sleep(delay()).await;
                 }
             }
@@ -142,3 +172,5 @@ fn millis(age: Duration) -> u64 {
 }
 
 const BACKOFF: Backoff = Backoff::from_millis(2_000, 60_000);
+/// Longer than a mirror waits for servers before it uses its cache.
+const START_TIMEOUT: Duration = Duration::from_secs(7);

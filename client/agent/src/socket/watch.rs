@@ -150,6 +150,9 @@ impl WatchSession {
     /// Sends an item from a server.
     async fn send_item(&mut self, item: WatchItem) {
         self.shared.reachability.mark_reachable();
+        if self.needs_snapshot {
+            self.shared.mirrors.until_started(&self.range).await;
+        }
         let header = self.header();
         match item {
             WatchItem::Events { revision, events } => {

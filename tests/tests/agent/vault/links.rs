@@ -165,7 +165,7 @@ async fn a_busy_secret_holds_back_no_write_file_configuration_or_cache() {
 async fn a_lagging_survivor_does_not_bring_back_an_older_secret() {
     let (mut cluster, _) = prepared(3).await;
     cluster.wait_until_converged().await.unwrap();
-    let served = served(&cluster).await;
+    let mut served = served(&cluster).await;
     let caller = served.caller("billing");
     cluster.kill(2);
     let patch = json!({ "data": { "password": "rotated" } });
@@ -194,6 +194,8 @@ async fn a_lagging_survivor_does_not_bring_back_an_older_secret() {
         assert_eq!(caller.fields(path).await["password"], "rotated");
     }
 
+    // Also before the agent has turned to its cache.
+    served.start().await;
     let socket = Client::agent(served.agent.join("s.sock")).unwrap();
     let consistency = Consistency::Local;
     let pool = socket

@@ -27,6 +27,7 @@ pub(super) async fn newest_revision(client: Client, prefix: Bytes) -> Option<(u6
 /// that is switched off would cost a timeout.
 pub(super) async fn responsive_node(client: Client, prefix: Bytes) -> Option<Arc<Node>> {
     tokio::time::sleep(client.options().hedge_after).await;
+    client.nodes().add_remembered();
     let nodes = Some(client.nodes().all()).filter(|nodes| nodes.len() > 1)?;
     let request = v1::RangeRequest {
         range: Some(first_key(prefix).into()),
