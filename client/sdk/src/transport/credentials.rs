@@ -20,14 +20,16 @@ use aws_lc_rs::hmac;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use parking_lot::Mutex;
 use rustls::ClientConfig;
+use tokio::sync::Notify;
 
-use crate::{ConnectError, Context, MemberFile, transport::tls};
+use crate::{Client, ConnectError, Context, MemberFile, transport::tls};
 
 /// The TLS configuration of a context.
 pub(crate) struct Credentials {
     in_use: ArcSwap<InUse>,
     /// Counts the changes of the certificate or the CA.
     changes: Arc<AtomicU64>,
+    changed: Notify,
     /// Locked while the credentials change.
     seen: Mutex<FileStamps>,
     /// The files that could not be used, so that this is logged once.
@@ -67,6 +69,7 @@ impl Credentials {
                 config,
             }),
             changes: Arc::default(),
+            changed: Notify::new(),
             // Empty, since the files may have changed after the context was loaded.
             seen: Mutex::default(),
             unusable: Mutex::default(),
@@ -195,8 +198,19 @@ impl Credentials {
         if (&before.context.cert, &before.context.ca) != (&in_use.context.cert, &in_use.context.ca)
         {
             self.changes.fetch_add(1, Ordering::Release);
+            self.changed.notify_waiters();
         }
         Ok(())
+    }
+}
+
+impl Client {
+    /// Waits for the next change of the certificate or the CA.
+    pub(crate) async fn until_new_credentials(&self) {
+        match self.nodes().renewal() {
+            Some(renewal) => renewal.credentials.changed.notified().await,
+            None => std::future::pending().await,
+        }
     }
 }
 

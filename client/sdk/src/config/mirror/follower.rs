@@ -62,7 +62,7 @@ impl Follower {
                     hedging = None;
                     match item {
                         Ok(item) => self.apply(item),
-                        Err(error) => self.record_error(error).await,
+                        Err(error) => { self.record_error(error).await; ticks.reset_immediately(); }
                     }
                 }
                 node = maybe(&mut hedging) => {
@@ -154,6 +154,10 @@ impl Follower {
     fn confirm(&mut self, (newest, asked): (u64, Instant)) {
         self.pending.get_or_insert((newest, asked));
         self.client.earlier_mirrors().record_quorum();
+        // Only an item of the watch ends a denial, which keeps the cache from being used.
+        if self.shared.problem.borrow().is_some() {
+            self.watch.request_progress();
+        }
         match self.watch.delivered() {
             Some(delivered) if delivered >= newest => {
                 // Replaces an older pending check, since this one is more recent.
@@ -223,7 +227,7 @@ impl Follower {
                 .secrets_checked
                 .send_if_modified(|()| !was_reverted);
         }
-        tokio::time::sleep(RETRY_DELAY).await;
+        drop(tokio::time::timeout(RETRY_DELAY, self.client.until_new_credentials()).await);
     }
 }
 
