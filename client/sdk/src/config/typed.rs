@@ -83,7 +83,7 @@ use crate::{Layer, Mirror, Origin, Override, Reporter, config::cache::CacheStatu
 /// `billing/database/host@role:web` or `…@node:db7`; nodes have priority. `@` is reserved for this
 /// purpose. Values in the store have types; fields for numbers and flags also accept text and bytes
 /// that parse as such. Secrets can only be read into fields of type [`Secret`](crate::Secret). A secret
-/// that no field reads never rejects a configuration.
+/// that the type ignores does not reject a configuration.
 ///
 /// Guarantees:
 /// 1. [`Config::load`] returns a validated state of exactly one revision, and never blocks.

@@ -120,3 +120,55 @@ fn only_a_secret_that_a_field_reads_must_be_revealed() {
     store.put_secret("a/ops@example.com", "no valid name");
     store.config::<User>("a/").open_blocking().unwrap();
 }
+
+#[test]
+fn a_flattened_option_parses_text_but_an_untagged_enum_keeps_it() {
+    #[derive(Debug, PartialEq, Deserialize)]
+    #[serde(untagged)]
+    enum User {
+        Id(u32),
+        Name(String),
+    }
+    #[derive(Deserialize)]
+    struct Server {
+        port: u16,
+        tls: bool,
+    }
+    #[derive(Deserialize)]
+    struct App {
+        user: User,
+        #[serde(flatten)]
+        server: Option<Server>,
+    }
+    let app = open::<App>(&store()).unwrap().load_full();
+    assert_eq!(
+        app.server.as_ref().map(|it| (it.port, it.tls)),
+        Some((80, true))
+    );
+    assert_eq!(app.user, User::Name("80".to_owned()));
+}
+
+#[test]
+fn a_strict_type_ignores_other_secrets_and_takes_digits_as_a_password() {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Strict {
+        password: Secret<String>,
+    }
+    let store = MemoryStore::new();
+    store.put("a/password", 123_456);
+    store.put_secret("a/admin", "hunter2");
+    assert_eq!(
+        open::<Strict>(&store).unwrap().load().password.expose(),
+        "123456"
+    );
+    assert_eq!(
+        open::<Flat<Strict>>(&store)
+            .unwrap()
+            .load()
+            .inner
+            .password
+            .expose(),
+        "123456"
+    );
+}

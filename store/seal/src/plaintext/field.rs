@@ -111,10 +111,13 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ReferenceOrValue<T> {
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, reference: D) -> Result<T, D::Error> {
-        let name = BTreeMap::<String, String>::deserialize(reference)?.remove(SECRET_NEWTYPE);
-        let secret = SCOPE.with_borrow_mut(|scope| scope.as_mut()?.request(name?));
+        let name = BTreeMap::<String, String>::deserialize(reference)?
+            .remove(SECRET_NEWTYPE)
+            .unwrap_or_default();
+        let secret = SCOPE.with_borrow_mut(|scope| scope.as_mut()?.request(name.clone()));
         let secret = secret.ok_or_else(|| D::Error::custom("the secret was not revealed"))?;
         Self::read(PlaintextReader(secret.expose()))
+            .map_err(|error: D::Error| D::Error::custom(format!("{error}; write {name} again")))
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
@@ -130,7 +133,8 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ReferenceOrValue<T> {
     }
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<T, E> {
-        Self::read(Json::from(number))
+        // A file cannot tell a password of digits from a number.
+        Self::read(Json::from(number)).or_else(|_: E| self.visit_str(&number.to_string()))
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<T, E> {

@@ -1,6 +1,7 @@
 //! A serde deserializer for the field tree. Errors name the field and the type found there, never
 //! its value.
 
+mod buffered;
 mod parts;
 
 use std::{fmt, str::FromStr};
@@ -14,46 +15,13 @@ use serde::de::{
 };
 use serde_json::Value as Json;
 
+pub(super) use self::buffered::read;
 use self::parts::{Items, JsonMap, Map, Variant};
 use super::{
     error::FieldError,
-    tree::{self, Fields, Stored, Tree},
+    tree::{Fields, Stored, Tree},
 };
 use crate::Entry;
-
-/// Deserializes a complete configuration. Secrets are references: see [`holdfast_seal::field`].
-///
-/// For `flatten` and tagged enums, serde takes text before it knows that the field is a number or a flag. Such a text is
-/// parsed after its field has refused it, and the configuration is read again.
-pub(super) fn read<T: DeserializeOwned>(fields: &Fields<'_>) -> Result<T, FieldError> {
-    loop {
-        let error = match T::deserialize(Reader::new(Node::Branch(fields))) {
-            Ok(value) => return Ok(value),
-            Err(error) => error,
-        };
-        let is_refused =
-            |stored: &Stored<'_>| stored.text().is_some_and(|text| error.is_about(text));
-        let Some(stored) = tree::find(fields, &is_refused) else {
-            return Err(error);
-        };
-        let parsed = stored.text().and_then(number_or_flag);
-        if parsed.is_none_or(|parsed| stored.parsed.set(parsed).is_err()) {
-            return Err(Reader::new(Node::Stored(stored))
-                .add_found(error)
-                .at(stored.field));
-        }
-    }
-}
-
-fn number_or_flag(text: &str) -> Option<Json> {
-    let text = text.trim().to_ascii_lowercase();
-    let parsed = text.parse::<u64>().map(Json::from);
-    let parsed = parsed.or_else(|_| text.parse::<i64>().map(Json::from));
-    let parsed = parsed.or_else(|_| text.parse::<f64>().map(Json::from));
-    let parsed = parsed.or_else(|_| text.parse::<bool>().map(Json::from));
-    // JSON has no infinity.
-    parsed.ok().filter(|parsed| !parsed.is_null())
-}
 
 /// Deserializes a single value.
 pub(super) fn read_leaf<T: DeserializeOwned>(entry: &Entry) -> Result<T, FieldError> {
@@ -138,6 +106,9 @@ impl<'t> Reader<'t> {
             Node::Json(json) => return Ok(Some(Plain::Json(json))),
             Node::Stored(stored) => stored,
         };
+        if stored.is_withheld.get() {
+            return Ok(Some(Plain::Secret("")));
+        }
         if let Some(parsed) = stored.parsed.get() {
             return Ok(Some(Plain::Json(parsed)));
         }
@@ -261,6 +232,16 @@ impl<'de> Deserializer<'de> for Reader<'de> {
         }
     }
 
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
+        match self.plain()? {
+            // A file cannot tell a password of digits from a number.
+            Some(Plain::Integer(number)) if self.in_secret => {
+                visitor.visit_string(number.to_string())
+            }
+            _ => self.deserialize_any(visitor),
+        }
+    }
+
     fn deserialize_bytes<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, FieldError> {
         match self.plain()? {
             Some(Plain::Text(text)) => visitor.visit_bytes(text.as_bytes()),
@@ -359,7 +340,7 @@ impl<'de> Deserializer<'de> for Reader<'de> {
     }
 
     serde::forward_to_deserialize_any! {
-        char str string unit unit_struct tuple tuple_struct map struct identifier
+        char str unit unit_struct tuple tuple_struct map struct identifier
     }
 }
 
@@ -409,7 +390,10 @@ impl de::Error for FieldError {
             Unexpected::NewtypeStruct => Self::new(
                 "a secret is stored for a field that is not secret; use the type `Secret`",
             ),
-            Unexpected::Str(text) => Self::expecting(expected).about(text),
+            Unexpected::Str(text) => {
+                buffered::record_refusal(text, expected);
+                Self::expecting(expected).about(text)
+            }
             _ => Self::expecting(expected),
         }
     }

@@ -192,8 +192,8 @@ impl FieldError {
         self
     }
 
-    pub(super) fn is_about(&self, text: &str) -> bool {
-        self.refused_text == Some(text.as_ptr().addr())
+    pub(super) fn refused_text(&self) -> Option<usize> {
+        self.refused_text
     }
 
     /// Names the field, whose parts are joined with `/`.

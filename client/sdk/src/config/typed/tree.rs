@@ -1,6 +1,9 @@
 //! The tree of fields that serde deserializes.
 
-use std::{cell::OnceCell, collections::BTreeMap};
+use std::{
+    cell::{Cell, OnceCell},
+    collections::BTreeMap,
+};
 
 use serde_json::{Map, Value as Json};
 
@@ -24,6 +27,8 @@ pub(super) struct Stored<'a> {
     pub(super) entry: &'a Entry,
     /// What is read instead of the text: a JSON document, or the number or flag that a field has asked for.
     pub(super) parsed: OnceCell<Json>,
+    /// While set, no type can read it, which shows whether a field needs it.
+    pub(super) is_withheld: Cell<bool>,
 }
 
 impl<'a> Stored<'a> {
@@ -32,6 +37,7 @@ impl<'a> Stored<'a> {
             field,
             entry,
             parsed: OnceCell::new(),
+            is_withheld: Cell::new(false),
         }
     }
 

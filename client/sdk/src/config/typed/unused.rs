@@ -26,6 +26,10 @@ impl de::Error for Outcome {
     fn custom<T: fmt::Display>(_: T) -> Self {
         Self::MayBeRead
     }
+
+    fn unknown_field(_: &str, _: &'static [&'static str]) -> Self {
+        Self::Ignored
+    }
 }
 
 impl<'de> Deserializer<'de> for Probe<'_> {
@@ -51,13 +55,26 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         visitor.visit_newtype_struct(self)
     }
 
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        variants: &'static [&'static str],
+        _: V,
+    ) -> Result<V::Value, Outcome> {
+        let name = self.0.split('/').next().unwrap_or_default();
+        match name.is_empty() || variants.is_empty() || variants.contains(&name) {
+            true => Err(Outcome::MayBeRead),
+            false => Err(Outcome::Ignored),
+        }
+    }
+
     fn deserialize_ignored_any<V: Visitor<'de>>(self, _: V) -> Result<V::Value, Outcome> {
         Err(Outcome::Ignored)
     }
 
     serde::forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf unit
-        unit_struct seq tuple tuple_struct map struct enum identifier
+        unit_struct seq tuple tuple_struct map struct identifier
     }
 }
 
