@@ -168,11 +168,14 @@ async fn neither_a_restart_nor_a_lagging_node_brings_back_an_older_state() {
     let (written, saved) = tokio::join!(writer.put("app/port", 81), cached_when_seen);
     assert!(saved >= written.unwrap().revision.get());
     drop((config, writer.mirror("app/").await.unwrap()));
+    writer.mirror("app/password").await.unwrap();
 
     cluster.kill_all();
     cluster.run(2).unwrap();
     let error = writer.mirror("app/").await.unwrap_err().to_string();
     assert!(error.contains("this client has seen"), "{error}");
+    // The node has missed no change of these keys.
+    writer.mirror("app/password").await.unwrap();
     assert!(
         cached(&cluster, &service)
             .start(StartPolicy::ServerOnly)

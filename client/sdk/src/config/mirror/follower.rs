@@ -62,7 +62,10 @@ impl Follower {
                     hedging = None;
                     match item {
                         Ok(item) => self.apply(item),
-                        Err(error) => { self.record_error(error).await; ticks.reset_immediately(); }
+                        Err(error) => {
+                            self.record_error(error).await;
+                            ticks.reset_immediately();
+                        }
                     }
                 }
                 node = maybe(&mut hedging) => {
@@ -104,6 +107,7 @@ impl Follower {
             (Some(_), _) => {}
         }
         let shown = self.shared.view.load_full();
+        let last_write = last_write(&item);
         let was_lagging = self.lagging.take();
         let (mut next, mut changed) = after(was_lagging.as_ref().unwrap_or(&shown), item);
         let revision = next.revision;
@@ -124,7 +128,7 @@ impl Follower {
             *self.shared.superseded.lock() = confirmed_at;
             self.client
                 .earlier_mirrors()
-                .record_change(&self.prefix, revision);
+                .record_change(&self.prefix, last_write);
         }
         if changed || revision > shown.revision {
             self.shared.view.store(Arc::new(next));
@@ -229,6 +233,16 @@ impl Follower {
         }
         drop(tokio::time::timeout(RETRY_DELAY, self.client.until_new_credentials()).await);
     }
+}
+
+/// The revision of the latest write in an item. The item's own revision also counts the writes to other prefixes.
+fn last_write(item: &WatchItem) -> u64 {
+    let last = match item {
+        WatchItem::Events { events, .. } => events.last().map(|event| event.entry.modified),
+        WatchItem::Reset { entries, .. } => entries.iter().map(|entry| entry.modified).max(),
+        WatchItem::Progress { .. } => None,
+    };
+    last.map_or(0, |revision| revision.get())
 }
 
 /// Applies an item to a view. Returns the new view and whether a key changed.
