@@ -37,7 +37,7 @@ pub(crate) use self::{
     start::{ServerRequirements, StartError, StateSource},
     writer::{CacheQueue, CacheWriter, SaveRequest},
 };
-use crate::{MirrorView, config::mirror::Secrets};
+use crate::{MirrorView, config::mirror::Secrets, guarded_fs};
 
 /// The source of the initial state. The cache is never used if the cluster denies access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,7 +186,10 @@ impl Cache {
         };
         file::create_folder(folder).map_err(failed("created"))?;
         let lock = path.with_extension("lock");
-        let lock = file::create_private(&lock).map_err(failed("locked"))?;
+        // A disk that has become read-only must not prevent a start. The writer reports it.
+        let lock = file::create_private(&lock)
+            .or_else(|error| guarded_fs::open(&lock).map_err(|_| error))
+            .map_err(failed("locked"))?;
         match lock.try_lock() {
             Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Err(CacheError::InUse { path }),

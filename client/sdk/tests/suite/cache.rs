@@ -367,3 +367,25 @@ async fn a_failed_save_keeps_the_old_cache_and_is_retried() {
     .await;
     assert_eq!(config.status().cache_problem, None);
 }
+
+#[tokio::test]
+async fn a_cache_that_cannot_be_written_prevents_no_start_and_is_reported() {
+    let mut cluster = Cluster::start(1);
+    let (client, folder) = kept(&mut cluster).await;
+    // Unlike a file without permissions, a folder cannot be opened for writing by root either.
+    let lock = file(folder.path(), "lock").unwrap();
+    fs::remove_file(&lock).unwrap();
+    fs::create_dir(&lock).unwrap();
+    fs::create_dir(lock.with_extension("cache-new")).unwrap();
+    let config = open(&client, folder.path()).await.unwrap();
+    assert_eq!(config.load().name, "one");
+
+    cluster.nodes[0].restart();
+    wait_until("the cluster knows of the problem", async || {
+        let reports = &cluster.shared.state().reports;
+        reports
+            .iter()
+            .any(|it| it.detail.contains("could not be written"))
+    })
+    .await;
+}

@@ -360,6 +360,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
                 subject: Subject::config(&loader.prefix),
                 place: loader.place.clone(),
                 schema: schema_key.map(|key| key.to_string()),
+                cache: queue.status.subscribe(),
                 mirror: mirror.clone(),
                 shared: Arc::clone(&shared),
             };

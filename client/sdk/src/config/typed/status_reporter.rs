@@ -3,11 +3,15 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::{
+    sync::watch,
+    time::{Instant, MissedTickBehavior},
+};
 
 use super::{ConfigError, Shared, layers::Place, loader::ConfigLoader};
 use crate::{
-    Mirror, Origin, Report, ReportItem, ReportState, ReportedOverride, Reporter, Rollout, Subject,
+    CacheStatus, Mirror, Origin, Report, ReportItem, ReportState, ReportedOverride, Reporter,
+    Rollout, Subject,
 };
 
 /// Reports on one configuration.
@@ -18,6 +22,7 @@ pub(super) struct StatusReporter<T> {
     /// The key of the schema that this process uses.
     pub(super) schema: Option<String>,
     pub(super) mirror: Mirror,
+    pub(super) cache: watch::Receiver<CacheStatus>,
     pub(super) shared: Arc<Shared<T>>,
 }
 
@@ -63,6 +68,7 @@ impl<T: Send + Sync> StatusReporter<T> {
         let revision = loaded.revision;
         let problem = self.mirror.failure();
         let problem = problem.or_else(|| self.shared.override_problem.borrow().clone());
+        let problem = problem.or_else(|| self.cache.borrow().problem.clone());
         let rejected = self.shared.rejected.lock().clone();
         let pending = *self.shared.pending.borrow();
         let report = match (rejected, pending) {
