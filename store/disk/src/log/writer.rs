@@ -142,6 +142,11 @@ impl Shared {
                 self.wake.wait(&mut queue);
             } else {
                 queue.is_idle = self.wake.wait_for(&mut queue, idle_after).timed_out();
+                // The injected fault must leave its entries unwritten.
+                #[cfg(debug_assertions)]
+                if crate::faults::acknowledges_before_sync() {
+                    queue.is_idle = false;
+                }
             }
         }
     }
