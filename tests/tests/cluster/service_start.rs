@@ -101,13 +101,11 @@ async fn only_secrets_in_use_are_revealed_or_can_deny_a_start() {
     let audit = operator.ok("audit tail").await;
     let reveals: Vec<_> = audit
         .lines()
-        .filter(|line| line.contains("client/app ") && line.contains("app/"))
+        .filter(|line| line.contains("Secrets/Reveal"))
         .collect();
     assert!(!reveals.is_empty(), "{audit}");
     assert!(
-        reveals
-            .iter()
-            .all(|line| line.contains("app/password") && !line.contains('@')),
+        reveals.iter().all(|line| line.contains("app/password @")),
         "{audit}"
     );
 
