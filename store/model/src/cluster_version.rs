@@ -18,3 +18,7 @@ pub const MACHINES: u32 = 2;
 pub const SERVICES: u32 = 2;
 /// Named encryption keys. Older nodes would let a deletion or a rollback lose one.
 pub const TRANSIT: u32 = 2;
+/// Maintenance of services. Older nodes would allow a takeover while the holder's guard is disarmed.
+pub const MAINTENANCE: u32 = 3;
+/// Commands that set the cluster's time back.
+pub const TIME_CORRECTIONS: u32 = 3;
