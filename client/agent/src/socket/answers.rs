@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use holdfast_client::Mirror;
 use holdfast_proto::{KeyRange, v1};
 use parking_lot::Mutex;
 
@@ -32,10 +33,14 @@ impl NewerAnswers {
                 .all(|entry| !is_secret(entry) || answer.plaintexts.contains_key(&entry.key));
         let is_needed = is_complete && is_ahead(mirrors, &key, answer);
         let mut answers = self.0.lock();
-        let is_newest = answers
+        if answers
             .get(&key)
-            .is_none_or(|known| known.revision <= answer.revision);
-        if is_needed && is_newest && (answers.len() < MAX_ANSWERS || answers.contains_key(&key)) {
+            .is_some_and(|known| known.revision > answer.revision)
+        {
+            return;
+        }
+        answers.remove(&key);
+        if is_needed && answers.len() < MAX_ANSWERS {
             answers.insert(
                 key,
                 Snapshot {
@@ -46,8 +51,15 @@ impl NewerAnswers {
         }
     }
 
-    pub(super) fn find(&self, prefix: &str, reveals: bool) -> Option<Snapshot> {
-        self.0.lock().get(&(prefix.to_owned(), reveals)).cloned()
+    pub(super) fn find(
+        &self,
+        mirrors: &PreloadedMirrors,
+        prefix: &str,
+        reveals: bool,
+    ) -> Option<Snapshot> {
+        let key = (prefix.to_owned(), reveals);
+        let answer = self.0.lock().get(&key).cloned();
+        answer.filter(|answer| is_ahead(mirrors, &key, answer))
     }
 
     /// Drops the answers that the mirrors have reached, or may no longer serve. Never returns.
@@ -73,7 +85,25 @@ fn is_ahead(
     };
     let changes = answer.entries.iter().chain(&answer.last_deletion);
     let changed = changes.map(|entry| entry.modified).max().unwrap_or(0);
-    mirror.is_some_and(|mirror| !mirror.is_reverted() && mirror.complete_revision() < changed)
+    mirror.is_some_and(|mirror| {
+        !mirror.is_reverted()
+            && mirror.complete_revision() < changed
+            && !has_lost_secret(&mirror, answer)
+    })
+}
+
+/// Whether a secret of the answer has since been deleted, destroyed or denied.
+fn has_lost_secret(mirror: &Mirror, answer: &Snapshot) -> bool {
+    let view = mirror.view();
+    let mut seen = answer
+        .entries
+        .iter()
+        .filter(|entry| is_secret(entry) && entry.modified <= view.revision());
+    seen.any(|entry| {
+        view.get(&entry.key).is_none_or(|now| {
+            now.created.get() != entry.created || mirror.refusal_of(now).is_some()
+        })
+    })
 }
 
 fn is_secret(entry: &v1::Entry) -> bool {

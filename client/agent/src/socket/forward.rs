@@ -106,11 +106,34 @@ pub(super) async fn reveal(
     request.set_consistency(v1::Consistency::Linearizable);
     match reveal_for(shared, path, request.clone(), &caller, false, LOCAL_TIMEOUT).await {
         Err(status) if status.code() == Code::Unavailable => {
+            // "Not found" has no revision: the node may also be ahead of the copy.
+            if response.is_err() && request.revision == 0 && is_deleted(shared, &request.key).await
+            {
+                return response;
+            }
             name_caller(&mut request, &caller);
             offline::reveal(shared, &request).map(|copy| encode(&copy))
         }
         response => response,
     }
+}
+
+/// Whether a key is missing in the newest state that is available without a quorum.
+async fn is_deleted(shared: &Shared, key: &Bytes) -> bool {
+    let request = v1::RangeRequest {
+        range: Some(v1::KeyRange {
+            key: key.clone(),
+            end: Bytes::new(),
+        }),
+        count_only: true,
+        consistency: v1::Consistency::Local.into(),
+        ..v1::RangeRequest::default()
+    };
+    let path = PathAndQuery::from_static("/holdfast.v1.Kv/Range");
+    let response = range(shared, &path, request.encode_to_vec().into(), LOCAL_TIMEOUT).await;
+    response.is_ok_and(|it| {
+        v1::RangeResponse::decode(it.into_inner()).is_ok_and(|page| page.count == 0)
+    })
 }
 
 /// Whether a node has missed a change of a secret that the agent's mirrors have.

@@ -84,6 +84,8 @@ impl Gateway {
             let (shared, pool) = (Arc::clone(&shared), Arc::clone(pool));
             tasks.spawn(async move { shared.mirrors.open(&pool, prefix, reveals).await });
         }
+        let confirming = Arc::clone(&shared);
+        tasks.spawn(async move { confirming.mirrors.confirm_start(&confirming.client).await });
         let probing = Arc::clone(&shared);
         tasks.spawn(async move { probing.reachability.probe(&probing.client).await });
         let lacks_quorum = Arc::new(watch::Sender::new(false));
@@ -122,7 +124,7 @@ impl Gateway {
         }
         let served = self
             .answers
-            .find(query.prefix, reveals)
+            .find(&self.shared.mirrors, query.prefix, reveals)
             .filter(|_| reads_fields);
         let left = self.read_pages(query, Source::AnyNode).await?;
         Ok(served

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
-use holdfast_client::{Mirror, MirrorView, Origin};
+use holdfast_client::{Client, Mirror, MirrorView, Origin, RangeOptions};
 use holdfast_proto::{Backoff, KeyRange, v1};
 use parking_lot::RwLock;
 use tokio::{
@@ -18,6 +18,8 @@ pub(super) struct PreloadedMirrors {
     /// Those whose first attempt to open has not ended.
     starting: watch::Sender<Vec<(String, bool)>>,
     start_deadline: Instant,
+    /// A revision that a quorum has confirmed since the start. No cache is newer.
+    start_revision: watch::Sender<Option<u64>>,
 }
 
 /// The age and origin of a mirror. Must be read before the mirror's contents.
@@ -34,6 +36,7 @@ impl PreloadedMirrors {
             mirrors: RwLock::default(),
             starting: watch::Sender::new(expected.into_iter().collect()),
             start_deadline: Instant::now() + START_TIMEOUT,
+            start_revision: watch::Sender::new(None),
         }
     }
 
@@ -44,6 +47,29 @@ impl PreloadedMirrors {
         let mut starting = self.starting.subscribe();
         let started = starting.wait_for(|starting| !starting.iter().any(covers));
         drop(timeout_at(self.start_deadline, started).await);
+    }
+
+    /// The same, unless a quorum shows that a node at this revision has missed nothing from before the start.
+    pub(super) async fn until_comparable(&self, range: &KeyRange, revision: u64) {
+        let mut start = self.start_revision.subscribe();
+        tokio::select! {
+            () = self.until_started(range) => {}
+            _ = start.wait_for(|start| start.is_some_and(|start| start <= revision)) => {}
+        }
+    }
+
+    /// Asks a quorum for the revision at the start.
+    pub(super) async fn confirm_start(&self, client: &Client) {
+        let Some((prefix, _)) = self.starting.borrow().first().cloned() else {
+            return;
+        };
+        let options = RangeOptions {
+            count_only: true,
+            ..RangeOptions::default()
+        };
+        if let Ok(page) = client.range(KeyRange::prefix(prefix), options).await {
+            self.start_revision.send_replace(Some(page.revision));
+        }
     }
 
     /// Opens a mirror. Retries with increasing delays, because each attempt may transfer all values.

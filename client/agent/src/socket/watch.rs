@@ -150,8 +150,13 @@ impl WatchSession {
     /// Sends an item from a server.
     async fn send_item(&mut self, item: WatchItem) {
         self.shared.reachability.mark_reachable();
-        if self.needs_snapshot {
-            self.shared.mirrors.until_started(&self.range).await;
+        if self.needs_snapshot
+            && let WatchItem::Reset { revision, .. } = item
+        {
+            self.shared
+                .mirrors
+                .until_comparable(&self.range, revision)
+                .await;
         }
         let header = self.header();
         match item {

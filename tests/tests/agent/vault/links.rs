@@ -307,10 +307,9 @@ async fn a_node_of_another_cluster_counts_as_down() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
-async fn an_answer_that_is_newer_than_the_mirror_is_repeated_without_servers() {
-    let (mut cluster, direct) = proxied().await;
+/// The agent has answered with a password that its mirror's complete state lacks.
+async fn answered_ahead_of_the_mirror() -> (Cluster, Client, Served) {
+    let (cluster, direct) = proxied().await;
     let served = served(&cluster).await;
     let caller = served.caller("billing");
     // Large secrets elsewhere keep the mirror incomplete for seconds.
@@ -326,6 +325,35 @@ async fn an_answer_that_is_newer_than_the_mirror_is_repeated_without_servers() {
     }
     secrets.put("billing/db/password", "new").await.unwrap();
     assert_eq!(caller.fields("billing/db").await["password"], "new");
+    (cluster, direct, served)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn an_answer_that_is_newer_than_the_mirror_is_repeated_without_servers() {
+    let (mut cluster, _, served) = answered_ahead_of_the_mirror().await;
     cluster.kill_all();
-    assert_eq!(caller.fields("billing/db").await["password"], "new");
+    let fields = served.caller("billing").fields("billing/db").await;
+    assert_eq!(fields["password"], "new");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn an_answer_is_not_repeated_after_its_secret_was_destroyed() {
+    let (cluster, direct, served) = answered_ahead_of_the_mirror().await;
+    // The agent still hears of changes, but cannot ask.
+    let cut = Link {
+        cut: true,
+        ..Link::default()
+    };
+    cluster.fabric().set(End::Outside, End::Node(0), cut);
+    direct
+        .secrets()
+        .destroy("billing/db/password", DestroyOptions::default())
+        .await
+        .unwrap();
+    assert_eq!(
+        served.caller("billing").fields("billing/db").await,
+        json!({ "pool": 20 })
+    );
 }
