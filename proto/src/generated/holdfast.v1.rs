@@ -556,6 +556,9 @@ pub struct Version {
     /// BLAKE3-256 of the value and its kind
     #[prost(bytes = "bytes", tag = "3")]
     pub digest: ::prost::bytes::Bytes,
+    /// with values: a secret that was destroyed, or a certificate that was revoked
+    #[prost(bool, tag = "4")]
+    pub withdrawn: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DiffRequest {

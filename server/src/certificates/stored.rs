@@ -75,8 +75,13 @@ pub(crate) fn revocations(state: &State) -> Result<Vec<RevocationList>, Certific
 
 /// Whether the service CA has revoked the version in use.
 pub(crate) fn is_revoked(state: &State, name: &CertificateName) -> bool {
-    let lists = revocations(state).unwrap_or_default();
     let pem = text(state, &name.key(CertificatePart::Certificate)).unwrap_or_default();
+    has_revoked(state, &pem)
+}
+
+/// Whether the service CA has revoked the first certificate of a chain.
+pub(crate) fn has_revoked(state: &State, pem: &str) -> bool {
+    let lists = revocations(state).unwrap_or_default();
     CertificateDer::from_pem_slice(pem.as_bytes())
         .is_ok_and(|first| lists.iter().any(|list| list.contains(&first)))
 }

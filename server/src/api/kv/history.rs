@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Instant};
 use bytes::Bytes;
 use holdfast_core::{AtRevision, Difference, State, ValueLocation, VersionId};
 use holdfast_disk::{HistoryError, Store};
+use holdfast_model::certificate;
 use holdfast_proto::{Key, KeyRange, Revision, Value, v1};
 use tonic::Status;
 
@@ -12,6 +13,7 @@ use crate::{
     access::{Caller, Permit},
     admission::records,
     api::convert,
+    certificates::stored,
     context::NodeContext,
     status::{self, Reason, invalid},
 };
@@ -65,11 +67,19 @@ fn versions(
             Some(ValueLocation::Disk(id)) if request.values => Some(value(store, &id)?),
             _ => None,
         };
+        let withdrawn = match &value {
+            Some(Value::Sealed(_)) => state.wrap(key.as_bytes(), meta.revision).is_none(),
+            Some(Value::Text(pem)) if certificate::of_part(key).is_some() => {
+                stored::has_revoked(state, pem)
+            }
+            _ => false,
+        };
         let entry = convert::version(key, &meta, value);
         bytes += convert::size(&entry);
         answer.versions.push(v1::Version {
             entry: Some(entry),
             deleted: meta.kind.is_none(),
+            withdrawn,
             digest: Bytes::copy_from_slice(meta.digest.as_bytes()),
         });
     }

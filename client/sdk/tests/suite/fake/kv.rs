@@ -131,6 +131,7 @@ impl v1::kv_server::Kv for Context {
                 entry: Some(entry),
                 deleted: event.r#type() == v1::event::Type::Delete,
                 digest: "digest".into(),
+                withdrawn: false,
             })
         });
         Ok(Response::new(v1::HistoryResponse {
