@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use holdfast_core::State;
 use holdfast_model::{
-    certificate::CertificateName,
+    certificate::{self, CertificateName},
     escrow,
     finding::Severity::{Critical, Warning},
 };
-use holdfast_proto::{KeyRange, Timestamp, v1};
+use holdfast_proto::{Key, KeyRange, Timestamp, v1};
 
-use super::{MINUTE_MS, refused::Refused};
+use super::{MINUTE_MS, refused::Refused, undo::Undos};
 use crate::context::findings::{Finding, Visibility};
 
 pub(super) fn findings(
@@ -22,6 +22,7 @@ pub(super) fn findings(
 ) -> Vec<Finding> {
     let refused = Refused::new(state, refused, now);
     let mut due = BTreeMap::new();
+    let mut undos = Undos::new(state);
     let mut groups: BTreeMap<(Bytes, &str), Vec<String>> = BTreeMap::new();
     for (key, stored) in state.fleet().reports(b"") {
         let is_escrow = key.prefix.starts_with(escrow::FOLDER.as_bytes());
@@ -31,7 +32,9 @@ pub(super) fn findings(
             let due = due
                 .entry(&key.prefix)
                 .or_insert_with(|| due_revision(state, &key.prefix, now));
-            problems(&stored.report.to_wire(), *due)
+            let mut report = stored.report.to_wire();
+            report.offered = undos.note(&report);
+            problems(&report, *due)
         } else if has_quorum && !is_escrow {
             let minutes = now.millis_since(stored.received_at) / MINUTE_MS;
             vec![(SILENT, format!("has not reported for {minutes} minutes"))]
@@ -59,7 +62,7 @@ pub(super) fn findings(
     }
     let groups = groups.into_iter();
     groups
-        .map(|((prefix, id), instances)| finding(id, &prefix, &instances))
+        .map(|((prefix, id), instances)| finding(id, &prefix, &instances, undos.of(&prefix)))
         .collect()
 }
 
@@ -98,7 +101,7 @@ fn problems(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
     let mut problems = Vec::new();
     if report.state() == v1::FleetState::Rejected {
         problems.push((
-            "client-rejected",
+            REJECTED,
             match report.offered {
                 0 => format!("is not up to date: {}", report.detail),
                 offered => format!("rejected revision {offered}: {}", report.detail),
@@ -136,14 +139,12 @@ fn problems(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
         .starts_with(CertificateName::PREFIX.as_bytes())
     {
         let first = problems.into_iter().take(1);
-        return first
-            .map(|(_, why)| ("certificate-not-served", why))
-            .collect();
+        return first.map(|(_, why)| (NOT_SERVED, why)).collect();
     }
     problems
 }
 
-fn finding(id: &'static str, prefix: &Bytes, instances: &[String]) -> Finding {
+fn finding(id: &'static str, prefix: &Bytes, instances: &[String], undo: Option<u64>) -> Finding {
     let text = String::from_utf8_lossy(prefix);
     let subject = if text.is_empty() { "all keys" } else { &text };
     let (named, more) = instances.split_at(instances.len().min(MAX_NAMED));
@@ -160,6 +161,17 @@ fn finding(id: &'static str, prefix: &Bytes, instances: &[String]) -> Finding {
         String::new()
     };
     let solution = match id {
+        REJECTED if is_safe && let Some(revision) = undo => {
+            format!(
+                "kvctl rollback --prefix{argument} --to {revision} # if the change is wrong; --dry-run shows what this undoes"
+            )
+        }
+        NOT_SERVED
+            if undo.is_some()
+                && let Some(name) = certificate_of(prefix) =>
+        {
+            format!("kvctl certificate rollback {name} # if the new version is wrong")
+        }
         SILENT => format!("kvctl fleet forget{argument} --stale # if they are gone for good"),
         REFUSED => format!(
             "kvctl fleet{argument} # then enrol or issue them again, or forget those that are gone for good"
@@ -170,6 +182,14 @@ fn finding(id: &'static str, prefix: &Bytes, instances: &[String]) -> Finding {
         .visible_to(Visibility::Prefix(prefix.clone()))
 }
 
+/// The certificate whose keys begin with a prefix. The service CA never goes back.
+fn certificate_of(prefix: &Bytes) -> Option<CertificateName> {
+    let (name, _) = CertificateName::of_key(&Key::new(prefix.clone()).ok()?)?;
+    (name != certificate::service_ca()).then_some(name)
+}
+
+const NOT_SERVED: &str = "certificate-not-served";
+const REJECTED: &str = "client-rejected";
 const REFUSED: &str = "client-refused";
 const SILENT: &str = "client-silent";
 const MAX_DELAY_MS: u64 = 3 * MINUTE_MS;

@@ -13,6 +13,7 @@ mod processes;
 pub(crate) mod refused;
 pub(crate) mod replication;
 pub(crate) mod status;
+mod undo;
 
 use std::{
     cmp::Reverse,
