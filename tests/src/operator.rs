@@ -42,6 +42,20 @@ impl Operator {
         self.run(&format!("{line} -o json")).await.json()
     }
 
+    /// The finding with this id, if `status` shows one.
+    pub async fn finding(&self, id: &str) -> Option<Json> {
+        let status: Json = serde_json::from_str(&self.run("status -o json").await.stdout).ok()?;
+        let mut findings = status["findings"].as_array()?.iter();
+        findings.find(|finding| finding["id"] == id).cloned()
+    }
+
+    /// Runs the command that a finding advises.
+    pub async fn follow_advice(&self, finding: &Json) -> ProgramOutput {
+        let solution = finding["solution"].as_str().unwrap_or_default();
+        let command = solution.split('#').next().unwrap_or_default();
+        self.run(command.trim().trim_start_matches("kvctl ")).await
+    }
+
     /// Creates an enrolment token with these options.
     pub async fn token(&self, options: &str) -> String {
         self.ok(&format!("identity token {options}"))

@@ -104,6 +104,15 @@ pub mod testing {
 #[doc(hidden)]
 pub use transport::coalescing_writer;
 
+/// The last good state, for the agent's sets and commands.
+#[doc(hidden)]
+pub mod last_good {
+    pub use crate::config::{
+        cache::SavedState,
+        last_good::{LastGood, Trial},
+    };
+}
+
 /// What the agent needs to forward requests.
 #[doc(hidden)]
 pub mod forward {

@@ -1,5 +1,7 @@
 //! A service starts whenever its configuration can be had, and never with an older one.
 
+mod last_good;
+
 use std::{fs, time::Duration};
 
 use holdfast_client::{

@@ -21,7 +21,10 @@ use super::{
 use crate::{
     CacheStatus, Client, KeptMirror, KeptMirrorError, Mirror, MirrorOptions, MirrorReveal,
     ReadError, Secret, StartPolicy,
-    config::mirror::{ChangeReceiver, MirrorSnapshot},
+    config::{
+        cache::{Review, SavedState},
+        mirror::{ChangeReceiver, MirrorSnapshot},
+    },
     default_instance,
 };
 
@@ -132,7 +135,10 @@ impl<T: Send + Sync + 'static> Live<T> {
                 let cached = StartPolicy::CacheThenServer {
                     max_age: Duration::MAX,
                 };
-                source.open(cached, &build).await.map_err(|_| error)
+                match source.open(cached, &build).await {
+                    Ok(opened) if !opened.is_withdrawn(&source.client).await => Ok(opened),
+                    _ => Err(error),
+                }
             }
             opened => opened,
         };
@@ -204,6 +210,19 @@ impl<T: Send + Sync + 'static> Live<T> {
             problem: problem.or_else(|| self.mirror.problem()),
             cache: self.kept.as_ref().map(KeptMirror::cache_status),
         }
+    }
+}
+
+impl<T> Opened<T> {
+    /// Whether the cached version was revoked or destroyed while the service was stopped. The cache then loses it.
+    async fn is_withdrawn(&self, client: &Client) -> bool {
+        let review = SavedState::of(&self.state).review(client, &[]).await;
+        let is_withdrawn = !matches!(review, Review::Unchanged);
+        if let Some(kept) = self.kept.as_ref().filter(|_| is_withdrawn) {
+            let empty = SavedState::new(self.state.view.revision(), &[], std::iter::empty());
+            kept.save(&empty.snapshot()).await;
+        }
+        is_withdrawn
     }
 }
 

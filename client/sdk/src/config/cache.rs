@@ -13,17 +13,20 @@
 //! 4. The reported age counts from when the cluster confirmed that there was nothing newer.
 //! 5. After the cluster has denied access, the cache is not used until it has allowed it again.
 //! 6. When the client gets another private key, the files are encrypted again, so that the next start can read them.
+//! 7. A state that outlasts a change loses what the cluster [withdraws](withdrawal).
 
 mod file;
 mod location;
 mod start;
+mod state;
+mod withdrawal;
 mod writer;
 
 use std::{
     fs::{File, TryLockError},
     io,
     path::{Path, PathBuf},
-    sync::atomic::AtomicU64,
+    sync::{Arc, atomic::AtomicU64},
     time::{Duration, SystemTime},
 };
 
@@ -31,13 +34,14 @@ use arc_swap::ArcSwap;
 use holdfast_proto::{KeyRange, v1};
 use holdfast_seal::SymmetricKey;
 
-pub use self::writer::CacheStatus;
 pub(crate) use self::{
     location::CacheLocation,
     start::{ServerRequirements, StartError, StateSource},
-    writer::{CacheQueue, CacheWriter, SaveRequest},
+    withdrawal::{REVIEW_INTERVAL, Review},
+    writer::{CacheQueue, CacheWriter},
 };
-use crate::{MirrorView, config::mirror::Secrets, guarded_fs};
+pub use self::{state::SavedState, writer::CacheStatus};
+use crate::{Client, MirrorView, config::mirror::Secrets, guarded_fs};
 
 /// The source of the initial state. The cache is never used if the cluster denies access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -203,6 +207,26 @@ impl Cache {
             newest: AtomicU64::new(0),
             _lock: lock,
         })
+    }
+
+    /// Encrypts the files again if the client has a new identity.
+    pub(crate) async fn follow_key(self: &Arc<Self>, client: &Client) -> Result<(), CacheError> {
+        let key = client.cache_key().filter(|_| self.has_client_key);
+        match key.filter(|key| key.expose() != self.key.load().expose()) {
+            Some(key) => self.blocking(move |cache| cache.change_key(key)).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Uses the files on a thread that may block.
+    pub(crate) async fn blocking<R: Default + Send + 'static>(
+        self: &Arc<Self>,
+        work: impl FnOnce(&Self) -> Result<R, CacheError> + Send + 'static,
+    ) -> Result<R, CacheError> {
+        let cache = Arc::clone(self);
+        let done = tokio::task::spawn_blocking(move || work(&cache)).await;
+        // The result is lost only if the runtime shuts down.
+        done.unwrap_or_else(|_| Ok(R::default()))
     }
 
     /// The file.

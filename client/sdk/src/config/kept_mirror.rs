@@ -9,7 +9,7 @@ use crate::{
     Secret, StartPolicy, WatchError,
     config::{
         cache::{
-            CacheLocation, CacheQueue, CacheWriter, CachedState, SaveRequest, ServerRequirements,
+            CacheLocation, CacheQueue, CacheWriter, CachedState, SavedState, ServerRequirements,
             StartError, StateSource,
         },
         mirror::MirrorSnapshot,
@@ -204,7 +204,7 @@ impl KeptMirror {
 
     /// Writes a state of the mirror to the cache.
     pub(crate) async fn save(&self, state: &MirrorSnapshot) {
-        self.cache.queue.save(SaveRequest::of(state)).await;
+        self.cache.queue.save(SavedState::of(state)).await;
     }
 
     /// The state of the cache on disk.
@@ -320,7 +320,7 @@ impl StartError for KeptMirrorError {
 async fn cache_states(
     mirror: Mirror,
     mut is_kept: bool,
-    requests: watch::Sender<Option<SaveRequest>>,
+    requests: watch::Sender<Option<SavedState>>,
 ) {
     let mut changes = mirror.watch_from(0);
     let mut newest: Option<MirrorSnapshot> = None;
@@ -337,7 +337,7 @@ async fn cache_states(
         if !std::mem::take(&mut is_kept)
             && let Some(now) = mirror.complete_snapshot().filter(is_new)
         {
-            requests.send_replace(Some(SaveRequest::of(&now)));
+            requests.send_replace(Some(SavedState::of(&now)));
             newest = Some(now);
             limit.wait().await;
         }

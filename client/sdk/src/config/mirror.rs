@@ -90,7 +90,7 @@ pub struct Mirrored {
 /// A revealed secret from a mirror. Wiped when both the mirror and this value have dropped it.
 #[derive(Debug)]
 pub struct MirroredSecret {
-    revealed: Arc<RevealedSecret>,
+    pub(crate) revealed: Arc<RevealedSecret>,
     /// Whether it is the mirror's current version. If not, the current one is being revealed.
     pub is_newest: bool,
     /// Upper bound of the time since the mirror was current.
@@ -202,6 +202,11 @@ impl Mirror {
     /// Returns the current view with its revealed secrets.
     pub(crate) fn snapshot(&self) -> MirrorSnapshot {
         self.shared.snapshot(self._secret_fetcher.is_some())
+    }
+
+    /// Whether a majority has responded to the latest check.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.shared.has_quorum.load(Ordering::Acquire)
     }
 
     /// Whether the data comes from an agent that reached no server.

@@ -4,6 +4,7 @@
 mod deserialize;
 mod error;
 mod explain;
+mod fallback;
 #[cfg(feature = "formats")]
 mod file;
 mod follower;
@@ -272,6 +273,9 @@ impl<T> Config<T> {
     /// a change that makes a service unhealthy. Call it after each check; the latest result counts. Once a service
     /// has called it, a rollout waits for a check with its values. The reason must not contain secrets.
     ///
+    /// A service that stays unhealthy for a minute after a change gets the last values with which it was healthy, and the
+    /// change counts as [rejected](ConfigStatus::rejected). If those fail, too, it gets the newest ones again.
+    ///
     /// ```no_run
     /// # struct Billing {}
     /// # async fn ask_the_bank() -> Result<(), std::io::Error> { Ok(()) }
@@ -349,7 +353,7 @@ impl<T> Shared<T> {
         let changed: Vec<_> = sources
             .filter(|(field, source)| before.sources.get(*field) != Some(source))
             .collect();
-        if !changed.is_empty() {
+        if before.sources != loaded.sources {
             let is_staged = |layer: &Layer| matches!(layer, Layer::Role(name) if name == holdfast_model::rollout::ROLE);
             let by_rollout = changed.iter().any(|(_, source)| is_staged(&source.layer));
             self.health

@@ -107,6 +107,14 @@ impl Cache {
         self.set_mark(saved.serial, saved.view.revision(), saved.confirmed_at)
     }
 
+    /// Deletes the state. The mark stays, so that no older file is accepted.
+    pub(crate) fn discard(&self) -> Result<(), CacheError> {
+        match guarded_fs::entry(&self.path).and_then(std::fs::remove_file) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.io("deleted", error)),
+            _ => Ok(()),
+        }
+    }
+
     /// Encrypts the files with another key. After an error, the previous key is still in use.
     pub(super) fn change_key(&self, key: SymmetricKey) -> Result<(), CacheError> {
         let saved = self.load_newest();

@@ -5,32 +5,13 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use tokio::{sync::watch, time::MissedTickBehavior};
-
-use super::{Cache, CacheError, CachedState};
-use crate::{
-    Client, Mirror, MirrorView,
-    config::mirror::{MirrorSnapshot, Secrets},
+use tokio::{
+    sync::watch,
+    time::{Instant, MissedTickBehavior},
 };
 
-/// A state to write to the cache.
-#[derive(Clone)]
-pub(crate) struct SaveRequest {
-    view: Arc<MirrorView>,
-    secrets: Arc<Secrets>,
-    confirmed_at: Option<SystemTime>,
-}
-
-impl SaveRequest {
-    pub(crate) fn of(snapshot: &MirrorSnapshot) -> Self {
-        Self {
-            view: Arc::clone(&snapshot.view),
-            // Only the secrets of the same versions.
-            secrets: Arc::new(snapshot.secrets.of(&snapshot.view)),
-            confirmed_at: snapshot.confirmed_at,
-        }
-    }
-}
+use super::{Cache, CacheError, CachedState, REVIEW_INTERVAL, SavedState};
+use crate::{Client, Mirror};
 
 /// The state of the cache on disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -47,14 +28,14 @@ pub struct CacheStatus {
 /// Passes states to a [`CacheWriter`].
 #[derive(Clone, Default)]
 pub(crate) struct CacheQueue {
-    pub(crate) requests: watch::Sender<Option<SaveRequest>>,
+    pub(crate) requests: watch::Sender<Option<SavedState>>,
     pub(crate) status: Arc<watch::Sender<CacheStatus>>,
 }
 
 impl CacheQueue {
     /// Writes a state before a service uses it, so that a restart cannot return to an older one. A disk that fails or
     /// hangs does not keep the state from the service.
-    pub(crate) async fn save(&self, request: SaveRequest) {
+    pub(crate) async fn save(&self, request: SavedState) {
         let revision = request.view.revision();
         let mut status = self.status.subscribe();
         // Without a cache, there is no receiver.
@@ -71,7 +52,7 @@ pub(crate) struct CacheWriter {
     pub(crate) cache: Arc<Cache>,
     pub(crate) client: Client,
     pub(crate) mirror: Mirror,
-    pub(crate) requests: watch::Receiver<Option<SaveRequest>>,
+    pub(crate) requests: watch::Receiver<Option<SavedState>>,
     /// The serial number of the latest file.
     pub(crate) serial: u64,
     pub(crate) status: Arc<watch::Sender<CacheStatus>>,
@@ -82,7 +63,7 @@ pub(crate) struct CacheWriter {
 /// The latest file, if this process wrote it. An earlier file may have been rejected and must not
 /// be marked as current.
 struct WrittenFile {
-    /// [`MirrorView::content_id`] of its content.
+    /// [`crate::MirrorView::content_id`] of its content.
     content: (u64, u64),
     /// The revision in its mark.
     revision: u64,
@@ -99,6 +80,7 @@ impl CacheWriter {
         let mut written = None;
         let mut is_due = false;
         let mut is_denied = None;
+        let mut review_at = Instant::now() + REVIEW_INTERVAL;
         loop {
             tokio::select! {
                 changed = self.requests.changed() => match changed {
@@ -113,16 +95,25 @@ impl CacheWriter {
                 .as_ref()
                 .is_some_and(|written: &WrittenFile| written.endpoints != self.endpoints());
             let noted = self.note_denial(&mut is_denied).await;
-            let followed = self.follow_key().await;
+            let followed = self.cache.follow_key(&self.client).await;
             // A failure may have left the two files with different keys.
             is_due |= followed.is_err();
+            let needs_review = Instant::now() >= review_at;
+            if is_due || needs_review {
+                review_at = Instant::now() + REVIEW_INTERVAL;
+            }
             let done = match (is_due, &mut written) {
                 (true, _) => self.save(&mut written).await,
                 (false, Some(written)) => self.mark(written).await,
                 (false, None) => Ok(()),
             };
+            let reviewed = match needs_review && !is_due {
+                true => self.review(written.as_ref()).await,
+                false => Ok(()),
+            };
             is_due &= done.is_err();
             let problem = done
+                .and(reviewed)
                 .and(noted)
                 .and(followed)
                 .err()
@@ -138,23 +129,24 @@ impl CacheWriter {
         }
     }
 
-    /// Encrypts the cache again if the client has a new identity.
-    async fn follow_key(&self) -> Result<(), CacheError> {
-        let key = self
-            .client
-            .cache_key()
-            .filter(|_| self.cache.has_client_key);
-        match key.filter(|key| key.expose() != self.cache.key.load().expose()) {
-            Some(key) => self.blocking(move |cache| cache.change_key(key)).await,
-            None => Ok(()),
+    /// While newer states are rejected or incomplete, removes from the file what the cluster has withdrawn.
+    async fn review(&self, written: Option<&WrittenFile>) -> Result<(), CacheError> {
+        let is_newest =
+            written.is_some_and(|written| written.content == self.mirror.read().content_id());
+        if is_newest || !self.mirror.has_quorum() || !self.mirror.is_allowed() {
+            return Ok(());
         }
+        self.cache
+            .review(&self.client, std::slice::from_ref(&self.mirror))
+            .await
     }
 
     /// Keeps the cluster's last word on the disk. `noted` is what is there, if it is known.
     async fn note_denial(&self, noted: &mut Option<bool>) -> Result<(), CacheError> {
         let is_denied = self.mirror.denial().is_some();
         if (is_denied || self.mirror.is_allowed()) && *noted != Some(is_denied) {
-            self.blocking(move |cache| cache.set_denied(is_denied))
+            self.cache
+                .blocking(move |cache| cache.set_denied(is_denied))
                 .await?;
             *noted = Some(is_denied);
         }
@@ -176,7 +168,9 @@ impl CacheWriter {
         // If an older state was current at some time, so was this one, which replaced it.
         let before = match written {
             None if save_request.confirmed_at.is_none() => {
-                self.blocking(|cache| Ok(cache.confirmed_at())).await?
+                self.cache
+                    .blocking(|cache| Ok(cache.confirmed_at()))
+                    .await?
             }
             _ => written.as_ref().map(|written| written.confirmed_at),
         };
@@ -192,7 +186,7 @@ impl CacheWriter {
             administrators,
         };
         let endpoints = saved.endpoints.clone();
-        self.blocking(move |cache| cache.save(&saved)).await?;
+        self.cache.blocking(move |cache| cache.save(&saved)).await?;
         // Only after the file was written: a mark that is ahead of the file would invalidate it.
         self.serial = serial;
         *written = Some(WrittenFile {
@@ -225,7 +219,8 @@ impl CacheWriter {
         if !is_ahead && gained < CHECK_INTERVAL / 2 && revision <= written.revision {
             return Ok(());
         }
-        self.blocking(move |cache| cache.set_mark(serial, revision, at))
+        self.cache
+            .blocking(move |cache| cache.set_mark(serial, revision, at))
             .await?;
         written.revision = revision;
         written.confirmed_at = at;
@@ -237,16 +232,6 @@ impl CacheWriter {
         let mut endpoints = self.client.endpoints();
         endpoints.sort_unstable();
         endpoints
-    }
-
-    async fn blocking<R: Default + Send + 'static>(
-        &self,
-        work: impl FnOnce(&Cache) -> Result<R, CacheError> + Send + 'static,
-    ) -> Result<R, CacheError> {
-        let cache = Arc::clone(&self.cache);
-        let done = tokio::task::spawn_blocking(move || work(&cache)).await;
-        // The result is lost only if the runtime shuts down.
-        done.unwrap_or_else(|_| Ok(R::default()))
     }
 }
 

@@ -87,6 +87,12 @@ impl Mirror {
         self.snapshot().secrets.refusal(entry).map(Refusal::error)
     }
 
+    /// Whether a quorum has denied a secret.
+    pub(crate) fn is_secret_denied(&self, key: &Key) -> bool {
+        let refused = self.shared.refused.load();
+        refused.get(key).is_some_and(|it| it.cause == Cause::Denied)
+    }
+
     /// Why it lacks one of these secrets, although no quorum has denied it.
     pub(crate) fn unconfirmed_refusal(&self, keys: &[Key]) -> Option<ReadError> {
         let refused = self.shared.refused.load();

@@ -3,14 +3,19 @@
 use std::{sync::Arc, time::SystemTime};
 
 use serde::de::DeserializeOwned;
+use tokio::time::MissedTickBehavior;
 
 use super::{
-    ConfigError, Loaded, Rejected, Shared, loader::ConfigLoader, override_watcher::OverrideWatcher,
+    ConfigError, Loaded, Rejected, Shared,
+    fallback::{Fallback, Switch},
+    loader::ConfigLoader,
+    override_watcher::OverrideWatcher,
 };
 use crate::{
     Mirror, Override,
     config::{
-        cache::{CacheQueue, SaveRequest},
+        cache::{CacheQueue, SavedState},
+        last_good::Trial,
         mirror::{ChangeReceiver, MirrorSnapshot},
     },
 };
@@ -27,10 +32,13 @@ pub(super) struct Follower<T> {
     pub(super) override_watcher: Option<OverrideWatcher>,
     /// The last accepted state. Kept only if overrides are allowed.
     pub(super) accepted: Option<MirrorSnapshot>,
+    pub(super) fallback: Fallback,
 }
 
 impl<T: DeserializeOwned + Send + Sync> Follower<T> {
     pub(super) async fn run(mut self) {
+        let mut ticks = tokio::time::interval(Trial::TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let override_changed = tokio::select! {
                 goes_on = self.changes.changed() => match goes_on {
@@ -38,9 +46,43 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
                     false => return,
                 },
                 () = changed(&mut self.override_watcher) => true,
+                _ = ticks.tick() => {
+                    self.follow_health().await;
+                    continue;
+                }
             };
+            self.follow_health().await;
             self.update(override_changed).await;
         }
+    }
+
+    /// Goes to the last good state and back, as the reports of the service require.
+    async fn follow_health(&mut self) {
+        let (health, in_use) = (
+            self.shared.health.borrow().latest(),
+            self.shared.loaded.load_full(),
+        );
+        // With an override, the health says nothing about the state.
+        let Some(health) = health.filter(|_| in_use.active_override.is_none()) else {
+            return;
+        };
+        match self
+            .fallback
+            .observe(&self.loader.prefix, &self.mirror, health)
+            .await
+        {
+            None => return,
+            Some(Switch::ToNewest) => {}
+            Some(Switch::ToLastGood(state, error)) => {
+                let good = self.build(&state, None).ok();
+                let Some(good) = good.filter(|good| good.sources != in_use.sources) else {
+                    return;
+                };
+                self.fallback.reject(in_use.sources.clone(), error);
+                self.publish(good, state).await;
+            }
+        }
+        self.update(false).await;
     }
 
     /// Builds a configuration from the current state and accepts it if possible.
@@ -109,14 +151,24 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
         snapshot: &MirrorSnapshot,
         active_override: Option<&Arc<Override>>,
     ) -> Result<Loaded<T>, ConfigError> {
-        self.loader
-            .build(&snapshot.view, &snapshot.secrets, active_override)
+        let loaded = self
+            .loader
+            .build(&snapshot.view, &snapshot.secrets, active_override)?;
+        self.fallback
+            .objection(&loaded.sources)
+            .map_or(Ok(loaded), Err)
     }
 
     async fn accept(&mut self, loaded: Loaded<T>, snapshot: MirrorSnapshot) {
+        let is_new = loaded.sources != self.shared.loaded.load().sources;
+        self.fallback.accept(snapshot.clone(), is_new).await;
+        self.publish(loaded, snapshot).await;
+    }
+
+    async fn publish(&mut self, loaded: Loaded<T>, snapshot: MirrorSnapshot) {
         // The cached state must be a complete configuration without the override.
         if loaded.active_override.is_none() || self.build(&snapshot, None).is_ok() {
-            self.cache.save(SaveRequest::of(&snapshot)).await;
+            self.cache.save(SavedState::of(&snapshot)).await;
         }
         self.mirror.hold_secrets(loaded.secrets.clone());
         self.shared.accept(loaded);

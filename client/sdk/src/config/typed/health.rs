@@ -37,6 +37,11 @@ impl Health {
         }
     }
 
+    /// The latest result, and whether it came after the values last changed.
+    pub(super) fn latest(&self) -> Option<(Result<(), String>, bool)> {
+        Some((self.latest.clone()?, self.results > 0))
+    }
+
     /// An earlier failure is still reported, together with the mark that makes a rollout wait.
     pub(super) fn items(&self) -> Vec<ReportItem> {
         let item = |result: String, failed| ReportItem {

@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 
 use super::{
     Config, ConfigError, Live, Shared,
+    fallback::Fallback,
     follower::Follower,
     layers::Place,
     loader::ConfigLoader,
@@ -256,7 +257,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             defaults,
             validator,
             mirror: options,
-            cache,
+            cache: location,
             start,
             reports,
             instance,
@@ -280,7 +281,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         // Only a secret that a field reads can reject the configuration.
         let mut client = client.skipping_refused_secrets();
         client.needs_secret = Some(loader.secret_filter());
-        let cache = match cache {
+        let cache = match &location {
             Some(place) => {
                 let cache = place.open(&client, &loader.prefix).await;
                 let cache = cache.map_err(|error| ConfigError::Cache(error.to_string()))?;
@@ -341,6 +342,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             shared.reject(rejected);
         }
         shared.note_override_problem(override_watcher.as_ref().and_then(OverrideWatcher::problem));
+        let fallback = Fallback::new(&client, location, snapshot.clone());
         let queue = CacheQueue::default();
         if let Some(cache) = cache {
             let writer = CacheWriter {
@@ -371,6 +373,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             queue.save(request).await;
         }
         let follower = Follower {
+            fallback,
             loader,
             changes,
             mirror: mirror.clone(),

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     Client, Mirror, MirrorOptions, MirrorView, ReadError, StartPolicy,
     config::{
-        cache::{Cache, CachedState, SaveRequest, ServerRequirements, StateSource},
+        cache::{Cache, CachedState, SavedState, ServerRequirements, StateSource},
         mirror::{MirrorSnapshot, SecretSnapshot},
         overrides::Administrators,
     },
@@ -30,7 +30,7 @@ pub(super) struct InitialConfig<T> {
     /// A newer state of the cluster that was rejected.
     pub(super) rejected: Option<Rejected>,
     /// The state to write to the cache, unless it came from there.
-    pub(super) save_request: Option<SaveRequest>,
+    pub(super) save_request: Option<SavedState>,
     /// The state that it was built from.
     pub(super) snapshot: MirrorSnapshot,
 }
@@ -65,7 +65,48 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigSource<'_, T> {
             self.loader.record_used(&saved.view);
         }
         self.check_override().await;
-        policy.start(self, client, cache, saved).await
+        let started = policy.start(self, client, cache, saved).await;
+        let error = match &started {
+            Ok(initial) => initial.rejected.as_ref().map(|rejected| &rejected.error),
+            Err(error) => Some(error),
+        };
+        match error.filter(|error| error.is_about_content() && policy != StartPolicy::ServerOnly) {
+            Some(error) => self.fall_back(cache, started.is_ok(), error.clone()).await,
+            None => started,
+        }
+    }
+
+    /// The cluster's state is invalid. Starts with what another instance has kept, or else with what is left of the cache.
+    async fn fall_back(
+        &mut self,
+        cache: &Arc<Cache>,
+        is_cache_allowed: bool,
+        error: ConfigError,
+    ) -> Result<InitialConfig<T>, ConfigError> {
+        if let Err(problem) = cache.review(self.client, &[]).await {
+            tracing::warn!(%problem, "cannot remove a destroyed or denied secret from the cache");
+            return Err(error);
+        }
+        let cached = cache.load_with_endpoints(self.client).await.ok();
+        let known = cached.as_ref().map_or(0, |cached| cached.view.revision());
+        let reason = self
+            .options
+            .reveal
+            .as_ref()
+            .map(|reveal| reveal.reason.as_str());
+        let prefixes = std::slice::from_ref(&self.loader.prefix);
+        if let Some(state) = SavedState::kept_elsewhere(self.client, prefixes, known, reason).await
+            && let Ok(initial) = self.load_from_cache(&state.to_cached(0), Some(error.clone()))
+        {
+            return Ok(InitialConfig {
+                save_request: Some(state),
+                ..initial
+            });
+        }
+        match cached.filter(|_| is_cache_allowed) {
+            Some(cached) => self.load_from_cache(&cached, Some(error)),
+            None => Err(error),
+        }
     }
 
     /// An override that exists at startup applies from the start.
@@ -131,7 +172,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> StateSource for ConfigSource<'
                 .is_ok();
         Ok(InitialConfig {
             first,
-            save_request: is_complete.then(|| SaveRequest::of(&snapshot)),
+            save_request: is_complete.then(|| SavedState::of(&snapshot)),
             rejected: None,
             mirror,
             snapshot,

@@ -1,0 +1,153 @@
+//! The last state that worked, which a client keeps beside the newest one.
+//!
+//! Typed configurations and the agent's sets, certificates and commands use it alike. Each tells a [`Trial`] how its service
+//! does, keeps a state that has passed, and builds from that state while the newest one fails.
+//!
+//! Invariants:
+//! 1. The state is on disk only as an encrypted [cache](super::cache). A disk that fails leaves it in memory.
+//! 2. It is [reviewed](SavedState::review) before each use, and regularly.
+
+mod trial;
+
+use std::{path::PathBuf, sync::Arc};
+
+use tokio::time::Instant;
+
+pub use self::trial::Trial;
+use super::cache::{Cache, CacheLocation, REVIEW_INTERVAL, Review, SavedState};
+use crate::{Client, Mirror};
+
+/// The last good state of one configuration, set or command.
+pub struct LastGood {
+    client: Client,
+    cache: Option<Arc<Cache>>,
+    state: Option<SavedState>,
+    /// Of the newest file.
+    serial: u64,
+    is_saved: bool,
+    /// Whether the state has lost a secret since it was kept.
+    is_reduced: bool,
+    review_at: Instant,
+    problem: Option<String>,
+}
+
+impl LastGood {
+    /// One that ends with the process.
+    pub fn in_memory(client: &Client) -> Self {
+        Self {
+            client: client.clone(),
+            cache: None,
+            state: None,
+            serial: 0,
+            is_saved: true,
+            is_reduced: false,
+            review_at: Instant::now(),
+            problem: None,
+        }
+    }
+
+    /// Loads the state with this name from a folder of caches.
+    pub async fn open(client: &Client, folder: PathBuf, name: &str) -> Self {
+        Self::open_at(client, &CacheLocation { folder, key: None }, name).await
+    }
+
+    pub(crate) async fn open_at(client: &Client, location: &CacheLocation, name: &str) -> Self {
+        let mut this = Self::in_memory(client);
+        match location.open(client, &format!("{name}\0last good")).await {
+            Ok(cache) => {
+                let cache = Arc::new(cache);
+                let cached = cache.load_with_endpoints(client).await;
+                this.state = cached.ok().as_ref().map(SavedState::of_cached);
+                this.serial = cache.newest();
+                this.cache = Some(cache);
+            }
+            Err(error) => this.note_problem(Some(error.to_string())),
+        }
+        this
+    }
+
+    /// The revision of the state; 0: there is none.
+    pub fn revision(&self) -> u64 {
+        self.state.as_ref().map_or(0, SavedState::revision)
+    }
+
+    /// Whether there is a state, and it has lost nothing.
+    pub fn is_intact(&self) -> bool {
+        self.state.is_some() && !self.is_reduced
+    }
+
+    /// Why the state would not survive a restart.
+    pub fn problem(&self) -> Option<&str> {
+        self.problem.as_deref()
+    }
+
+    /// Replaces the state with one that has worked.
+    pub async fn keep(&mut self, state: SavedState) {
+        self.is_saved &= self
+            .state
+            .as_ref()
+            .is_some_and(|kept| kept.has_same_content(&state));
+        (self.state, self.is_reduced) = (Some(state), false);
+        self.save().await;
+    }
+
+    /// Forgets the state.
+    pub async fn discard(&mut self) {
+        self.is_saved &= self.state.take().is_none();
+        self.save().await;
+    }
+
+    /// The state, without what the cluster has withdrawn. `mirrors` follow its keys.
+    pub async fn state(&mut self, mirrors: &[Mirror]) -> Option<SavedState> {
+        match self.state.as_ref()?.review(&self.client, mirrors).await {
+            Review::Unchanged => {}
+            Review::Reduced(state) => {
+                self.keep(state).await;
+                self.is_reduced = true;
+            }
+            Review::Void => {
+                tracing::warn!(
+                    "discarding the last good state, whose keys are denied or whose certificate is revoked"
+                );
+                self.discard().await;
+            }
+        }
+        self.review_at = Instant::now() + REVIEW_INTERVAL;
+        self.state.clone()
+    }
+
+    /// Follows withdrawals and the client's key, and repeats a failed write. Call it every [`Trial::TICK`].
+    pub async fn maintain(&mut self, mirrors: &[Mirror]) {
+        if Instant::now() >= self.review_at {
+            self.state(mirrors).await;
+        }
+        if let Some(cache) = &self.cache {
+            self.is_saved &= cache.follow_key(&self.client).await.is_ok();
+        }
+        self.save().await;
+    }
+
+    async fn save(&mut self) {
+        let Some(cache) = self.cache.clone().filter(|_| !self.is_saved) else {
+            return;
+        };
+        self.serial += 1;
+        let saved = match self
+            .state
+            .as_ref()
+            .map(|state| state.to_cached(self.serial))
+        {
+            Some(cached) => cache.blocking(move |cache| cache.save(&cached)).await,
+            None => cache.blocking(Cache::discard).await,
+        };
+        self.is_saved = saved.is_ok();
+        self.note_problem(saved.err().map(|error| error.to_string()));
+    }
+
+    fn note_problem(&mut self, problem: Option<String>) {
+        if problem.is_some() && problem != self.problem {
+            tracing::warn!(problem, "the last good state is kept in memory only");
+        }
+        self.problem = problem;
+    }
+}

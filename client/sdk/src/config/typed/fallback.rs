@@ -1,0 +1,122 @@
+//! The [last good state](crate::config::last_good) of a service that reports its health. For other services, that is the last
+//! accepted one, in their cache.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use tokio::time::Instant;
+
+use super::{ConfigError, Explanation};
+use crate::{
+    Client, Mirror,
+    config::{
+        cache::{CacheLocation, SavedState},
+        last_good::{LastGood, Trial},
+        mirror::MirrorSnapshot,
+    },
+};
+
+/// Identifies the values of a configuration.
+type Sources = BTreeMap<String, Explanation>;
+
+/// Chooses between the newest and the last good state.
+pub(super) struct Fallback {
+    client: Client,
+    /// Opened with the first report of the service.
+    location: Option<CacheLocation>,
+    last_good: LastGood,
+    trial: Trial,
+    /// The state in use, until it has worked.
+    candidate: Option<MirrorSnapshot>,
+    changed_at: Instant,
+    /// The values with which the service has failed.
+    failed: Option<(Sources, ConfigError)>,
+}
+
+/// Which state the service should get.
+pub(super) enum Switch {
+    /// With the reason.
+    ToLastGood(MirrorSnapshot, ConfigError),
+    ToNewest,
+}
+
+impl Fallback {
+    pub(super) fn new(
+        client: &Client,
+        location: Option<CacheLocation>,
+        first: MirrorSnapshot,
+    ) -> Self {
+        Self {
+            last_good: LastGood::in_memory(client),
+            client: client.clone(),
+            location,
+            trial: Trial::default(),
+            candidate: Some(first),
+            changed_at: Instant::now(),
+            failed: None,
+        }
+    }
+
+    /// Why these values are not to be used.
+    pub(super) fn objection(&self, sources: &Sources) -> Option<ConfigError> {
+        let (failed, error) = self.failed.as_ref()?;
+        (failed == sources).then(|| error.clone())
+    }
+
+    /// The service gets the newest state. `is_new`: its values differ from those before.
+    pub(super) async fn accept(&mut self, state: MirrorSnapshot, is_new: bool) {
+        if is_new {
+            if self.trial.is_passing() {
+                self.keep_candidate().await;
+            }
+            self.trial.observe(None);
+            self.changed_at = Instant::now();
+        }
+        (self.candidate, self.failed) = (Some(state), None);
+    }
+
+    /// The service gets the last good state instead of these values.
+    pub(super) fn reject(&mut self, sources: Sources, error: ConfigError) {
+        (self.candidate, self.failed) = (None, Some((sources, error)));
+        self.trial.switch();
+        self.changed_at = Instant::now();
+    }
+
+    /// Takes the latest report of the service. `is_fresh`: it came after the last change.
+    pub(super) async fn observe(
+        &mut self,
+        prefix: &str,
+        mirror: &Mirror,
+        (result, is_fresh): (Result<(), String>, bool),
+    ) -> Option<Switch> {
+        if let Some(location) = self.location.take() {
+            self.last_good = LastGood::open_at(&self.client, &location, prefix).await;
+        }
+        let counts = is_fresh || self.changed_at.elapsed() >= MAX_CHECK_INTERVAL;
+        self.trial.observe(counts.then_some(result.is_ok()));
+        if self.trial.has_passed() || (self.trial.is_passing() && !self.last_good.is_intact()) {
+            self.keep_candidate().await;
+        }
+        let mirrors = std::slice::from_ref(mirror);
+        self.last_good.maintain(mirrors).await;
+        let why = result
+            .err()
+            .filter(|_| self.trial.has_failed(Trial::START_TIMEOUT))?;
+        self.trial.observe(None);
+        if self.failed.take().is_some() {
+            self.trial.switch();
+            return Some(Switch::ToNewest);
+        }
+        let state = self.last_good.state(mirrors).await?;
+        let error = ConfigError::Invalid(format!("the service was unhealthy with it: {why}"));
+        Some(Switch::ToLastGood(state.snapshot(), error))
+    }
+
+    async fn keep_candidate(&mut self) {
+        if let Some(state) = self.candidate.take() {
+            self.last_good.keep(SavedState::of(&state)).await;
+        }
+    }
+}
+
+/// A service that is silent for longer reports only when its health changes.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(5 * 60);
