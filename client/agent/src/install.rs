@@ -32,7 +32,7 @@ pub(crate) use self::{
     diff::diff,
     drift::find_drift,
     owner::Owner,
-    record::{HookRun, Installed, Record, RecordFile, now_ms},
+    record::{FailedSet, HookRun, Installed, Record, RecordFile, now_ms},
 };
 use crate::settings::{SetSettings, Target};
 
@@ -116,19 +116,6 @@ pub(crate) fn stage(
         }
         Target::SingleFiles => single_files::stage(desired).map(Staged::SingleFiles),
     }
-}
-
-/// Installs an older version again. Returns `false` if it is not complete any more.
-pub(crate) fn restore(settings: &SetSettings, previous: &Installed) -> Result<bool, InstallError> {
-    let (Target::Folder(folder), Some(version)) = (settings.target(), &previous.version) else {
-        return Ok(false);
-    };
-    let is_intact = drift::is_intact(folder, previous)?;
-    if is_intact {
-        versions::restore(folder, version)?;
-        watched::update(folder, version, settings.watched)?;
-    }
-    Ok(is_intact)
 }
 
 /// Deletes all versions of a set in a folder. Returns whether there were any.

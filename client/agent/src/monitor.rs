@@ -6,6 +6,7 @@ mod health;
 mod http;
 mod status;
 mod systemd;
+mod usage;
 
 #[cfg(test)]
 pub(crate) use self::systemd::STARTUP_TIMEOUT;
@@ -18,4 +19,5 @@ pub(crate) use self::{
         Statuses,
     },
     systemd::Notifier,
+    usage::{Remedy, Usage},
 };

@@ -3,16 +3,17 @@
 mod certificate_status;
 mod deletion;
 mod error;
+mod fallback;
 pub(crate) mod hook;
 mod hook_run;
 mod installation;
 mod probe;
 mod reconciler;
-mod rollback;
 mod rollout;
 mod schedule;
 pub(crate) mod service_health;
 mod supervisor;
+mod trial;
 
 pub(crate) use self::{error::ReconcileError, reconciler::Reconciler, supervisor::Supervisor};
 

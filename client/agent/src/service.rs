@@ -17,6 +17,7 @@ mod candidate;
 mod guard;
 mod health;
 mod launcher;
+mod needs;
 mod readiness;
 mod standing;
 mod tenure;

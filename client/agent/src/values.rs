@@ -9,7 +9,11 @@ mod mirrors;
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use holdfast_client::{Chosen, Entry, InvalidKey, MirroredSecret, Place, Secret, Value};
+use holdfast_client::{
+    Chosen, Entry, InvalidKey, MirrorView, MirroredSecret, Place, Secret, Value,
+    certificates::CertificateName, last_good::SavedState,
+};
+use holdfast_model::certificate;
 
 pub(crate) use self::{
     feed::{Feed, NotReady},
@@ -29,6 +33,8 @@ pub(crate) struct Values {
     /// Keys that are no names, and that no file contains.
     invalid: Vec<InvalidKey>,
     pub(crate) extents: Vec<Extent>,
+    /// One for each prefix, with the overrides of all nodes.
+    views: Vec<Arc<MirrorView>>,
 }
 
 /// The keys of a prefix that were seen. They are still current if none is newer, and none is missing.
@@ -142,6 +148,29 @@ impl Values {
         self.prefixes.iter().find(is_empty).map(String::as_str)
     }
 
+    /// The state to keep as that of a revision.
+    pub(crate) fn to_state(&self, revision: u64) -> SavedState {
+        let secrets = self.keys.values().filter_map(|item| match item {
+            Item::Revealed(secret) => Some(secret),
+            _ => None,
+        });
+        SavedState::new(revision, &self.views, secrets)
+    }
+
+    /// Whether the values are known to be those of a revision.
+    pub(crate) fn are_of(&self, revision: u64) -> bool {
+        revision <= self.revision && self.views.iter().all(|view| view.changed() <= revision)
+    }
+
+    /// Whether they include the service CA with its revocations, or further keys that decrypt.
+    pub(crate) fn has_trust_or_decryption_keys(&self) -> bool {
+        let range = holdfast_proto::KeyRange::prefix(CertificateName::PREFIX);
+        let entries = self.views.iter().flat_map(|view| view.range(&range));
+        entries
+            .filter_map(|entry| certificate::of_part(&entry.key))
+            .any(|(name, version)| name == certificate::service_ca() || !version.is_empty())
+    }
+
     fn new(place: Place, revision: u64, is_confirmed: bool) -> Self {
         Self {
             revision,
@@ -152,16 +181,28 @@ impl Values {
             keys: BTreeMap::new(),
             invalid: Vec::new(),
             extents: Vec::new(),
+            views: Vec::new(),
         }
     }
 
-    /// Adds values with their names in a folder; `open` provides the plaintext of secrets.
-    fn add(
+    /// Adds the values of a prefix; `open` provides the plaintext of secrets.
+    fn add<E>(
         &mut self,
-        folder: &str,
-        chosen: BTreeMap<String, Chosen>,
-        mut open: impl FnMut(&Entry) -> Result<Item, NotReady>,
-    ) -> Result<(), NotReady> {
+        prefix: &str,
+        view: Arc<MirrorView>,
+        mut open: impl FnMut(&Entry) -> Result<Item, E>,
+    ) -> Result<(), E> {
+        // The prefix may be a whole key, but overrides belong to a name.
+        let folder = &prefix[..prefix.rfind('/').map_or(0, |slash| slash + 1)];
+        let (chosen, invalid) = self.place.choose_valid(folder, &view);
+        self.invalid.extend(invalid);
+        self.prefixes.push(prefix.to_owned());
+        self.extents.push(Extent {
+            prefix: prefix.to_owned(),
+            revision: view.revision(),
+            keys: view.len() as u64,
+        });
+        self.views.push(view);
         for (name, Chosen { entry, .. }) in chosen {
             // Programs never receive the keys that encrypt their data.
             if entry

@@ -68,6 +68,10 @@ pub struct ServiceState {
     pub is_planned: bool,
     /// What is wrong while it is [`Phase::Failing`].
     pub problem: Option<String>,
+    /// For each set that it needs: the revision with which it has last worked. No node starts it with an older one.
+    /// Programs of earlier releases drop it; a node then needs the newest revision.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub worked: BTreeMap<String, u64>,
     /// Whether agents leave the service as it is.
     pub is_paused: bool,
     /// Lasts until the service is healthy on the target.

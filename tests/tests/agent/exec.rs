@@ -1,5 +1,7 @@
 //! `kvagent exec`: runs a command with the values under some prefixes in its environment.
 
+mod last_good;
+
 use std::{
     fs,
     os::unix::{fs::PermissionsExt as _, process::ExitStatusExt as _},

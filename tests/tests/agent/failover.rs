@@ -2,6 +2,7 @@
 
 mod address;
 mod faults;
+mod last_good;
 mod readiness;
 
 use std::{fs, time::Duration};

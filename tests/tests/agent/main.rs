@@ -12,6 +12,7 @@ mod failover;
 mod formats;
 mod health;
 mod hooks;
+mod last_good;
 mod members;
 mod nginx;
 mod odd_keys;

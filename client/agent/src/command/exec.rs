@@ -3,7 +3,7 @@
 use std::{ffi::OsStr, path::Path, process::ExitCode, sync::Arc, time::Duration};
 
 use holdfast_client::{ClientOptions, Place, ReadError};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use crate::{
     agent,
@@ -66,7 +66,8 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
     let (running, running_updates) =
         watch::channel(RunningEnvironment::new(Arc::clone(&first.environment)));
     let (state, state_updates) = watch::channel::<EnvironmentState>(first);
-    let watching = tokio::spawn(watcher.run(state));
+    let (verdicts, received) = mpsc::unbounded_channel();
+    let watching = tokio::spawn(watcher.run(state, received));
     let reporter = FleetReporter {
         instance,
         prefixes: exec.prefixes,
@@ -78,11 +79,12 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
         command: exec.command,
         on_change: exec.on_change,
         grace: exec.grace.get(),
+        verdicts,
     };
     let ended = runner.run(state_updates, signals, running).await;
     // A short command may end before the cache is written, without which it cannot start offline.
     let _ = tokio::time::timeout(CACHE_TIMEOUT, mirrors.until_persisted()).await;
-    watching.abort();
+    let _ = tokio::time::timeout(CACHE_TIMEOUT, watching).await;
     reporting.abort();
     ended.map(ExitCode::from)
 }

@@ -1,6 +1,6 @@
 //! The environment variables of a command.
 
-use holdfast_client::ReadError;
+use holdfast_client::{ReadError, last_good::SavedState};
 use tokio::process::Command;
 
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
 
 /// Variables built from the keys under some prefixes at one revision. Wiped when dropped.
 pub(crate) struct Environment {
-    revision: u64,
+    state: SavedState,
     variables: Vec<Variable>,
 }
 
@@ -54,14 +54,19 @@ impl Environment {
         let variables = render::variables(values, prefixes, allowed)?;
         check_size(&variables)?;
         Ok(Self {
-            revision: values.revision,
+            state: values.to_state(values.revision),
             variables,
         })
     }
 
     /// The revision of all values.
     pub(crate) fn revision(&self) -> u64 {
-        self.revision
+        self.state.revision()
+    }
+
+    /// What it was built from.
+    pub(crate) fn state(&self) -> &SavedState {
+        &self.state
     }
 
     /// Whether names and values are equal.

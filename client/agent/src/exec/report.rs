@@ -57,7 +57,7 @@ impl FleetReporter {
         let subject = Subject::config(prefix);
         let latest = &state.environment;
         let mut report = if let Some(why) = &state.problem {
-            Report::rejected(subject, running.revision, 0, why)
+            Report::rejected(subject, running.revision, state.offered, why)
         } else if latest.has_same_variables(&running.environment) {
             Report::applied(subject, running.revision)
         } else {

@@ -6,12 +6,14 @@
 //! 2. A running command is stopped for new variables only if they are valid and differ.
 //! 3. A request to stop kvagent stops the command with its child processes, and no other run starts. Commands may
 //!    handle INT and QUIT differently: one that keeps running for the grace period was not asked to stop.
+//! 4. Only a command that may be restarted runs again after a failure, and only with the last good variables.
 
 use std::{ffi::OsString, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
+use holdfast_client::last_good::Trial;
 use rustix::process::Signal;
 use tokio::{
-    sync::watch,
+    sync::{mpsc, oneshot, watch},
     time::{Instant, sleep_until},
 };
 
@@ -21,7 +23,7 @@ use super::{
     environment::Environment,
     reaper::OrphanReaper,
     signals::{Signals, is_stop_request},
-    watcher::EnvironmentState,
+    watcher::{EnvironmentState, Verdict},
 };
 use crate::error::{CommandError, Exit};
 
@@ -32,6 +34,7 @@ pub(crate) struct CommandRunner {
     pub(crate) on_change: OnChange,
     /// Time between SIGTERM and SIGKILL.
     pub(crate) grace: Duration,
+    pub(crate) verdicts: mpsc::UnboundedSender<Verdict>,
 }
 
 /// The variables of the running command.
@@ -73,6 +76,7 @@ impl CommandRunner {
                 stop_reason: None,
                 kill_at: None,
                 resume_at: None,
+                on_trial_since: Some(Instant::now()),
             };
             match run
                 .wait(&mut state, &mut signals, &mut reaper, &running_environment)
@@ -105,6 +109,8 @@ struct CommandRun<'a> {
     kill_at: Option<Instant>,
     /// When the command counts as having handled INT or QUIT itself.
     resume_at: Option<Instant>,
+    /// When it was started, until its variables count as working.
+    on_trial_since: Option<Instant>,
 }
 
 impl CommandRun<'_> {
@@ -128,6 +134,7 @@ impl CommandRun<'_> {
                     self.kill_at = None;
                 }
                 () = until(self.resume_at) => self.resume(),
+                () = until(self.on_trial_since.map(|since| since + Trial::PASS_TIME)) => self.pass(),
                 Ok(()) = state.changed() => {
                     let latest = Arc::clone(&state.borrow_and_update().environment);
                     self.handle_change(latest, running_environment);
@@ -138,6 +145,16 @@ impl CommandRun<'_> {
             let why = format!("could not wait for the command: {error}");
             CommandError::new(Exit::Failed, why)
         })?;
+        let has_worked = match self.stop_reason {
+            None => status.success(),
+            // It has run until it was asked to stop.
+            Some(_) => self
+                .on_trial_since
+                .is_some_and(|since| since.elapsed() >= Trial::TICK),
+        };
+        if has_worked {
+            self.pass();
+        }
         match self.stop_reason {
             Some(StopReason::Restart) => Ok(self.wait_for_children(status, signals).await),
             Some(StopReason::Shutdown) => {
@@ -145,9 +162,34 @@ impl CommandRun<'_> {
                 self.running.wait_for_children(self.deadline()).await;
                 Ok(Some(exit_code(status)))
             }
+            None if self.falls_back(status).await => {
+                self.kill_at = Some(Instant::now() + self.runner.grace);
+                self.running.terminate_all();
+                Ok(self.wait_for_children(status, signals).await)
+            }
             // Background processes keep running if the command exits by itself.
             None => Ok(Some(exit_code(status))),
         }
+    }
+
+    fn pass(&mut self) {
+        if self.on_trial_since.take().is_some() {
+            // Fails only if the mirrors have stopped.
+            let _ = self
+                .runner
+                .verdicts
+                .send(Verdict::Worked(Arc::clone(&self.environment)));
+        }
+    }
+
+    /// Whether the command, which has just failed, starts again with the last good variables.
+    async fn falls_back(&self, status: ExitStatus) -> bool {
+        let (answer, answered) = oneshot::channel();
+        let verdict = Verdict::Failed(Arc::clone(&self.environment), exit_code(status), answer);
+        self.on_trial_since.is_some()
+            && self.runner.on_change == OnChange::Restart
+            && self.runner.verdicts.send(verdict).is_ok()
+            && answered.await == Ok(true)
     }
 
     fn forward(&mut self, signal: Signal) {

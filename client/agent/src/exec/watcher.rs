@@ -1,17 +1,23 @@
-//! Follows the keys of a command's variables.
+//! Follows the keys of a command's variables, and provides the last good ones while the newest do not work.
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use holdfast_client::Place;
-use tokio::{sync::watch, time::sleep};
+use holdfast_client::{
+    Place, ReadError,
+    last_good::{LastGood, Trial},
+};
+use tokio::{
+    sync::{mpsc, oneshot, watch},
+    time::{sleep, sleep_until},
+};
 
 use super::environment::{Environment, EnvironmentError};
 use crate::{
     error::chain,
-    values::{Feed, MirrorPool},
+    values::{Feed, MirrorPool, Values},
 };
 
 /// Rebuilds the variables when their keys change.
@@ -20,6 +26,16 @@ pub(crate) struct EnvironmentWatcher {
     prefixes: Vec<String>,
     allowed: Vec<String>,
     settle: Duration,
+    last_good: LastGood,
+    /// The variables with which the command has failed, and how.
+    failed: Option<(Arc<Environment>, String)>,
+}
+
+/// How the command has done with some variables.
+pub(crate) enum Verdict {
+    Worked(Arc<Environment>),
+    /// With its exit code. The answer is whether there are now other variables to start it with.
+    Failed(Arc<Environment>, u8, oneshot::Sender<bool>),
 }
 
 /// The latest variables and how current they are.
@@ -29,6 +45,8 @@ pub(crate) struct EnvironmentState {
     pub(crate) environment: Arc<Environment>,
     /// Why newer values cannot be used or received.
     pub(crate) problem: Option<String>,
+    /// The revision that `problem` keeps from being used, or 0.
+    pub(crate) offered: u64,
     /// When the cluster last confirmed the values; `None` if it never did.
     pub(crate) confirmed: Option<Instant>,
     /// Whether the values come from the cache because no server has responded yet.
@@ -45,60 +63,177 @@ impl EnvironmentWatcher {
         place: Place,
         settle: Duration,
     ) -> Result<(Self, EnvironmentState), EnvironmentError> {
-        let feed = Feed::open(mirrors, &prefixes, reveals, place).await?;
-        let this = Self {
-            feed,
+        let mut last_good = mirrors.last_good(&format!("{prefixes:?} {reveals}")).await;
+        let feed = Feed::open(mirrors, &prefixes, reveals, place).await;
+        if matches!(feed, Err(ReadError::Denied { .. })) {
+            last_good.discard().await;
+        }
+        let mut this = Self {
+            feed: feed?,
             prefixes,
             allowed,
             settle,
+            last_good,
+            failed: None,
         };
-        let (environment, problem) = this.environment().await?;
-        let state = this.state(environment, problem.or_else(|| this.feed.reverted()));
+        let (error, offered) = match this.newest().await {
+            Ok((environment, problem)) => {
+                let state = this.state(environment, problem.or_else(|| this.feed.reverted()));
+                return Ok((this, state));
+            }
+            Err(rejection) => rejection,
+        };
+        let known = this.last_good.revision();
+        if !this.feed.is_offline()
+            && let Some(state) = mirrors.kept_elsewhere(&this.prefixes, reveals, known).await
+            && this.build(&this.feed.values_of(&state)).is_ok()
+        {
+            this.last_good.keep(state).await;
+        }
+        let Some(good) = this.build_last_good().await else {
+            return Err(error);
+        };
+        let why = chain(&error);
+        tracing::warn!(
+            why,
+            revision = good.revision(),
+            "starting with the last good variables"
+        );
+        let state = EnvironmentState {
+            offered,
+            ..this.state(good, Some(why))
+        };
         Ok((this, state))
     }
 
-    /// Sends every change, until there is no receiver.
-    pub(crate) async fn run(mut self, sender: watch::Sender<EnvironmentState>) {
-        loop {
-            let has_problem = sender.borrow().problem.is_some();
-            tokio::select! {
-                changed = self.feed.changed() => {
-                    if !changed {
-                        return;
-                    }
-                    self.feed.until_quiet(self.settle).await;
-                }
-                () = sleep(if has_problem { RETRY_DELAY } else { REFRESH_INTERVAL }) => {}
-                () = sender.closed() => return,
-            }
+    /// Sends every change, until the verdicts end.
+    pub(crate) async fn run(
+        mut self,
+        sender: watch::Sender<EnvironmentState>,
+        mut verdicts: mpsc::UnboundedReceiver<Verdict>,
+    ) {
+        while self.wait(&sender, &mut verdicts).await {
             let current = Arc::clone(&sender.borrow().environment);
-            let state = match self.environment().await {
+            let state = match self.newest().await {
                 Ok((environment, problem)) => {
-                    self.state(environment, problem.or_else(|| self.feed.problem()))
+                    self.failed
+                        .take_if(|(failed, _)| !failed.has_same_variables(&environment));
+                    match &self.failed {
+                        Some((_, why)) => EnvironmentState {
+                            offered: environment.revision(),
+                            ..self.state(current, Some(why.clone()))
+                        },
+                        None => self.state(environment, problem.or_else(|| self.feed.problem())),
+                    }
                 }
-                Err(error) => self.state(current, Some(chain(&error))),
+                Err((error, offered)) => EnvironmentState {
+                    offered,
+                    ..self.state(current, Some(chain(&error)))
+                },
             };
             sender.send_replace(state);
         }
     }
 
-    /// The variables, and which key can never be one. It does not keep the command from starting.
-    async fn environment(&self) -> Result<(Arc<Environment>, Option<String>), EnvironmentError> {
-        let values = self.feed.values().await?;
-        let environment = Environment::build(&values, &self.prefixes, &self.allowed)?;
+    /// Follows the verdicts until the variables should be built again. Returns `false` at the end.
+    async fn wait(
+        &mut self,
+        sender: &watch::Sender<EnvironmentState>,
+        verdicts: &mut mpsc::UnboundedReceiver<Verdict>,
+    ) -> bool {
+        let has_problem = sender.borrow().problem.is_some();
+        let due = Instant::now()
+            + if has_problem {
+                RETRY_DELAY
+            } else {
+                REFRESH_INTERVAL
+            };
+        loop {
+            tokio::select! {
+                biased;
+                verdict = verdicts.recv() => match verdict {
+                    None => return false,
+                    Some(Verdict::Worked(environment)) => self.keep(&environment).await,
+                    Some(Verdict::Failed(environment, code, answer)) => {
+                        // Fails only if kvagent is ending.
+                        let _ = answer.send(self.fall_back(sender, environment, code).await);
+                    }
+                },
+                changed = self.feed.changed() => {
+                    self.feed.until_quiet(self.settle).await;
+                    return changed;
+                }
+                () = sleep_until(due.into()) => return true,
+                () = sleep(Trial::TICK) => self.last_good.maintain(&self.feed.mirrors()).await,
+            }
+        }
+    }
+
+    async fn keep(&mut self, environment: &Environment) {
+        self.last_good.keep(environment.state().clone()).await;
+        // A secret may have been destroyed while the command ran.
+        self.last_good.state(&self.feed.mirrors()).await;
+    }
+
+    /// Returns whether the command gets other variables than those with which it has failed.
+    async fn fall_back(
+        &mut self,
+        sender: &watch::Sender<EnvironmentState>,
+        failed: Arc<Environment>,
+        code: u8,
+    ) -> bool {
+        let good = self.build_last_good().await;
+        let Some(good) = good.filter(|good| !good.has_same_variables(&failed)) else {
+            return false;
+        };
+        let why = format!(
+            "the command ended with exit code {code}, and was started with its last good variables"
+        );
+        tracing::warn!(revision = failed.revision(), "{why}");
+        sender.send_replace(EnvironmentState {
+            offered: failed.revision(),
+            ..self.state(good, Some(why.clone()))
+        });
+        self.failed = Some((failed, why));
+        true
+    }
+
+    /// The variables, and which key can never be one. It does not keep the command from starting. An error comes with the
+    /// rejected revision, or 0.
+    async fn newest(&self) -> Result<(Arc<Environment>, Option<String>), (EnvironmentError, u64)> {
+        let values = self
+            .feed
+            .values()
+            .await
+            .map_err(|error| (error.into(), 0))?;
+        let environment = self
+            .build(&values)
+            .map_err(|error| (error, values.revision))?;
         let mut prefixes = self.prefixes.iter();
         let invalid = prefixes.find_map(|prefix| values.invalid_under(prefix));
         let problem = invalid.map(|invalid| format!("left out: {invalid}"));
         if let Some(problem) = &problem {
             tracing::warn!(problem, "a key cannot be a variable");
         }
-        Ok((Arc::new(environment), problem))
+        Ok((environment, problem))
+    }
+
+    async fn build_last_good(&mut self) -> Option<Arc<Environment>> {
+        let values = self.feed.last_good(&mut self.last_good).await?;
+        self.build(&values)
+            .ok()
+            .filter(|_| !values.has_trust_or_decryption_keys())
+    }
+
+    fn build(&self, values: &Values) -> Result<Arc<Environment>, EnvironmentError> {
+        Environment::build(values, &self.prefixes, &self.allowed).map(Arc::new)
     }
 
     fn state(&self, environment: Arc<Environment>, problem: Option<String>) -> EnvironmentState {
         EnvironmentState {
             environment,
             problem,
+            offered: 0,
             confirmed: Instant::now().checked_sub(self.feed.age()),
             is_offline: self.feed.is_offline(),
         }

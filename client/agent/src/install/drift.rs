@@ -53,16 +53,6 @@ pub(crate) fn find_drift(
     Ok(found)
 }
 
-/// Whether the files of an older version are still as they were installed.
-pub(super) fn is_intact(folder: &Path, installed: &Installed) -> Result<bool, InstallError> {
-    let Some(version) = &installed.version else {
-        return Ok(false);
-    };
-    let mut found = Vec::new();
-    compare_version(folder, version, installed, &mut found)?;
-    Ok(found.is_empty())
-}
-
 fn compare_watched(
     folder: &Path,
     is_wanted: bool,

@@ -27,9 +27,9 @@ pub(crate) struct Record {
     /// An installation that was started and may or may not have taken place.
     #[serde(rename = "intended")]
     pub(crate) pending: Option<Installed>,
-    /// The last set that a probe found in use, to be restored if the installed one is not used.
+    /// The newest set, while the last good one is installed in its place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) previous: Option<Installed>,
+    pub(crate) failed: Option<FailedSet>,
     /// The latest run of the hook.
     #[serde(rename = "ran")]
     pub(crate) hook_run: Option<HookRun>,
@@ -50,6 +50,15 @@ pub(crate) struct Installed {
     /// For a set with a certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) certificate: Option<CertificateSummary>,
+}
+
+/// A set that did not work.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct FailedSet {
+    pub(crate) digest: String,
+    pub(crate) why: String,
+    /// Whether another attempt would leave the service running.
+    pub(crate) is_harmless: bool,
 }
 
 /// An installed file.

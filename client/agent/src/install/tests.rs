@@ -375,25 +375,6 @@ fn record_is_locked_and_a_damaged_one_counts_as_empty() {
 }
 
 #[test]
-fn older_version_is_restored_only_if_it_is_complete() {
-    let (_folder, root) = folder();
-    let set = settings(&root.join("set"), "");
-    let first = install(&set, 1, "one").unwrap();
-    install(&set, 2, "two").unwrap();
-    let site = root.join("set/current/site.conf");
-    assert!(restore(&set, &first).unwrap());
-    assert_eq!(fs::read_to_string(&site).unwrap(), "one");
-    assert_eq!(find_drift(&set, &first).unwrap(), [""; 0]);
-
-    let third = install(&set, 3, "three").unwrap();
-    fs::write(root.join("set/000001-r7/site.conf"), "edited").unwrap();
-    assert!(!restore(&set, &first).unwrap());
-    fs::remove_dir_all(root.join("set/000001-r7")).unwrap();
-    assert!(!restore(&set, &first).unwrap());
-    assert_eq!(find_drift(&set, &third).unwrap(), [""; 0]);
-}
-
-#[test]
 fn removal_deletes_all_versions_but_no_other_files() {
     let (_folder, root) = folder();
     let set = settings(&root.join("set"), "");

@@ -103,13 +103,6 @@ impl Staged {
     }
 }
 
-/// Uses an older version again.
-pub(super) fn restore(folder: &Path, version: &str) -> Result<(), InstallError> {
-    let root = Directory::open(folder)?;
-    root.enter(version)?;
-    move_link(&root, version)
-}
-
 /// Deletes the link and all versions. The folder stays, because others may have created it.
 pub(super) fn remove(folder: &Path, is_watched: bool) -> Result<(), InstallError> {
     let root = Directory::open(folder)?;

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Instant};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::Usage;
 use crate::{certificate::CertificateSummary, values::Extent};
 
 /// The status of all sets, by name.
@@ -26,6 +27,11 @@ pub(crate) struct Progress {
     pub(crate) extents: Option<Vec<Extent>>,
     /// Set while it is being built, checked and installed.
     pub(crate) busy_since: Option<Instant>,
+    /// The revision of the last files that have worked on this node; 0: none.
+    pub(crate) worked: u64,
+    /// While it has a problem: whether it has a last good state that it may use.
+    pub(crate) has_fallback: bool,
+    pub(crate) usage: Arc<Usage>,
 }
 
 /// The status of a set.
@@ -166,6 +172,11 @@ impl Statuses {
         }
     }
 
+    /// Whether a service needs a set.
+    pub(crate) fn is_needed(&self, set: &str) -> bool {
+        self.users.borrow().contains_key(set)
+    }
+
     /// See [`SetStatus::is_standby`].
     pub(crate) fn is_standby(&self, set: &str) -> bool {
         let users = self.users.borrow();
@@ -185,7 +196,11 @@ impl Statuses {
     }
 
     pub(crate) fn progress(&self, set: &str) -> Progress {
-        self.progress.lock().get(set).cloned().unwrap_or_default()
+        self.progress
+            .lock()
+            .entry(set.to_owned())
+            .or_default()
+            .clone()
     }
 
     /// Receives the status of all sets when it changes.

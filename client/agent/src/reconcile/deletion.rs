@@ -50,7 +50,8 @@ impl Reconciler {
         );
         self.desired = None;
         self.record.installed = None;
-        self.record.previous = None;
+        self.record.failed = None;
+        self.discard_last_good().await;
         self.record.hook_run = None;
         self.status.revision = 0;
         if let Err(why) = self.save_record().await {

@@ -1,7 +1,7 @@
 //! Running the hook of an installed set, and its status. For a certificate, the hook has succeeded when the service
 //! uses it.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Instant};
 
 use tokio::sync::watch;
 
@@ -10,19 +10,21 @@ use super::{
     hook::{self, HookContext},
     probe::{self, ProbeError},
     reconciler::stopped,
-    schedule::RejectedSet,
 };
 use crate::{
     certificate::CertificateSummary,
     error::chain,
     install::{self, HookRun, Installed},
     monitor::HookStatus,
+    values::Feed,
 };
 
 /// The result of one attempt.
 #[derive(Default)]
 struct Attempt {
     failure: Option<String>,
+    /// Whether the hook itself has failed.
+    is_refused: bool,
     /// Whether the hook succeeded, but the service does not use the certificate, or clients would refuse it.
     is_unused: bool,
     /// The certificate that the service uses.
@@ -30,40 +32,83 @@ struct Attempt {
 }
 
 impl Reconciler {
-    /// Runs the hook once and records the result. If the service does not use a new certificate, the previous one is
-    /// restored and the hook runs again. A probe ends when `stop` becomes true, and is repeated at the next start.
+    /// Runs the hook once and records the result. If new files fail, the last good ones are restored and the hook runs
+    /// again. A probe ends when `stop` becomes true, and is repeated at the next start.
     pub(super) async fn run_hook(
         &mut self,
+        feed: &mut Feed,
         stop: &mut watch::Receiver<bool>,
     ) -> Result<(), String> {
         let Some(attempt) = self.run_hook_once(stop).await else {
             return Ok(());
         };
         let Some(why) = attempt.failure else {
-            let installed = self.record.installed.as_ref();
-            let is_used = |rejected: &mut RejectedSet| {
-                installed.is_some_and(|installed| rejected.is_of(&installed.digest))
-            };
-            self.rolled_back.take_if(is_used);
+            if self.is_failed_set_installed() {
+                self.forget_failure().await;
+            }
             return Ok(());
         };
-        if attempt.is_unused && self.roll_back(&why).await {
-            // The status has the result.
-            self.run_hook_once(stop).await;
+        let digest = self
+            .record
+            .installed
+            .as_ref()
+            .map(|installed| installed.digest.clone());
+        let has_failed_before = self.is_failed_set_installed();
+        let cause = match attempt {
+            Attempt {
+                is_unused: true, ..
+            } => format!("the service did not use the new one: {why}"),
+            Attempt {
+                is_refused: true, ..
+            } if self.excused != digest => format!("the hook failed: {why}"),
+            _ => return Err(why),
+        };
+        let restarts = self
+            .settings
+            .hook
+            .as_ref()
+            .is_some_and(|hook| hook.restarts());
+        if self
+            .fall_back(feed, &cause, attempt.is_unused || !restarts)
+            .await
+        {
+            let again = self.run_hook_once(stop).await;
+            // The change is not the cause. The service may be stopped, and wait for exactly this change.
+            if attempt.is_refused
+                && !has_failed_before
+                && again.is_some_and(|again| again.is_refused)
+            {
+                self.excused = digest;
+                self.return_to_newest(feed).await;
+            }
         }
         Err(why)
+    }
+
+    /// A service that is about to start reads the installed files without the hook.
+    pub(super) async fn skip_hook(&mut self) {
+        if let Some(installed) = &self.record.installed {
+            self.record_attempt(installed.serial, &Attempt::default())
+                .await;
+        }
     }
 
     /// `None` if the agent stops first, or nothing is installed.
     async fn run_hook_once(&mut self, stop: &mut watch::Receiver<bool>) -> Option<Attempt> {
         let installed = self.record.installed.clone()?;
-        let attempts = self.record.attempts() + 1;
         let attempt = self.attempt(&installed, stop).await?;
+        self.record_attempt(installed.serial, &attempt).await;
+        Some(attempt)
+    }
+
+    async fn record_attempt(&mut self, serial: u64, attempt: &Attempt) {
+        let attempts = self.record.attempts() + 1;
+        self.loaded_at = Instant::now();
         if let Some(why) = &attempt.failure {
             tracing::warn!(set = %self.settings.name, attempts, why, "a hook failed");
         }
         self.record.hook_run = Some(HookRun {
-            serial: installed.serial,
+            serial,
             attempts,
             failure: attempt.failure.clone(),
             at_ms: install::now_ms(),
@@ -73,7 +118,6 @@ impl Reconciler {
             self.report_problem(0, why);
         }
         self.publish();
-        Some(attempt)
     }
 
     async fn attempt(
@@ -92,6 +136,7 @@ impl Reconciler {
             let result = hook::run(hook, &context).await;
             crate::fault::crash_at("hook ran");
             attempt.failure = result.err().map(|error| chain(&error));
+            attempt.is_refused = attempt.failure.is_some();
         }
         let source = self.settings.certificate.as_ref();
         let probe = source.and_then(|source| source.probe.as_ref());

@@ -19,9 +19,6 @@ impl Reconciler {
             self.publish();
             return false;
         }
-        if self.is_rolled_back(&desired) {
-            return false;
-        }
         self.status.waits_for = self.awaited_node(&desired).await;
         if self.status.waits_for.is_some() {
             self.status.problem = None;
@@ -30,18 +27,7 @@ impl Reconciler {
             return false;
         }
         match self.try_install(&desired).await {
-            Ok(()) => {
-                tracing::info!(set = %self.settings.name, revision, "installed a set");
-                for warning in &desired.warnings {
-                    tracing::warn!(set = %self.settings.name, "{warning}");
-                }
-                self.desired = Some(desired);
-                self.needs_inspection = false;
-                self.status.installs += 1;
-                let installed = self.record.installed.as_ref();
-                self.status.revision = installed.map_or(revision, |installed| installed.revision);
-                true
-            }
+            Ok(()) => true,
             Err(InstallFailure::Rejected(why)) => {
                 let previous = self.rejected.take();
                 let rejected = RejectedSet::new(previous, &desired.digest, MAX_RETRY_DELAY);
@@ -56,7 +42,29 @@ impl Reconciler {
         }
     }
 
-    async fn try_install(&mut self, desired: &Arc<DesiredSet>) -> Result<(), InstallFailure> {
+    /// Checks and installs a set, whatever other nodes or earlier attempts suggest.
+    pub(super) async fn try_install(
+        &mut self,
+        desired: &Arc<DesiredSet>,
+    ) -> Result<(), InstallFailure> {
+        let (revision, is_repair) = (desired.revision, self.is_installed(desired));
+        self.replace_files(desired).await?;
+        tracing::info!(set = %self.settings.name, revision, "installed a set");
+        for warning in &desired.warnings {
+            tracing::warn!(set = %self.settings.name, "{warning}");
+        }
+        if !is_repair {
+            self.begin_trial();
+        }
+        self.desired = Some(Arc::clone(desired));
+        self.needs_inspection = false;
+        self.status.installs += 1;
+        let installed = self.record.installed.as_ref();
+        self.status.revision = installed.map_or(revision, |installed| installed.revision);
+        Ok(())
+    }
+
+    async fn replace_files(&mut self, desired: &Arc<DesiredSet>) -> Result<(), InstallFailure> {
         let settings = Arc::clone(&self.settings);
         let (to_stage, last_serial) = (Arc::clone(desired), self.record.serial);
         let staged = blocking(move || {
@@ -80,7 +88,6 @@ impl Reconciler {
             // Restored from the cache, which may not know the latest revision with these contents.
             pending.revision = pending.revision.max(installed.revision);
         }
-        self.remember_previous(desired);
         self.record.pending = Some(pending);
         self.save_record().await?;
         crate::fault::crash_at("intended");
@@ -131,16 +138,20 @@ impl Reconciler {
 
     /// While the set has a problem, finds out whether at least its earlier files are there.
     pub(super) async fn note_damage(&mut self) {
-        let (installed, settings) = (self.record.installed.clone(), Arc::clone(&self.settings));
-        let is_damaged = match installed.filter(|_| self.status.problem.is_some()) {
-            Some(installed) => blocking(move || install::find_drift(&settings, &installed))
-                .await
-                .is_ok_and(|differences| !differences.is_empty()),
-            None => false,
-        };
+        let is_damaged = self.status.problem.is_some() && self.has_drift().await;
         if std::mem::replace(&mut self.status.is_damaged, is_damaged) != is_damaged {
             self.publish();
         }
+    }
+
+    /// Whether installed files are changed or missing.
+    pub(super) async fn has_drift(&self) -> bool {
+        let Some(installed) = self.record.installed.clone() else {
+            return false;
+        };
+        let settings = Arc::clone(&self.settings);
+        let drift = blocking(move || install::find_drift(&settings, &installed)).await;
+        drift.is_ok_and(|differences| !differences.is_empty())
     }
 
     async fn try_repair(&mut self) -> bool {

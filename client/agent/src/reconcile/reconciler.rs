@@ -6,19 +6,24 @@
 //! 2. Nothing is installed if nothing has changed.
 //! 3. An older revision than the installed one is accepted from an up-to-date server only, not from the cache.
 //!    The same contents are restored from the cache whatever their revision.
+//!    The exception is a reported [fallback](super::fallback).
 
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use holdfast_client::{Place, ReadError};
+use holdfast_client::{
+    Place, ReadError,
+    last_good::{LastGood, Trial},
+};
 use tokio::sync::watch;
 
 use super::{
     error::ReconcileError,
     rollout::Offer,
     schedule::{self, RejectedSet, Schedule},
+    trial::GoodFiles,
 };
 use crate::{
     certificate::ExpiryNotice,
@@ -42,8 +47,20 @@ pub(crate) struct Reconciler {
     pub(super) needs_inspection: bool,
     /// The set that the check command rejected, as long as that is the current problem.
     pub(super) rejected: Option<RejectedSet>,
-    /// The last certificate that the service did not use, until it uses one.
-    pub(super) rolled_back: Option<RejectedSet>,
+    pub(super) last_good: LastGood,
+    /// The files of the last good state, if this process has built them.
+    pub(super) good_files: Option<GoodFiles>,
+    /// The values of the installed set, until they are kept as the last good state.
+    pub(super) candidate: Option<Arc<Values>>,
+    pub(super) trial: Trial,
+    /// The last revision of the holder that this node has asked for.
+    pub(super) followed: u64,
+    /// When the service got the installed files.
+    pub(super) loaded_at: Instant,
+    /// When to try the set again that the record names as failed.
+    pub(super) retry: Option<RejectedSet>,
+    /// The digest of a set whose hook has failed, but also with the last good files.
+    pub(super) excused: Option<String>,
     /// The last certificate that may be installed on other nodes first.
     pub(super) offer: Option<Offer>,
     /// Whether other nodes may install a new certificate first.
@@ -72,6 +89,7 @@ impl Reconciler {
         let mut reconciler = Self {
             record: file.load(),
             record_file: Arc::new(file),
+            last_good: mirrors.last_good_in_memory(),
             settings,
             place,
             mirrors,
@@ -79,7 +97,13 @@ impl Reconciler {
             // Files may have changed while no agent was running.
             needs_inspection: true,
             rejected: None,
-            rolled_back: None,
+            good_files: None,
+            candidate: None,
+            trial: Trial::default(),
+            followed: 0,
+            loaded_at: Instant::now(),
+            retry: None,
+            excused: None,
             offer: None,
             takes_turns: false,
             expiry_noticed: None,
@@ -97,10 +121,12 @@ impl Reconciler {
 
     /// Runs until `stop` becomes true.
     pub(crate) async fn run(mut self, mut stop: watch::Receiver<bool>) {
+        self.last_good = self.mirrors.last_good(self.settings.name.as_str()).await;
         let Some(mut feed) = self.open_feed(&mut stop).await else {
             return;
         };
         self.takes_turns = true;
+        self.recall_installed(&mut feed).await;
         let mut schedule = Schedule::new(&self.settings);
         loop {
             self.publish_progress(|progress| progress.busy_since = Some(Instant::now()));
@@ -112,37 +138,53 @@ impl Reconciler {
             }
             if schedule.is_hook_due(&self.record) {
                 // The status includes the error.
-                let _ = self.run_hook(&mut stop).await;
+                let _ = self.run_hook(&mut feed, &mut stop).await;
                 schedule.hook_ran(&self.settings, &self.record);
             }
-            let hook = self
-                .is_hook_pending()
-                .then(|| schedule.next_hook())
-                .flatten();
+            if !self.wait(&mut feed, &mut schedule, &mut stop).await {
+                return;
+            }
+        }
+    }
+
+    /// Follows the service until there is something to install or to run. Returns `false` if the agent stops.
+    async fn wait(
+        &mut self,
+        feed: &mut Feed,
+        schedule: &mut Schedule,
+        stop: &mut watch::Receiver<bool>,
+    ) -> bool {
+        let hook = schedule.next_hook().filter(|_| self.is_hook_pending());
+        let retry = self
+            .is_unfinished()
+            .then(|| schedule::retry_at(self.rejected.as_ref()));
+        let usage = self.usage();
+        while !self.follow_trial(feed).await {
             tokio::select! {
-                changed = feed.changed() => {
-                    if !changed {
-                        return;
-                    }
-                    tokio::select! {
-                        () = feed.until_quiet(self.settings.settle.get()) => {}
-                        () = stopped(&mut stop) => return,
-                    }
-                }
+                changed = feed.changed() => return changed && tokio::select! {
+                    () = feed.until_quiet(self.settings.settle.get()) => true,
+                    () = stopped(stop) => false,
+                },
                 () = schedule::until(Some(schedule.next_inspection())) => {
                     schedule.inspected();
                     self.inspect_and_repair().await;
+                    break;
                 }
-                () = schedule::until(hook) => {}
-                () = schedule::retry(self.is_unfinished(), self.rejected.as_ref()) => {}
-                () = stopped(&mut stop) => return,
+                () = schedule::until(hook) => break,
+                () = schedule::until(retry) => break,
+                () = stopped(stop) => return false,
+                _ = tokio::time::timeout(Trial::TICK, usage.changed()) => {}
             }
         }
+        true
     }
 
     /// Installs the current values once, and runs the hook if it is pending.
     pub(crate) async fn run_once(mut self) -> Result<(), ReconcileError> {
         let mut feed = self.new_feed().await?;
+        self.recall_installed(&mut feed).await;
+        // An operator asks for it, so a set that has failed is tried again.
+        self.record.failed = None;
         self.reconcile(&mut feed).await;
         if self.status.problem.is_none() {
             self.inspect_and_repair().await;
@@ -152,7 +194,10 @@ impl Reconciler {
         }
         let (_running, mut stop) = watch::channel(false);
         match self.is_hook_pending() {
-            true => self.run_hook(&mut stop).await.map_err(ReconcileError::Hook),
+            true => self
+                .run_hook(&mut feed, &mut stop)
+                .await
+                .map_err(ReconcileError::Hook),
             false => Ok(()),
         }
     }
@@ -176,7 +221,12 @@ impl Reconciler {
             };
             match opened {
                 Ok(feed) => return Some(feed),
-                Err(error) => self.report_problem(0, chain(&error)),
+                Err(error) => {
+                    if matches!(error, ReadError::Denied { .. }) {
+                        self.discard_last_good().await;
+                    }
+                    self.report_problem(0, chain(&error));
+                }
             }
             self.note_damage().await;
             tokio::select! {
@@ -186,11 +236,15 @@ impl Reconciler {
         }
     }
 
-    /// Installs the current values if they differ from the installed set.
-    async fn reconcile(&mut self, feed: &mut Feed) {
+    pub(super) async fn follow_versions(&self, feed: &mut Feed) {
         if let Some(certificate) = self.settings.certificate.as_ref().filter(|it| !it.trust) {
             feed.follow_versions(&self.mirrors, &certificate.name).await;
         }
+    }
+
+    /// Installs the current values if they differ from the installed set, or else keeps the last good ones in place.
+    pub(super) async fn reconcile(&mut self, feed: &mut Feed) {
+        self.follow_versions(feed).await;
         let values = feed.values().await;
         self.status.confirmed = Instant::now().checked_sub(feed.age());
         self.status.is_offline = feed.is_offline();
@@ -198,7 +252,8 @@ impl Reconciler {
         let values = match values {
             Ok(values) => Arc::new(values),
             Err(not_ready) => {
-                return self.report_problem(0, not_ready.to_string());
+                self.report_problem(0, not_ready.to_string());
+                return self.ensure_working_files(feed).await;
             }
         };
         self.remove_if_deleted(&values).await;
@@ -209,7 +264,7 @@ impl Reconciler {
         let installed = self.record.installed.as_ref();
         let may_be_older = !values.is_confirmed
             && installed.is_some_and(|installed| revision < installed.revision);
-        let built = self.build(&values).await;
+        let built = self.build(&values, self.record.installed.clone()).await;
         if may_be_older && !built.as_ref().is_ok_and(|built| self.is_installed(built)) {
             let why = format!(
                 "the available values are of revision {revision}, which is older than the installed one; \
@@ -219,10 +274,16 @@ impl Reconciler {
         }
         match built {
             Err(why) => self.report_problem(revision, why),
-            Ok(desired) => self.install_if_changed(Arc::new(desired)).await,
+            Ok(desired) => match self.objection(feed, &desired).await {
+                Some(why) => self.report_problem(revision, why),
+                None => self.install_if_changed(Arc::new(desired), &values).await,
+            },
         }
         if let (None, Some(problem)) = (&self.status.problem, feed.problem()) {
             self.report_problem(0, problem);
+        }
+        if self.is_unfinished() {
+            self.ensure_working_files(feed).await;
         }
         self.notice_expiry();
         self.publish_progress(|progress| progress.extents = Some(values.extents.clone()));
@@ -235,15 +296,19 @@ impl Reconciler {
             && installed.revision > newest
         {
             installed.revision = newest;
+            self.discard_last_good().await;
             if let Err(why) = self.save_record().await {
                 self.report_problem(0, why);
             }
         }
     }
 
-    async fn build(&self, values: &Arc<Values>) -> Result<DesiredSet, String> {
+    pub(super) async fn build(
+        &self,
+        values: &Arc<Values>,
+        installed: Option<Installed>,
+    ) -> Result<DesiredSet, String> {
         let (settings, values) = (Arc::clone(&self.settings), Arc::clone(values));
-        let installed = self.record.installed.clone();
         let building = tokio::task::spawn_blocking(move || {
             DesiredSet::build(&settings, &values, installed.as_ref())
         });
@@ -259,8 +324,8 @@ impl Reconciler {
         installed.is_some_and(|installed| installed.digest == desired.digest)
     }
 
-    async fn install_if_changed(&mut self, desired: Arc<DesiredSet>) {
-        let (revision, held_back) = (desired.revision, desired.held_back.join("; "));
+    async fn install_if_changed(&mut self, desired: Arc<DesiredSet>, values: &Arc<Values>) {
+        let held_back = desired.held_back.join("; ");
         if self.is_installed(&desired) {
             // The installed contents are those of the newer revision as well.
             self.status.revision = self.status.revision.max(desired.revision);
@@ -270,18 +335,26 @@ impl Reconciler {
             }
             self.desired = Some(desired);
             if !self.needs_inspection || self.inspect_and_repair().await {
-                self.finish(revision, held_back);
+                self.finish(values, held_back).await;
             }
-        } else if self.install(desired).await {
-            self.finish(revision, held_back);
+            return;
+        }
+        self.keep_if_passing().await;
+        if self.install(desired).await {
+            self.finish(values, held_back).await;
         }
     }
 
     /// The set is installed, perhaps without the changes of some files.
-    fn finish(&mut self, revision: u64, held_back: String) {
+    async fn finish(&mut self, values: &Arc<Values>, held_back: String) {
+        if !self.is_failed_set_installed() {
+            self.forget_failure().await;
+        }
+        // Otherwise the files could not be built again from these values alone.
+        self.candidate = held_back.is_empty().then(|| Arc::clone(values));
         match held_back.is_empty() {
             true => self.clear_problem(),
-            false => self.report_problem(revision, held_back),
+            false => self.report_problem(values.revision, held_back),
         }
     }
 
@@ -318,7 +391,7 @@ impl Reconciler {
         self.publish();
     }
 
-    fn publish_progress(&self, change: impl FnOnce(&mut Progress)) {
+    pub(super) fn publish_progress(&self, change: impl FnOnce(&mut Progress)) {
         self.statuses
             .publish_progress(self.settings.name.as_str(), change);
     }

@@ -16,8 +16,8 @@ pub(super) struct Schedule {
     hook_serial: u64,
 }
 
-/// A set that the check command rejected, or a certificate that the service did not use. The same contents are retried with increasing delays, other contents
-/// at once.
+/// A set that the check command rejected, or whose hook or probe failed. The same contents are retried with increasing
+/// delays, other contents at once.
 #[derive(Clone)]
 pub(super) struct RejectedSet {
     digest: String,
@@ -66,6 +66,11 @@ impl Schedule {
 
     /// Schedules the next attempt, unless the hook succeeded or has no attempts left.
     pub(super) fn hook_ran(&mut self, settings: &SetSettings, record: &Record) {
+        // It may have led to another installation.
+        self.hook_serial = record
+            .installed
+            .as_ref()
+            .map_or(0, |installed| installed.serial);
         let attempts = record.attempts();
         self.next_hook = settings
             .hook
@@ -97,14 +102,14 @@ impl RejectedSet {
         }
     }
 
-    /// Whether these contents were rejected.
-    pub(super) fn is_of(&self, digest: &str) -> bool {
-        self.digest == digest
+    /// How often the same contents were rejected.
+    pub(super) fn times(&self) -> u32 {
+        self.times
     }
 
     /// Whether the same contents were rejected recently.
     pub(super) fn is_too_early(&self, digest: &str) -> bool {
-        self.is_of(digest) && Instant::now() < self.retry_at
+        self.digest == digest && Instant::now() < self.retry_at
     }
 }
 
@@ -121,15 +126,12 @@ pub(super) async fn until(due: Option<Instant>) {
     }
 }
 
-/// Returns when a problem should be retried; never returns if there is none.
-pub(super) async fn retry(has_problem: bool, rejected: Option<&RejectedSet>) {
-    let retry_at = || {
-        rejected.map_or_else(
-            || Instant::now() + RETRY_DELAY,
-            |rejected| rejected.retry_at,
-        )
-    };
-    until(has_problem.then(retry_at)).await;
+/// When a problem should be retried.
+pub(super) fn retry_at(rejected: Option<&RejectedSet>) -> Instant {
+    rejected.map_or_else(
+        || Instant::now() + RETRY_DELAY,
+        |rejected| rejected.retry_at,
+    )
 }
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);

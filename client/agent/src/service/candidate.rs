@@ -81,11 +81,12 @@ impl Candidate {
                 problem: watch::Sender::new(Some("its agent is starting".to_owned())),
                 is_active: watch::Sender::new(adopted.is_some()),
             };
-            let background = futures::future::join4(
+            let background = futures::future::join5(
                 session.renew(),
                 session.observe(),
                 session.inspect(),
                 session.publish(),
+                session.share_revisions(),
             );
             let is_stopping = tokio::select! {
                 (never, ..) = background => match never {},
@@ -304,9 +305,14 @@ impl Session<'_> {
         let (true, Some(change)) = (is_renewed, service.change(&event)?) else {
             return Ok(None);
         };
-        let Some(conditions) =
-            readiness::currency(client, settings, statuses, revision, self.is_last_resort())
-                .await?
+        let Some(conditions) = readiness::currency(
+            client,
+            settings,
+            statuses,
+            revision,
+            &self.allowance(Some(service)),
+        )
+        .await?
         else {
             return Ok(None);
         };

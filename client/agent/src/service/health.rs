@@ -86,6 +86,13 @@ impl Health<'_> {
     }
 
     async fn check(&self) -> Result<(), String> {
+        let began = Instant::now();
+        let result = self.ask().await;
+        self.candidate.note_check(result.is_ok().then_some(began));
+        result
+    }
+
+    async fn ask(&self) -> Result<(), String> {
         let settings = &self.candidate.settings;
         if let Some(why) = readiness::address_problem(settings, true) {
             return Err(why);

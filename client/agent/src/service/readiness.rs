@@ -1,6 +1,6 @@
 //! Whether this node could take over a service.
 
-use std::{os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
+use std::{collections::BTreeMap, os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
 
 use holdfast_client::{Client, Condition, KeyRange, RangeOptions, ReadError, Relation, Target};
 use rustix::thread::{CapabilitySet, capabilities};
@@ -10,6 +10,15 @@ use crate::{
     monitor::{SetStatus, Statuses},
     settings::ServiceSettings,
 };
+
+/// Which files will do while the newest cannot be installed.
+#[derive(Default)]
+pub(super) struct Allowance {
+    /// For each set, the revision that has last worked on a holder.
+    pub(super) worked: BTreeMap<String, u64>,
+    /// Whether the service has last run here, and no other node could start it. Any files are then better than no service.
+    pub(super) is_last_resort: bool,
+}
 
 /// For `kvagent check`: what is wrong with this machine.
 pub(crate) async fn check(service: &ServiceSettings, state: &Path) -> Vec<String> {
@@ -69,11 +78,11 @@ pub(super) fn address_problem(service: &ServiceSettings, is_active: bool) -> Opt
     }
 }
 
-/// The first needed set that is missing or could not be brought up to date. The last resort may keep the files that it has.
+/// The first needed set that has neither its newest files nor others that will do.
 pub(super) fn set_problem(
     service: &ServiceSettings,
     statuses: &Statuses,
-    is_last_resort: bool,
+    allowance: &Allowance,
 ) -> Option<String> {
     let sets = statuses.subscribe().borrow().clone();
     service.needs.iter().find_map(|name| {
@@ -81,8 +90,14 @@ pub(super) fn set_problem(
         let is_slow = progress
             .busy_since
             .is_some_and(|since| since.elapsed() > MAX_BUSY_TIME);
+        let has_worked = |set: &SetStatus| {
+            let worked = allowance.worked.get(name);
+            progress.has_fallback
+                && !set.is_damaged
+                && worked.is_some_and(|worked| set.revision >= *worked)
+        };
         match sets.get(name) {
-            Some(set) if is_last_resort && is_stuck(set) => None,
+            Some(set) if is_stuck(set) && (allowance.is_last_resort || has_worked(set)) => None,
             // The problem may name keys that a reader of the service may not list.
             Some(set) if set.problem.is_some() => {
                 Some(format!("{name} is not up to date; `kvctl fleet` says why"))
@@ -95,25 +110,28 @@ pub(super) fn set_problem(
     })
 }
 
-/// The conditions under which the needed sets have every change up to `revision`; `None` if they do not.
+/// The conditions under which the needed sets have installed or rejected every change up to `revision`; `None` if they have not.
 pub(super) async fn currency(
     client: &Client,
     service: &ServiceSettings,
     statuses: &Statuses,
     revision: u64,
-    is_last_resort: bool,
+    allowance: &Allowance,
 ) -> Result<Option<Vec<Condition>>, ReadError> {
     let sets = statuses.subscribe().borrow().clone();
+    // A set that receives no values would never catch up.
+    let is_exempt =
+        |set: &SetStatus| is_stuck(set) && (allowance.is_last_resort || set.offered == 0);
     let extents = service
         .needs
         .iter()
-        .filter(|name| !is_last_resort || !sets.get(*name).is_some_and(is_stuck))
+        .filter(|name| !sets.get(*name).is_some_and(is_exempt))
         .flat_map(|name| statuses.progress(name).extents.unwrap_or_default());
     let extents: Vec<_> = extents
         .filter(|extent| extent.revision < revision)
         .collect();
     // After the extents were read, so that it includes the result of building from them.
-    if set_problem(service, statuses, is_last_resort).is_some() {
+    if set_problem(service, statuses, allowance).is_some() {
         return Ok(None);
     }
     let checks = extents.into_iter().map(async |extent| {

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, time::Duration};
 
 use holdfast_client::{Condition, Operation, Transaction, Value};
-use holdfast_model::service::Readiness;
+use holdfast_model::service::{Readiness, Service};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -13,14 +13,16 @@ use super::{
 use crate::error::chain;
 
 impl Session<'_> {
-    /// Whether the service has last run here, and no other node could start it. Old files are then better than no service.
-    pub(super) fn is_last_resort(&self) -> bool {
+    /// Which older files this node may start the service with.
+    pub(super) fn allowance(&self, service: Option<&Service>) -> readiness::Allowance {
         let node = &self.candidate.node;
-        self.last_known().is_some_and(|service| {
-            service.holder.is_none()
+        let allowance = service.map(|service| readiness::Allowance {
+            worked: service.state.worked.clone(),
+            is_last_resort: service.holder.is_none()
                 && service.state.node.as_ref() == Some(node)
-                && service.successors().iter().all(|other| other == node)
-        })
+                && service.successors().iter().all(|other| other == node),
+        });
+        allowance.unwrap_or_default()
     }
 
     /// Keeps [`Self::problem`] up to date.
@@ -52,8 +54,9 @@ impl Session<'_> {
             let problem = setup
                 .clone()
                 .or_else(|| readiness::address_problem(settings, *self.is_active.borrow()));
-            let problem = problem
-                .or_else(|| readiness::set_problem(settings, statuses, self.is_last_resort()));
+            let allowance = self.allowance(self.last_known().as_ref());
+            let problem =
+                problem.or_else(|| readiness::set_problem(settings, statuses, &allowance));
             if self.problem.send_replace(problem.clone()) != problem {
                 tracing::info!(
                     problem,

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     error::chain,
+    monitor::Remedy,
     reconcile::hook::{self, HookContext},
 };
 
@@ -94,6 +95,7 @@ impl<'a> Tenure<'a> {
                 Some((guard, plan)) => self.supervise(guard, &plan, true).await,
                 None => self.launch().await,
             };
+            self.candidate.note_check(None);
             let why = match outcome {
                 Outcome::Leave(release) => return release,
                 Outcome::Lost => return Release::Deadline,
@@ -101,6 +103,7 @@ impl<'a> Tenure<'a> {
                 Outcome::Failed(_) if self.candidate.is_shutting_down().await => {
                     return Release::Shutdown;
                 }
+                Outcome::Failed(why) if self.falls_back(&why).await => continue,
                 Outcome::Failed(why) => why,
             };
             self.failures.send_modify(|failures| *failures += 1);
@@ -153,10 +156,27 @@ impl<'a> Tenure<'a> {
                 }
                 () = waiting => {}
             }
+            if gives_up {
+                self.candidate.request(Remedy::Newest).await;
+            }
         }
     }
 
+    /// Returns whether the service starts again with the last good files. That attempt does not count as a restart.
+    async fn falls_back(&self, why: &str) -> bool {
+        let is_paused = self
+            .session
+            .last_known()
+            .is_some_and(|service| service.state.is_paused);
+        !is_paused
+            && self
+                .candidate
+                .request(Remedy::LastGood(why.to_owned()))
+                .await
+    }
+
     async fn launch(&self) -> Outcome {
+        self.candidate.note_start();
         let deadline = || self.session.permitted().unwrap_or_default();
         if deadline().stop_at.has_passed() {
             return Outcome::Leave(Release::Deadline);

@@ -247,6 +247,7 @@ impl CertificateSettings {
                 .map(|output| FileSettings::of_certificate(output, key_mode))
                 .collect(),
             health: None,
+            start_timeout: None,
             check: self.check,
             // The result of the probe belongs to a hook, also if there is nothing to run.
             hook: match (self.hook, &self.probe) {

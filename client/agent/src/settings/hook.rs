@@ -84,6 +84,11 @@ impl HookSettings {
         }
     }
 
+    /// Whether it is known to stop the service.
+    pub(crate) fn restarts(&self) -> bool {
+        self.restart.is_some()
+    }
+
     /// A hook without an action. The settings cannot contain one.
     pub(super) fn nothing() -> Self {
         Self {

@@ -61,6 +61,8 @@ pub(crate) struct SetSettings {
     pub(crate) hook: Option<HookSettings>,
     /// How to find out whether the service works.
     pub(crate) health: Option<HealthSettings>,
+    /// How long the service may be unhealthy after a change, before the last good files return. Default: 60s.
+    pub(crate) start_timeout: Option<DurationSetting>,
     /// For the set of a [`super::CertificateSettings`]: what its files are made from.
     #[serde(skip)]
     pub(crate) certificate: Option<CertificateSource>,

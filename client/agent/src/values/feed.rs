@@ -1,15 +1,16 @@
 //! Follows the mirrors of several prefixes and reads them at a common revision.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures::future;
 use holdfast_client::{
     Entry, Mirror, MirrorChanges, MirrorView, Origin, Place, ReadError,
     certificates::{CertificateName, CertificatePart},
+    last_good::{LastGood, SavedState},
 };
 
 use super::{
-    Extent, Item, MirrorPool, Values,
+    Item, MirrorPool, Values,
     mirrors::{SERVER_TIMEOUT, secret_of},
 };
 use crate::certificate::{OTHER_VERSIONS, is_for_encryption};
@@ -203,6 +204,58 @@ impl Feed {
         }
     }
 
+    pub(crate) fn mirrors(&self) -> Vec<Mirror> {
+        self.mirrors
+            .iter()
+            .map(|(_, mirror)| mirror.clone())
+            .collect()
+    }
+
+    /// The values of the last good state, without what the cluster has withdrawn.
+    pub(crate) async fn last_good(&self, last_good: &mut LastGood) -> Option<Values> {
+        Some(self.values_of(&last_good.state(&self.mirrors()).await?))
+    }
+
+    /// The values of an older state.
+    pub(crate) fn values_of(&self, state: &SavedState) -> Values {
+        let mut values = Values::new(self.place.clone(), state.revision(), false);
+        for (prefix, _) in &self.mirrors {
+            let Ok(()) = values.add::<Infallible>(prefix, state.view(prefix), |entry| {
+                Ok(match state.secret(entry) {
+                    _ if !self.reveals => Item::Sealed,
+                    Some(secret) => Item::Revealed(secret),
+                    None => Item::Refused("it was destroyed or denied".to_owned()),
+                })
+            });
+        }
+        values
+    }
+
+    /// The state at a revision, from the mirrors or else from the cluster's history.
+    pub(crate) async fn state_at(
+        &self,
+        pool: &MirrorPool,
+        revision: u64,
+    ) -> Result<SavedState, ReadError> {
+        let views: Vec<_> = self
+            .mirrors
+            .iter()
+            .map(|(_, mirror)| mirror.view())
+            .collect();
+        if let Ok(values) = self.read(&views)
+            && values.are_of(revision)
+        {
+            return Ok(values.to_state(revision));
+        }
+        let prefixes: Vec<_> = self
+            .mirrors
+            .iter()
+            .map(|(prefix, _)| prefix.clone())
+            .collect();
+        let state = pool.state_at(&prefixes, self.reveals, revision).await?;
+        Ok(self.values_of(&state).to_state(revision))
+    }
+
     fn read(&self, at_call: &[Arc<MirrorView>]) -> Result<Values, NotReady> {
         let reverted = self.reverted();
         let views = self.mirrors.iter().zip(at_call);
@@ -223,21 +276,11 @@ impl Feed {
         }
         let is_confirmed = self.is_confirmed() && self.age() < CONFIRMATION_MAX_AGE;
         let mut values = Values::new(self.place.clone(), revision, is_confirmed);
-        for (place, ((prefix, mirror), view)) in self.mirrors.iter().zip(&views).enumerate() {
-            // The prefix may be a whole key, but overrides belong to a name.
-            let folder = &prefix[..prefix.rfind('/').map_or(0, |slash| slash + 1)];
-            let (chosen, invalid) = self.place.choose_valid(folder, view);
-            values.add(folder, chosen, |entry| match self.secret(mirror, entry) {
+        for (place, ((prefix, mirror), view)) in self.mirrors.iter().zip(views).enumerate() {
+            values.add(prefix, view, |entry| match self.secret(mirror, entry) {
                 Err(_) if place >= self.required && mirror.problem().is_some() => Ok(Item::Sealed),
                 item => item,
             })?;
-            values.invalid.extend(invalid);
-            values.prefixes.push(prefix.clone());
-            values.extents.push(Extent {
-                prefix: prefix.clone(),
-                revision: view.revision(),
-                keys: view.len() as u64,
-            });
         }
         Ok(values)
     }

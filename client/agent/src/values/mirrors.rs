@@ -1,7 +1,7 @@
 //! Mirrors of key prefixes, shared by all parts of the agent and cached on disk.
 //!
 //! The cache is encrypted and lets the agent start while all servers are down. Mirrors with and without secrets
-//! have separate folders in the agent's state: `cache/revealed` and `cache/plain`.
+//! have separate folders in the agent's state: `cache/revealed` and `cache/plain`. Last good states are in `cache/good`.
 
 use std::{
     collections::BTreeMap,
@@ -13,6 +13,7 @@ use std::{
 use holdfast_client::{
     Client, Entry, FleetEntry, HistoryOptions, KeptMirror, KeptMirrorError, Key, Mirror,
     MirrorOptions, MirrorReveal, MirroredSecret, ReadError, StartPolicy,
+    last_good::{LastGood, SavedState},
 };
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
@@ -107,6 +108,40 @@ impl MirrorPool {
         let cell = Arc::clone(self.mirrors.lock().entry(key.clone()).or_default());
         let opened = cell.get_or_try_init(|| self.open(&key, wait)).await?;
         Ok(opened.mirror().clone())
+    }
+
+    /// Loads the last good state of a set or a command.
+    pub(crate) async fn last_good(&self, name: &str) -> LastGood {
+        match &self.state {
+            Some(state) => LastGood::open(&self.client, state.join("cache/good"), name).await,
+            None => self.last_good_in_memory(),
+        }
+    }
+
+    pub(crate) fn last_good_in_memory(&self) -> LastGood {
+        LastGood::in_memory(&self.client)
+    }
+
+    /// Reads prefixes from the cluster's history.
+    pub(super) async fn state_at(
+        &self,
+        prefixes: &[String],
+        reveals: bool,
+        revision: u64,
+    ) -> Result<SavedState, ReadError> {
+        let client = self.client.with_timeout(SERVER_TIMEOUT);
+        SavedState::read(&client, prefixes, revision, reveals.then_some(REASON)).await
+    }
+
+    /// See [`SavedState::kept_elsewhere`]. Without a cache, the caller has asked for current values only.
+    pub(crate) async fn kept_elsewhere(
+        &self,
+        prefixes: &[String],
+        reveals: bool,
+        known: u64,
+    ) -> Option<SavedState> {
+        self.state.as_ref()?;
+        SavedState::kept_elsewhere(&self.client, prefixes, known, reveals.then_some(REASON)).await
     }
 
     /// Whether the latest version of a key in the cluster is a deletion. A missing key alone is no proof: its access

@@ -39,6 +39,8 @@ pub enum Event {
 pub enum Step {
     /// The service is healthy.
     Running,
+    /// It has worked with this revision of a set.
+    Worked(String, u64),
     /// It has failed for this reason, and stays here.
     Failing(String),
     /// It has failed too often, and stays here only because there is no heir.
@@ -205,13 +207,20 @@ impl Service {
     }
 
     fn step(&self, state: &mut ServiceState, node: &str, step: &Step) -> String {
-        if !matches!(step, Step::Stable | Step::Staying | Step::Released(_)) {
+        if !matches!(
+            step,
+            Step::Worked(..) | Step::Stable | Step::Staying | Step::Released(_)
+        ) {
             state.moving.take_if(|moving| moving.to == node);
         }
         match step {
             Step::Running => {
                 (state.phase, state.problem) = (Phase::Running, None);
                 format!("healthy on {node}")
+            }
+            Step::Worked(set, revision) => {
+                state.worked.insert(set.clone(), *revision);
+                format!("works on {node} with revision {revision} of {set}")
             }
             Step::Failing(why) | Step::GivingUp(why) => {
                 (state.phase, state.problem) = (Phase::Failing, Some(shorten(why)));

@@ -1,4 +1,4 @@
-//! Only a node with current files takes over, and files of a standby disturb nothing.
+//! No node takes over with older files than the holder's, and files of a standby disturb nothing.
 
 use holdfast_tests::harness::{binaries, program, wait};
 use rustix::process::Signal;
@@ -20,7 +20,7 @@ hook.exec = ["sh", "-c", "echo $HOLDFAST_REVISION >>@DIR@/hooks"]
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn only_a_node_with_the_current_files_takes_over() {
+async fn no_node_takes_over_with_older_files_than_the_holder() {
     let mut site = site(1, 2, "").await;
     let service = "cp app/current/app.env seen; exec sleep 100000";
     let settings = format!("needs = ['app']\n{HEALTH}\n{SET}");
@@ -126,11 +126,13 @@ async fn changes_neither_excuse_a_hanging_service_nor_keep_it_down() {
         agent.write("refuse", "").unwrap();
     }
     operator.ok("put app/A rejected").await;
-    site.until("the rejection", |status| {
-        status["candidates"][1]["state"] == "not ready"
+    wait::until("the rejection", TIMEOUT, || {
+        operator.finding("client-rejected")
     })
     .await
     .unwrap();
+    site.agents[1].process().signal(Signal::TERM);
+    site.agents[1].process().wait(TIMEOUT).unwrap();
     site.agents[0].process().signal(Signal::STOP);
     site.until("the end of the lease", |status| status["state"] == "down")
         .await

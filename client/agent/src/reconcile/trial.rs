@@ -1,0 +1,180 @@
+//! Finds out whether the installed files work, and keeps their values as the last good state.
+//!
+//! Files have worked when their hook has succeeded, and the service has passed the checks that the settings name. A standby
+//! cannot find that out, so it keeps the state that has worked on the holder.
+
+use std::{sync::Arc, time::Instant};
+
+use holdfast_client::{ReadError, last_good::Trial};
+
+use super::Reconciler;
+use crate::{
+    error::chain,
+    monitor::{ServiceHealth, Usage},
+    settings::DurationSetting,
+    values::Feed,
+};
+
+/// The files that the last good state gives.
+pub(super) struct GoodFiles {
+    pub(super) digest: String,
+    /// The newest revision that is known to give the same files. A rollback to it undoes no earlier change.
+    pub(super) until: u64,
+}
+
+impl Reconciler {
+    /// Returns whether the set must be reconciled now.
+    pub(super) async fn follow_trial(&mut self, feed: &mut Feed) -> bool {
+        if let Some((remedy, answer)) = self.usage().take_request() {
+            // Fails only if the service no longer waits.
+            let _ = answer.send(self.apply(feed, remedy).await);
+            return true;
+        }
+        let health = self.service_health();
+        self.trial.observe(health.as_ref().map(Result::is_ok));
+        let has_checks = self.settings.health.is_some() || self.is_needed();
+        if self.trial.has_passed()
+            || !has_checks
+            || !self.last_good.is_intact()
+            || self.has_good_files()
+        {
+            self.keep_if_passing().await;
+        }
+        let was_intact = self.last_good.is_intact();
+        self.last_good.maintain(&feed.mirrors()).await;
+        if (was_intact && !self.last_good.is_intact()) || self.follow_holder(feed).await {
+            return true;
+        }
+        let timeout = self
+            .settings
+            .start_timeout
+            .map_or(Trial::START_TIMEOUT, DurationSetting::get);
+        let Some(Err(why)) = health.filter(|_| self.trial.has_failed(timeout)) else {
+            return false;
+        };
+        let cause = format!("the service was unhealthy: {why}");
+        match self.return_to_newest(feed).await || self.fall_back(feed, &cause, false).await {
+            true => self.trial.switch(),
+            false => self.trial.observe(None),
+        }
+        true
+    }
+
+    /// Other files have been installed.
+    pub(super) fn begin_trial(&mut self) {
+        self.trial.observe(None);
+        (self.candidate, self.loaded_at) = (None, Instant::now());
+    }
+
+    /// Keeps the values of the installed files if the service has been healthy with them so far.
+    pub(super) async fn keep_if_passing(&mut self) {
+        if self.service_health() != Some(Ok(())) {
+            return;
+        }
+        let (Some(values), Some(installed)) = (self.candidate.take(), &self.record.installed)
+        else {
+            return;
+        };
+        let (digest, first_revision) = (installed.digest.clone(), installed.revision);
+        // A change that leaves the files as they are needs no write.
+        if !self.has_good_files() || !self.last_good.is_intact() {
+            self.last_good.keep(values.to_state(values.revision)).await;
+        }
+        self.good_files = Some(GoodFiles {
+            digest,
+            until: values.revision,
+        });
+        self.publish_progress(|progress| {
+            (progress.worked, progress.has_fallback) = (first_revision, true)
+        });
+    }
+
+    pub(super) async fn discard_last_good(&mut self) {
+        self.last_good.discard().await;
+        (self.candidate, self.good_files) = (None, None);
+        self.publish_progress(|progress| (progress.worked, progress.has_fallback) = (0, false));
+    }
+
+    /// Reads the state of the installed files from the cluster if none was kept, as after an upgrade.
+    pub(super) async fn recall_installed(&mut self, feed: &mut Feed) {
+        let is_known_to_work = !self.is_hook_pending() && !self.is_needed();
+        let revision = self.status.revision;
+        if self.last_good.revision() > 0 || revision == 0 || !is_known_to_work || feed.is_offline()
+        {
+            return;
+        }
+        self.follow_versions(feed).await;
+        if let Ok(state) = feed.state_at(&self.mirrors, revision).await {
+            self.last_good.keep(state).await;
+        }
+    }
+
+    /// Takes the state that has worked on another node. Returns whether there was a newer one.
+    async fn follow_holder(&mut self, feed: &Feed) -> bool {
+        let worked = self.usage().facts().worked;
+        if worked <= self.last_good.revision()
+            || worked == self.followed
+            || feed.problem().is_some()
+        {
+            return false;
+        }
+        let state = match feed.state_at(&self.mirrors, worked).await {
+            Ok(state) => Some(state),
+            // The history no longer has it, but the installed values are the same except for deletions.
+            Err(ReadError::Refused { .. })
+                if let Some(values) = &self.candidate
+                    && (values.last_change..=values.revision).contains(&worked) =>
+            {
+                Some(values.to_state(worked))
+            }
+            Err(ReadError::Unreachable { .. }) => return false,
+            Err(error) => {
+                let why = chain(&error);
+                tracing::warn!(set = %self.settings.name, why, "cannot read the state that has worked on another node");
+                None
+            }
+        };
+        self.followed = worked;
+        if let Some(state) = state {
+            self.last_good.keep(state).await;
+            self.build_last_good(feed).await;
+        }
+        true
+    }
+
+    /// How the service does with the installed files; `None`: not known.
+    fn service_health(&self) -> Option<Result<(), String>> {
+        let sets = self.statuses.subscribe();
+        let health = sets
+            .borrow()
+            .get(self.settings.name.as_str())?
+            .health
+            .clone();
+        match health {
+            _ if self.is_standby() => return None,
+            Some(ServiceHealth::Unhealthy(why)) => return Some(Err(why)),
+            Some(ServiceHealth::Healthy) => {}
+            _ if self.settings.health.is_some() => return None,
+            _ => {}
+        }
+        let facts = self.usage().facts();
+        let has_read_files = self.settings.hook.is_some()
+            || self.settings.watched
+            || facts.started_with.as_ref() == Some(&self.status.digest);
+        let has_passed = has_read_files && facts.passed_at.is_some_and(|at| at >= self.loaded_at);
+        (!self.is_hook_pending() && (has_passed || !self.is_needed())).then_some(Ok(()))
+    }
+
+    fn has_good_files(&self) -> bool {
+        let both = self.good_files.as_ref().zip(self.record.installed.as_ref());
+        both.is_some_and(|(good, installed)| good.digest == installed.digest)
+    }
+
+    fn is_needed(&self) -> bool {
+        self.statuses.is_needed(self.settings.name.as_str())
+    }
+
+    pub(super) fn usage(&self) -> Arc<Usage> {
+        self.statuses.progress(self.settings.name.as_str()).usage
+    }
+}

@@ -1,0 +1,83 @@
+//! Connects a service with the sets that it needs: they learn which files work, and provide others when it fails.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use holdfast_model::service::{Event, Step};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::candidate::{Candidate, Complaint, RETRY_DELAY, Session};
+use crate::{
+    error::chain,
+    monitor::{Remedy, Usage},
+};
+
+impl Candidate {
+    /// The service is about to read the installed files.
+    pub(super) fn note_start(&self) {
+        let sets = self.statuses.subscribe().borrow().clone();
+        for (name, usage) in self.usages() {
+            let digest = sets.get(name).map(|set| set.digest.clone());
+            usage.record(|facts| (facts.started_with, facts.passed_at) = (digest, None));
+        }
+    }
+
+    /// `passed_at` is when the check began; `None`: it has failed, or the service has ended.
+    pub(super) fn note_check(&self, passed_at: Option<Instant>) {
+        for (_, usage) in self.usages() {
+            usage.record(|facts| facts.passed_at = passed_at.map(Instant::into_std));
+        }
+    }
+
+    /// Returns whether the next start gets other files.
+    pub(super) async fn request(&self, remedy: Remedy) -> bool {
+        let requests = self.usages().map(|(_, usage)| {
+            let remedy = remedy.clone();
+            async move { timeout(REMEDY_TIMEOUT, usage.request(remedy)).await }
+        });
+        join_all(Vec::from_iter(requests)).await.contains(&Ok(true))
+    }
+
+    fn usages(&self) -> impl Iterator<Item = (&String, Arc<Usage>)> {
+        let needs = self.settings.needs.iter();
+        needs.map(|name| (name, self.statuses.progress(name).usage))
+    }
+}
+
+impl Session<'_> {
+    /// Tells the sets which revisions have worked on the holder, and as the holder tells the cluster.
+    pub(super) async fn share_revisions(&self) -> Infallible {
+        let Candidate {
+            client,
+            settings,
+            statuses,
+            ..
+        } = self.candidate;
+        let mut complaint = Complaint::default();
+        loop {
+            let event = self.until(Instant::now(), |view| {
+                let known = |name| view.service.state.worked.get(name).copied().unwrap_or(0);
+                for (name, usage) in self.candidate.usages() {
+                    usage.record(|facts| facts.worked = known(name));
+                }
+                let holder = view
+                    .service
+                    .holder
+                    .as_ref()
+                    .filter(|holder| holder.lease == self.lease)?;
+                settings.needs.iter().find_map(|name| {
+                    let own = statuses.progress(name).worked;
+                    (own > known(name))
+                        .then(|| Event::Holder(holder.token, Step::Worked(name.clone(), own)))
+                })
+            });
+            if let Err(error) = client.services().change(&settings.name, &event.await).await {
+                complaint.log("could not record which revision works", chain(&error));
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+/// A set may be busy with a hook. The next failure asks it again.
+const REMEDY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,59 @@
+//! A command keeps its last good variables.
+
+use holdfast_tests::{harness::wait, operator::Operator};
+
+use super::{Service, TIMEOUT, exec, greet, one_node, put, text};
+use crate::until;
+
+/// Ends at once with the greeting `fatal`.
+const PICKY: &str = r#"#!/bin/sh
+cd "$(dirname "$0")"
+echo "$$ $greeting" >> started
+[ "$greeting" != fatal ] || exit 3
+sleep 1; touch ran
+while kill -0 $PPID 2>/dev/null; do sleep 0.02; done
+"#;
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_command_that_fails_with_new_variables_gets_the_last_good_ones() {
+    let (cluster, client) = one_node().await;
+    greet(&client, "hello").await;
+    let service = Service::start(&cluster, "picky", PICKY, &["--on-change", "restart"]);
+    until("the start", || service.folder.join("ran").exists()).await;
+    let revision = greet(&client, "fatal").await;
+    let operator = Operator::of(&cluster);
+    let finding = wait::until("a finding", TIMEOUT, || operator.finding("client-rejected"))
+        .await
+        .unwrap();
+    let expected = format!("rejected revision {revision}: the command ended with exit code 3");
+    assert!(
+        finding["description"].as_str().unwrap().contains(&expected),
+        "{finding}"
+    );
+    until("the fallback", || {
+        service.greetings() == ["hello", "fatal", "hello"]
+    })
+    .await;
+    greet(&client, "fixed").await;
+    until("the correction", || service.greetings()[3..] == ["fixed"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_job_starts_despite_invalid_variables_but_never_runs_twice() {
+    let (mut cluster, client) = one_node().await;
+    let state = cluster.folder().join("state");
+    let options = ["--prefix", "app/", "--state", state.to_str().unwrap()];
+    let job = ["sh", "-c", "printf %s $greeting; [ $greeting = hello ]"];
+    greet(&client, "hello").await;
+    assert_eq!(exec(&cluster, &options, &job).await.success(), "hello");
+    greet(&client, "fatal").await;
+    let failed = exec(&cluster, &options, &job).await;
+    assert_eq!((failed.code, failed.stdout.as_str()), (Some(1), "fatal"));
+
+    put(&client, &[("app/LD_PRELOAD", text("other.so"))]).await;
+    assert_eq!(exec(&cluster, &options, &job).await.success(), "hello");
+    cluster.kill_all();
+    assert_eq!(exec(&cluster, &options, &job).await.success(), "hello");
+}

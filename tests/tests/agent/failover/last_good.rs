@@ -1,0 +1,80 @@
+//! A bad value prevents no start, move or takeover.
+
+use holdfast_tests::harness::{failover::Site, wait};
+
+use super::{site, until};
+use crate::TIMEOUT;
+
+/// The check refuses the value `invalid`, and the service does not start with `fatal`.
+const SETTINGS: &str = r#"needs = ["app"]
+restarts = 0
+[[set]]
+name = "app"
+folder = "@DIR@/app"
+prefixes = ["app/"]
+file = [{ path = "value", format = "raw", key = "app/value" }]
+check.exec = ["grep", "-qv", "invalid", "{folder}/value"]
+"#;
+const SERVICE: &str =
+    "grep -qv fatal app/current/value && cp app/current/value seen && exec sleep 100000";
+
+/// The service has worked on the first of two nodes. The other agent has never run.
+async fn worked_on_one_node() -> Site {
+    let mut site = site(1, 2, "").await;
+    for node in 0..2 {
+        site.configure(node, SETTINGS, SERVICE).unwrap();
+    }
+    site.operator.ok("put app/value good").await;
+    site.start(0).unwrap();
+    site.until("a revision that works", |status| {
+        status.to_string().contains("works on n1")
+    })
+    .await
+    .unwrap();
+    site
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_node_that_has_missed_the_good_value_takes_over_with_it() {
+    let mut site = worked_on_one_node().await;
+    site.operator.ok("put app/value invalid").await;
+    site.start(1).unwrap();
+    site.settled().await.unwrap();
+    site.agents[0].kill();
+    site.running_on(1).await.unwrap();
+    assert_eq!(site.agents[1].read("seen"), "good");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_move_falls_back_from_a_value_with_which_the_service_does_not_start() {
+    let mut site = worked_on_one_node().await;
+    site.start_all().await.unwrap();
+    let operator = &site.operator;
+    operator.ok("put app/value fatal").await;
+    for (node, name) in [(1, "n2"), (0, "n1")] {
+        site.settled().await.unwrap();
+        operator.ok(&format!("service move web --to {name}")).await;
+        assert_eq!(site.agents[node].read("app/current/value"), "good");
+    }
+    let finding = wait::until("a finding", TIMEOUT, || operator.finding("client-rejected"))
+        .await
+        .unwrap();
+    assert!(
+        finding["description"]
+            .as_str()
+            .unwrap()
+            .contains("the service failed"),
+        "{finding}"
+    );
+
+    operator.ok("put app/value better").await;
+    until("the correction", || {
+        site.agents[1].read("app/current/value") == "better"
+    })
+    .await;
+    site.settled().await.unwrap();
+    operator.ok("service move web --to n2").await;
+    assert_eq!(site.agents[1].read("seen"), "better");
+}

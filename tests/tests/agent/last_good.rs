@@ -1,0 +1,265 @@
+//! A change that does not work never replaces the files that did.
+
+use std::fs;
+
+use holdfast_client::Client;
+use holdfast_tests::{
+    harness::{Agent, Cluster, http, ports, wait},
+    operator::Operator,
+    recovery,
+};
+use serde_json::Value as Json;
+
+use crate::{TIMEOUT, one_node, put, until};
+
+/// The check refuses the port `invalid`. The hook refuses `taken`, and fails while `stopped` exists.
+const APP: &str = r#"
+[[set]]
+name = "app"
+folder = "app"
+prefixes = ["app/"]
+secrets = true
+file = [{ path = "port", format = "raw", key = "app/port" }, { path = "password", format = "raw", key = "app/password" }]
+check.exec = ["grep", "-qv", "invalid", "{folder}/port"]
+hook.exec = ["sh", "-c", "cd @DIR@; [ ! -e stopped ] && grep -qv taken app/current/port && cp app/current/port loaded"]
+"#;
+
+/// An agent whose service has worked with port 80.
+struct Node {
+    agent: Agent,
+    client: Client,
+    operator: Operator,
+    cluster: Cluster,
+}
+
+impl Node {
+    async fn start(settings: &str) -> Self {
+        let (cluster, client) = one_node().await;
+        let operator = Operator::of(&cluster);
+        recovery::set_up(&operator.context, &cluster.folder().join("shares"))
+            .await
+            .unwrap();
+        operator
+            .ok("role set app --allow read,reveal:app/ --allow read,reveal:certificates/")
+            .await;
+        let identity = operator.create("identity issue app --role app").await;
+        operator.ok("certificate issue web --dns localhost").await;
+        client.secrets().put("app/password", "first").await.unwrap();
+        put(&client, &[("app/port", "80")]).await;
+        let mut agent = Agent::new(&cluster, "agent", settings).unwrap();
+        agent.set(&identity.context, settings).unwrap();
+        agent.start().unwrap();
+        let node = Self {
+            agent,
+            client,
+            operator,
+            cluster,
+        };
+        until("a good state", || {
+            node.good_states() == settings.matches("folder =").count()
+        })
+        .await;
+        node
+    }
+
+    fn good_states(&self) -> usize {
+        let files = fs::read_dir(self.agent.join("state/cache/good"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        files
+            .filter(|file| file.path().extension().is_some_and(|it| it == "cache"))
+            .count()
+    }
+
+    async fn until_port(&self, port: &str) {
+        until(port, || self.agent.read("app/current/port") == port).await;
+    }
+
+    async fn until_logged(&self, text: &str) {
+        until(text, || self.agent.log().contains(text)).await;
+    }
+
+    async fn until_finding(&self, id: &str, text: &str) -> Json {
+        let found = || async {
+            let finding = self.operator.finding(id).await?;
+            finding["description"]
+                .as_str()?
+                .contains(text)
+                .then_some(finding)
+        };
+        wait::until(text, TIMEOUT, found).await.unwrap()
+    }
+
+    /// Starts again without servers, files and service.
+    fn reboot(&mut self) {
+        self.agent.kill();
+        self.cluster.kill_all();
+        fs::remove_dir_all(self.agent.join("app")).unwrap();
+        self.agent.write("stopped", "").unwrap();
+        self.agent.start().unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn the_last_good_files_survive_a_bad_value_and_a_reboot_without_servers() {
+    for (port, why) in [
+        ("invalid", "the check command"),
+        ("taken", "the last good files were restored"),
+    ] {
+        let mut node = Node::start(APP).await;
+        let revision = put(&node.client, &[("app/port", port)]).await;
+        put(&node.client, &[("elsewhere", "1")]).await;
+        let rejected = format!("rejected revision {revision}: {why}");
+        let finding = node.until_finding("client-rejected", &rejected).await;
+        node.until_port("80").await;
+
+        node.reboot();
+        node.until_port("80").await;
+        assert_eq!(node.agent.read("app/current/password"), "first");
+
+        node.cluster.repair().unwrap();
+        node.operator.follow_advice(&finding).await.success();
+        let is_gone = || async {
+            node.operator
+                .finding("client-rejected")
+                .await
+                .is_none()
+                .then_some(())
+        };
+        wait::until("the end of the finding", TIMEOUT, is_gone)
+            .await
+            .unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_stopped_service_gets_the_newest_files() {
+    let node = Node::start(APP).await;
+    node.agent.write("stopped", "").unwrap();
+    put(&node.client, &[("app/port", "81")]).await;
+    node.until_finding("hook-failed", "attempt 2").await;
+    assert_eq!(node.agent.read("app/current/port"), "81");
+    fs::remove_file(node.agent.join("stopped")).unwrap();
+    until("the hook", || node.agent.read("loaded") == "81").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn an_unhealthy_service_gets_the_last_good_files_until_they_fail_too() {
+    let health = "start_timeout = '2s'\nhealth = { interval = '200ms', exec = ['sh', '-c', \
+        'cd @DIR@; grep -qx $(cat open || echo 80) loaded'] }";
+    let node = Node::start(&format!("{APP}{health}")).await;
+    put(&node.client, &[("app/port", "81")]).await;
+    node.until_finding("client-rejected", "the service was unhealthy")
+        .await;
+    until("the old port", || node.agent.read("loaded") == "80").await;
+    // The change was only too early.
+    node.agent.write("open", "81").unwrap();
+    until("the new port", || node.agent.read("loaded") == "81").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_destroyed_or_denied_secret_does_not_return() {
+    for is_destroyed in [true, false] {
+        let mut node = Node::start(APP).await;
+        put(&node.client, &[("app/port", "invalid")]).await;
+        let first = node
+            .client
+            .get("app/password")
+            .await
+            .unwrap()
+            .unwrap()
+            .entry
+            .modified;
+        node.client
+            .secrets()
+            .put("app/password", "second")
+            .await
+            .unwrap();
+        let withdrawal = match is_destroyed {
+            true => format!("secret destroy app/password --revision {first} --yes"),
+            false => "role set app --allow read:app/".to_owned(),
+        };
+        let kept = |node: &Node| {
+            fs::metadata(node.agent.join("state/cache/good"))
+                .unwrap()
+                .modified()
+                .unwrap()
+        };
+        let before = kept(&node);
+        node.operator.ok(&withdrawal).await;
+        node.until_logged("removing a destroyed or denied secret")
+            .await;
+        until("the write", || kept(&node) > before).await;
+        node.until_finding("client-rejected", "").await;
+
+        let address = format!("127.0.0.1:{}", ports::free::<1>()[0]);
+        let settings = fs::read_to_string(node.agent.config()).unwrap();
+        fs::write(
+            node.agent.config(),
+            format!("{settings}\n[http]\nlisten = '{address}'"),
+        )
+        .unwrap();
+        node.reboot();
+        let has_given_up = || async {
+            let (_, text) = http::request(&address, "GET", "/readyz", "").await.ok()?;
+            text.contains("cannot be restored").then_some(())
+        };
+        wait::until("files beyond repair", TIMEOUT, has_given_up)
+            .await
+            .unwrap();
+        assert_eq!(node.agent.read("app/current/password"), "");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_revoked_certificate_and_an_older_revocation_list_do_not_return() {
+    // Each hook accepts only the files that it has seen first.
+    let certificate = |name: &str, file: &str, more: &str| {
+        format!(
+            "[[certificate]]\nname = '{name}'\nfolder = '{name}'\n{more}\nhook.exec = ['sh', '-c', \
+             'cd @DIR@; [ -e {file} ] || cp {name}/current/{file} .; cmp {file} {name}/current/{file}']\n"
+        )
+    };
+    let settings =
+        certificate("web", "key.pem", "") + &certificate("service-ca", "crl.pem", "trust = true");
+    let node = Node::start(&settings).await;
+    let is_first = |name: &str, file: &str| {
+        node.agent.read(format!("{name}/current/{file}")) == node.agent.read(file)
+    };
+    node.operator.ok("certificate renew web").await;
+    let finding = node
+        .until_finding(
+            "certificate-not-served",
+            "the previous certificate was restored",
+        )
+        .await;
+    assert!(
+        finding["solution"]
+            .as_str()
+            .unwrap()
+            .starts_with("kvctl certificate rollback web ")
+    );
+
+    node.operator.ok("certificate revoke web --yes").await;
+    until("the end of the good certificate", || {
+        node.good_states() == 1
+    })
+    .await;
+    until("a certificate that is not revoked", || {
+        !is_first("web", "key.pem")
+    })
+    .await;
+    until("repeated attempts with the new list", || {
+        node.agent
+            .read("state/records/certificate:service-ca.json")
+            .contains("\"attempts\": 2")
+    })
+    .await;
+    assert!(!is_first("service-ca", "crl.pem"));
+}
