@@ -114,6 +114,10 @@ impl Reconciler {
             at_ms: install::now_ms(),
             served: attempt.served.clone(),
         });
+        // First, so that no crash leaves an older state as the last good one.
+        if !self.has_checks() {
+            self.keep_if_passing().await;
+        }
         if let Err(why) = self.save_record().await {
             self.report_problem(0, why);
         }

@@ -32,9 +32,8 @@ impl Reconciler {
         }
         let health = self.service_health();
         self.trial.observe(health.as_ref().map(Result::is_ok));
-        let has_checks = self.settings.health.is_some() || self.is_needed();
         if self.trial.has_passed()
-            || !has_checks
+            || !self.has_checks()
             || !self.last_good.is_intact()
             || self.has_good_files()
         {
@@ -163,6 +162,11 @@ impl Reconciler {
             || facts.started_with.as_ref() == Some(&self.status.digest);
         let has_passed = has_read_files && facts.passed_at.is_some_and(|at| at >= self.loaded_at);
         (!self.is_hook_pending() && (has_passed || !self.is_needed())).then_some(Ok(()))
+    }
+
+    /// Whether anything tells how the service does after the hook.
+    pub(super) fn has_checks(&self) -> bool {
+        self.settings.health.is_some() || self.is_needed()
     }
 
     fn has_good_files(&self) -> bool {
