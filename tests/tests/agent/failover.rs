@@ -3,6 +3,7 @@
 mod address;
 mod faults;
 mod last_good;
+mod mix;
 mod readiness;
 
 use std::{fs, time::Duration};

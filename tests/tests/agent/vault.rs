@@ -4,7 +4,7 @@ mod clients;
 mod differential;
 mod kv;
 mod links;
-mod lost_history;
+pub(crate) mod lost_history;
 mod rights;
 mod transit;
 

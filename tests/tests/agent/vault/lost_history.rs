@@ -12,7 +12,7 @@ use super::{Caller, PASSWORD, Served, prepared};
 use crate::{TIMEOUT, reverted};
 
 /// Returns the path of a new backup.
-pub(super) async fn back_up(cluster: &Cluster, name: &str) -> String {
+pub(crate) async fn back_up(cluster: &Cluster, name: &str) -> String {
     let path = format!("{}.backup", cluster.folder().join(name).display());
     Operator::of(cluster)
         .ok(&format!("backup create --out {path}"))
@@ -21,7 +21,7 @@ pub(super) async fn back_up(cluster: &Cluster, name: &str) -> String {
 }
 
 /// Replaces all nodes with one from a backup.
-pub(super) async fn restore(cluster: &mut Cluster, backup: &str) {
+pub(crate) async fn restore(cluster: &mut Cluster, backup: &str) {
     let files = fs::read_dir(cluster.folder().join("shares")).unwrap();
     let texts: Vec<_> = files
         .map(|file| fs::read_to_string(file.unwrap().path()).unwrap())
