@@ -24,6 +24,9 @@ pub struct Head {
     /// the content has been unchanged since this revision; 0: unknown
     #[prost(uint64, tag = "8")]
     pub changed: u64,
+    /// a second state follows, which is newer but lacks secrets
+    #[prost(bool, tag = "9")]
+    pub has_newer: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretHead {

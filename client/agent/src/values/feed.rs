@@ -292,6 +292,10 @@ impl Feed {
         secret_of(mirror, entry)
             .map(Item::Revealed)
             .or_else(|| Some(Item::Refused(mirror.refusal_of(entry)?.to_string())))
+            .or_else(|| {
+                let why = "it was deleted or denied before the agent's last start";
+                (mirror.origin() == Origin::Disk).then(|| Item::Refused(why.to_owned()))
+            })
             .ok_or_else(|| NotReady::SecretPending {
                 key: entry.key.to_string(),
                 why: mirror
@@ -306,6 +310,8 @@ impl Feed {
 fn view_since(mirror: &Mirror, since: &MirrorView) -> Arc<MirrorView> {
     let (complete, now) = (mirror.complete_view(), mirror.view());
     match complete {
+        // Without a server, no secret arrives.
+        Some((complete, _)) if mirror.origin() == Origin::Disk => complete,
         Some((complete, _)) if complete.continues(since) && now.continues(&complete) => complete,
         _ => now,
     }

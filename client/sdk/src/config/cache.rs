@@ -156,7 +156,8 @@ pub(crate) struct Cache {
     /// The associated data of the encryption.
     bound_to: Vec<u8>,
     newest: AtomicU64,
-    _lock: File,
+    /// `None` if the folder cannot be written.
+    _lock: Option<File>,
 }
 
 /// A cached state.
@@ -169,6 +170,8 @@ pub(crate) struct CachedState {
     pub(crate) endpoints: Vec<String>,
     /// The identities that may sign emergency overrides; empty: not known.
     pub(crate) administrators: Vec<String>,
+    /// A later state of a kept mirror, some of whose secrets had not arrived.
+    pub(crate) newer: Option<Box<CachedState>>,
 }
 
 impl Cache {
@@ -180,25 +183,11 @@ impl Cache {
         prefix: &str,
     ) -> Result<Self, CacheError> {
         let path = folder.join(file::name(cluster, prefix));
-        let failed = |action| {
-            let path = path.clone();
-            move |source| CacheError::Io {
-                path,
-                action,
-                source,
-            }
+        let lock = match lock(folder, &path) {
+            // A disk that is full or read-only must not prevent a start. The writer reports it.
+            Err(CacheError::Io { source, .. }) if is_unwritable(&source) => None,
+            lock => Some(lock?),
         };
-        file::create_folder(folder).map_err(failed("created"))?;
-        let lock = path.with_extension("lock");
-        // A disk that has become read-only must not prevent a start. The writer reports it.
-        let lock = file::create_private(&lock)
-            .or_else(|error| guarded_fs::open(&lock).map_err(|_| error))
-            .map_err(failed("locked"))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(CacheError::InUse { path }),
-            Err(TryLockError::Error(source)) => return Err(failed("locked")(source)),
-        }
         Ok(Self {
             bound_to: file::binding(cluster, prefix),
             path,
@@ -236,10 +225,15 @@ impl Cache {
 }
 
 impl CachedState {
+    /// The latest state, whether it is complete or not.
+    pub(crate) fn newest(&self) -> &Self {
+        self.newer.as_deref().unwrap_or(self)
+    }
+
     /// What a server compares with its history.
     pub(crate) fn seen(&self) -> v1::WatchSeen {
         // If the clock went back, only a future acceptance counts.
-        self.view.seen(
+        self.newest().view.seen(
             &KeyRange::all(),
             self.confirmed_at.elapsed().unwrap_or_default(),
         )
@@ -251,6 +245,39 @@ impl CachedState {
         let age = SystemTime::now().duration_since(self.confirmed_at);
         age.unwrap_or(Duration::MAX)
     }
+}
+
+/// Creates the folder if needed, and locks the cache at `path` in it.
+fn lock(folder: &Path, path: &Path) -> Result<File, CacheError> {
+    let failed = |action| {
+        move |source| CacheError::Io {
+            path: path.to_owned(),
+            action,
+            source,
+        }
+    };
+    file::create_folder(folder).map_err(failed("created"))?;
+    let lock = path.with_extension("lock");
+    let lock = file::create_private(&lock)
+        .or_else(|error| guarded_fs::open(&lock).map_err(|_| error))
+        .map_err(failed("locked"))?;
+    match lock.try_lock() {
+        Ok(()) => Ok(lock),
+        Err(TryLockError::WouldBlock) => Err(CacheError::InUse {
+            path: path.to_owned(),
+        }),
+        Err(TryLockError::Error(source)) => Err(failed("locked")(source)),
+    }
+}
+
+/// Whether the system has refused to write. A path that [`guarded_fs`] distrusts remains an error.
+fn is_unwritable(error: &io::Error) -> bool {
+    use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
+    error.raw_os_error().is_some()
+        && matches!(
+            error.kind(),
+            PermissionDenied | QuotaExceeded | ReadOnlyFilesystem | StorageFull
+        )
 }
 
 #[cfg(test)]

@@ -22,7 +22,8 @@ use crate::{
 ///
 /// [`crate::Config`] converts a prefix into a service's own type. A [`KeptMirror`] is for programs
 /// that generate something else from it, such as files or environment variables. It caches the newest
-/// complete state: with revealed secrets, only after all of them are available. An empty prefix is
+/// complete state: with revealed secrets, only after all of them are available. With
+/// [`Client::skipping_refused_secrets`], it also caches a newer one that still lacks some. An empty prefix is
 /// a valid state, too. While keys change without a pause, it writes four times a second.
 ///
 /// ```no_run
@@ -170,6 +171,7 @@ impl KeptMirrorBuilder {
         };
         let started = start.start(&mut source, &client, &cache, saved).await?;
         let Started { mirror, is_kept } = started;
+        let may_lack_secrets = client.skips_refused_secrets;
         let mut tasks = JoinSet::new();
         let (requests, pending_requests) = watch::channel(None);
         let writer = CacheWriter {
@@ -184,7 +186,12 @@ impl KeptMirrorBuilder {
         };
         tasks.spawn(writer.run());
         if saves_every_state {
-            tasks.spawn(cache_states(mirror.clone(), is_kept, requests.clone()));
+            tasks.spawn(cache_states(
+                mirror.clone(),
+                is_kept,
+                may_lack_secrets,
+                requests.clone(),
+            ));
         }
         let cache = Arc::new(CacheTasks {
             _tasks: tasks,
@@ -316,10 +323,11 @@ impl StartError for KeptMirrorError {
     }
 }
 
-/// Passes the newest complete state to the cache writer.
+/// Passes the last complete state to the cache writer, and if it `may_lack_secrets` also the newest one.
 async fn cache_states(
     mirror: Mirror,
     mut is_kept: bool,
+    may_lack_secrets: bool,
     requests: watch::Sender<Option<SavedState>>,
 ) {
     let mut changes = mirror.watch_from(0);
@@ -330,20 +338,34 @@ async fn cache_states(
             newest.as_ref().is_none_or(|saved| {
                 saved.view.content_id() != now.view.content_id()
                     || !saved.secrets.is_same(&now.secrets)
+                    || saved.is_complete() != now.is_complete()
             })
         };
         // A state from a server is written even if it equals the cached one, since it is then
         // confirmed.
         if !std::mem::take(&mut is_kept)
-            && let Some(now) = mirror.complete_snapshot().filter(is_new)
+            && let Some(complete) = mirror.complete_snapshot()
+            && let now = if may_lack_secrets {
+                mirror.snapshot()
+            } else {
+                complete.clone()
+            }
+            && is_new(&now)
         {
-            requests.send_replace(Some(SavedState::of(&now)));
+            requests.send_replace(Some(match now.is_complete() {
+                true => SavedState::of(&now),
+                false => SavedState::of(&complete).followed_by(&now),
+            }));
             newest = Some(now);
             limit.wait().await;
         }
         if !changes.changed().await {
             return;
         }
+        // Most secrets arrive at once, and then one write is enough.
+        let completing =
+            async { while !mirror.snapshot().is_complete() && changes.changed().await {} };
+        drop(tokio::time::timeout(SAVE_INTERVAL, completing).await);
     }
 }
 

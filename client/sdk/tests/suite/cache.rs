@@ -389,3 +389,18 @@ async fn a_cache_that_cannot_be_written_prevents_no_start_and_is_reported() {
     })
     .await;
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_cache_folder_that_cannot_be_created_prevents_no_start() {
+    let mut cluster = Cluster::start(1);
+    let (client, _) = kept(&mut cluster).await;
+    cluster.nodes[0].restart();
+    // Not even root can create a folder there.
+    let builder = builder(&client, Path::new("/sys/holdfast-cache"), 7);
+    let config = builder.start(StartPolicy::default()).open().await.unwrap();
+    wait_until("the problem is known", async || {
+        config.status().cache_problem.is_some()
+    })
+    .await;
+}

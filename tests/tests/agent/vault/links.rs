@@ -61,7 +61,7 @@ async fn the_previous_state_is_served_if_a_new_secret_has_not_arrived() {
     let (mut cluster, direct) = proxied().await;
     let (secrets, leaked) = (direct.secrets(), "billing/api/key");
     secrets.put(leaked, "old".to_owned()).await.unwrap();
-    let served = served(&cluster).await;
+    let mut served = served(&cluster).await;
     let caller = served.caller("billing");
     // The agent still hears of changes, but cannot ask for a plaintext.
     let cut = Link {
@@ -88,16 +88,22 @@ async fn the_previous_state_is_served_if_a_new_secret_has_not_arrived() {
     assert_eq!(caller.fields("billing/ui").await["colour"], "red");
 
     cluster.kill_all();
-    assert_eq!(
-        caller.fields("billing/db").await,
-        json!({ "password": PASSWORD, "pool": 20 })
-    );
-    caller
-        .fails("GET secret/data/billing/api", Json::Null, 503, "no copy")
-        .await;
-    caller
-        .fails("GET secret/data/billing/new", Json::Null, 503, "is new")
-        .await;
+    for is_restarted in [false, true] {
+        if is_restarted {
+            served.start().await;
+        }
+        assert_eq!(caller.fields("billing/ui").await["colour"], "red");
+        assert_eq!(
+            caller.fields("billing/db").await,
+            json!({ "password": PASSWORD, "pool": 20 })
+        );
+        caller
+            .fails("GET secret/data/billing/api", Json::Null, 503, "no copy")
+            .await;
+        caller
+            .fails("GET secret/data/billing/new", Json::Null, 503, "is new")
+            .await;
+    }
     let socket = Client::agent(served.agent.join("s.sock")).unwrap();
     let config = socket
         .config::<Database>("billing/db/")

@@ -181,30 +181,9 @@ impl Cache {
 
     fn write(&self, file: &mut File, saved: &CachedState) -> io::Result<()> {
         let mut stream = self.sealer(file, b"cache")?;
-        let head = wire::Head {
-            serial: saved.serial,
-            revision: saved.view.revision(),
-            confirmed_at_ms: millis(saved.confirmed_at),
-            endpoints: saved.endpoints.clone(),
-            administrators: saved.administrators.clone(),
-            entries: saved.view.len() as u64,
-            secrets: saved.secrets.len() as u64,
-            changed: saved.view.changed(),
-        };
-        write_record(&mut stream, &head)?;
-        for entry in saved.view.iter() {
-            write_record(&mut stream, &entry.to_wire())?;
-        }
-        for revealed in saved.secrets.values() {
-            let plaintext = revealed.secret.expose();
-            let head = wire::SecretHead {
-                key: revealed.entry.key.to_bytes(),
-                revision: revealed.entry.modified.get(),
-                needs_reason: revealed.needs_reason.load(Ordering::Relaxed),
-                length: u32::try_from(plaintext.len()).map_err(io::Error::other)?,
-            };
-            write_record(&mut stream, &head)?;
-            stream.write_all(plaintext)?;
+        write_state(&mut stream, saved)?;
+        if let Some(newer) = &saved.newer {
+            write_state(&mut stream, newer)?;
         }
         stream.finish().map(drop)
     }
@@ -212,43 +191,14 @@ impl Cache {
     fn read(&self, file: File) -> io::Result<CachedState> {
         let mut stream = self.opener(BufReader::new(file), b"cache")?;
         let head: wire::Head = read_record(&mut stream)?;
-        let mut entries = Vec::new();
-        for _ in 0..head.entries {
-            let entry: v1::Entry = read_record(&mut stream)?;
-            let entry =
-                Entry::from_wire(entry).map_err(|_| invalid_data("an entry cannot be decoded"))?;
-            entries.push(Arc::new(entry));
-        }
-        let changed = match head.changed {
-            0 => head.revision,
-            changed if changed <= head.revision => changed,
-            _ => return Err(invalid_data("the last change is newer than the revision")),
-        };
-        let view = MirrorView::of(entries, changed..=head.revision);
-        let mut secrets = Secrets::default();
-        for _ in 0..head.secrets {
-            let head: wire::SecretHead = read_record(&mut stream)?;
-            let mut plaintext = Zeroizing::new(vec![0; check_length(head.length)?]);
-            stream.read_exact(&mut plaintext)?;
-            let entry = view.get(&head.key).cloned();
-            let entry = entry.filter(|entry| entry.modified.get() == head.revision);
-            let entry = entry.ok_or_else(|| invalid_data("a secret has no matching entry"))?;
-            let revealed = RevealedSecret {
-                secret: Secret::from(plaintext),
-                needs_reason: head.needs_reason.into(),
-                entry: Arc::clone(&entry),
-            };
-            secrets.insert(entry.key.clone(), Arc::new(revealed));
+        let has_newer = head.has_newer;
+        let mut saved = read_state(&mut stream, head)?;
+        if has_newer {
+            let head = read_record(&mut stream)?;
+            saved.newer = Some(Box::new(read_state(&mut stream, head)?));
         }
         expect_end(&mut stream)?;
-        Ok(CachedState {
-            serial: head.serial,
-            view,
-            secrets,
-            confirmed_at: from_millis(head.confirmed_at_ms),
-            endpoints: head.endpoints,
-            administrators: head.administrators,
-        })
+        Ok(saved)
     }
 
     fn sealer<'a>(
@@ -289,6 +239,77 @@ impl Cache {
             source,
         }
     }
+}
+
+fn write_state(stream: &mut impl Write, saved: &CachedState) -> io::Result<()> {
+    let head = wire::Head {
+        serial: saved.serial,
+        revision: saved.view.revision(),
+        confirmed_at_ms: millis(saved.confirmed_at),
+        endpoints: saved.endpoints.clone(),
+        administrators: saved.administrators.clone(),
+        entries: saved.view.len() as u64,
+        secrets: saved.secrets.len() as u64,
+        has_newer: saved.newer.is_some(),
+        changed: saved.view.changed(),
+    };
+    write_record(stream, &head)?;
+    for entry in saved.view.iter() {
+        write_record(stream, &entry.to_wire())?;
+    }
+    for revealed in saved.secrets.values() {
+        let plaintext = revealed.secret.expose();
+        let head = wire::SecretHead {
+            key: revealed.entry.key.to_bytes(),
+            revision: revealed.entry.modified.get(),
+            needs_reason: revealed.needs_reason.load(Ordering::Relaxed),
+            length: u32::try_from(plaintext.len()).map_err(io::Error::other)?,
+        };
+        write_record(stream, &head)?;
+        stream.write_all(plaintext)?;
+    }
+    Ok(())
+}
+
+/// Reads the records that follow a head.
+fn read_state(stream: &mut impl Read, head: wire::Head) -> io::Result<CachedState> {
+    let mut entries = Vec::new();
+    for _ in 0..head.entries {
+        let entry: v1::Entry = read_record(stream)?;
+        let entry =
+            Entry::from_wire(entry).map_err(|_| invalid_data("an entry cannot be decoded"))?;
+        entries.push(Arc::new(entry));
+    }
+    let changed = match head.changed {
+        0 => head.revision,
+        changed if changed <= head.revision => changed,
+        _ => return Err(invalid_data("the last change is newer than the revision")),
+    };
+    let view = MirrorView::of(entries, changed..=head.revision);
+    let mut secrets = Secrets::default();
+    for _ in 0..head.secrets {
+        let head: wire::SecretHead = read_record(stream)?;
+        let mut plaintext = Zeroizing::new(vec![0; check_length(head.length)?]);
+        stream.read_exact(&mut plaintext)?;
+        let entry = view.get(&head.key).cloned();
+        let entry = entry.filter(|entry| entry.modified.get() == head.revision);
+        let entry = entry.ok_or_else(|| invalid_data("a secret has no matching entry"))?;
+        let revealed = RevealedSecret {
+            secret: Secret::from(plaintext),
+            needs_reason: head.needs_reason.into(),
+            entry: Arc::clone(&entry),
+        };
+        secrets.insert(entry.key.clone(), Arc::new(revealed));
+    }
+    Ok(CachedState {
+        serial: head.serial,
+        view,
+        secrets,
+        confirmed_at: from_millis(head.confirmed_at_ms),
+        endpoints: head.endpoints,
+        administrators: head.administrators,
+        newer: None,
+    })
 }
 
 /// Replaces a file atomically. The new file is synced before the rename, so that a power loss

@@ -130,7 +130,9 @@ impl StartPolicy {
         saved: Result<CachedState, CacheError>,
     ) -> Result<S::Started, S::Error> {
         let mut requirements = ServerRequirements::for_client(client);
-        requirements.min_revision = saved.as_ref().map_or(0, |saved| saved.view.revision());
+        requirements.min_revision = saved
+            .as_ref()
+            .map_or(0, |saved| saved.newest().view.revision());
         let max_age = match self {
             Self::ServerOnly => {
                 requirements.require_server = true;

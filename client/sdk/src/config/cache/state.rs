@@ -5,7 +5,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_proto::{KeyRange, Revision};
+use holdfast_proto::{Key, KeyRange, Revision};
 
 use super::CachedState;
 use crate::{
@@ -20,6 +20,8 @@ pub struct SavedState {
     pub(super) view: Arc<MirrorView>,
     pub(super) secrets: Arc<Secrets>,
     pub(super) confirmed_at: Option<SystemTime>,
+    /// See [`CachedState::newer`].
+    pub(super) newer: Option<Box<Self>>,
 }
 
 impl SavedState {
@@ -36,6 +38,7 @@ impl SavedState {
             view: Arc::new(MirrorView::of(entries, revision..=revision)),
             secrets: Arc::new(secrets.collect()),
             confirmed_at: None,
+            newer: None,
         }
     }
 
@@ -45,6 +48,26 @@ impl SavedState {
             // Only the secrets of the same versions.
             secrets: Arc::new(snapshot.secrets.of(&snapshot.view)),
             confirmed_at: snapshot.confirmed_at,
+            newer: None,
+        }
+    }
+
+    /// Adds a later state that is incomplete, and drops the secrets that are deleted or denied in it.
+    pub(crate) fn followed_by(self, newer: &MirrorSnapshot) -> Self {
+        let remains = |(key, secret): &(Key, Arc<RevealedSecret>)| {
+            let now = newer.view.get(key.as_bytes());
+            now.is_some_and(|now| now.created == secret.entry.created)
+                && newer.secrets.has_any_version(key)
+        };
+        Self {
+            secrets: Arc::new(
+                Secrets::clone(&self.secrets)
+                    .into_iter()
+                    .filter(remains)
+                    .collect(),
+            ),
+            newer: Some(Box::new(Self::of(newer))),
+            ..self
         }
     }
 
@@ -53,6 +76,7 @@ impl SavedState {
             view: Arc::new(cached.view.clone()),
             secrets: Arc::new(cached.secrets.clone()),
             confirmed_at: Some(cached.confirmed_at),
+            newer: None,
         }
     }
 
@@ -83,6 +107,7 @@ impl SavedState {
             view: Arc::new(view),
             secrets: Arc::new(secrets),
             confirmed_at: None,
+            newer: None,
         })
     }
 
@@ -155,6 +180,10 @@ impl SavedState {
             confirmed_at: self.confirmed_at.unwrap_or(SystemTime::UNIX_EPOCH),
             endpoints: Vec::new(),
             administrators: Vec::new(),
+            newer: self
+                .newer
+                .as_ref()
+                .map(|newer| Box::new(newer.to_cached(serial))),
         }
     }
 }

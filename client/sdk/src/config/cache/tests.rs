@@ -92,6 +92,7 @@ fn state(serial: u64) -> CachedState {
         secret: Secret::from(format!("hunter{serial}")),
     };
     CachedState {
+        newer: None,
         serial,
         secrets: Secrets::unit(closed.key.clone(), Arc::new(revealed)),
         view: MirrorView::of([plain, closed], serial * 10 - 3..=serial * 10),

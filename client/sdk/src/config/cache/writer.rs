@@ -178,12 +178,10 @@ impl CacheWriter {
         let confirmed_at = confirmed_at.unwrap_or(SystemTime::UNIX_EPOCH);
         let confirmed_at = confirmed_at.min(SystemTime::now());
         let saved = CachedState {
-            serial,
-            secrets: (*save_request.secrets).clone(),
-            view: (*save_request.view).clone(),
             confirmed_at,
             endpoints: self.endpoints(),
             administrators,
+            ..save_request.to_cached(serial)
         };
         let endpoints = saved.endpoints.clone();
         self.cache.blocking(move |cache| cache.save(&saved)).await?;

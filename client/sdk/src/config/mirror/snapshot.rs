@@ -67,6 +67,11 @@ impl SecretSnapshot {
             .then_some(&revealed.secret)
     }
 
+    /// Whether it has the current or an earlier version of a secret.
+    pub(crate) fn has_any_version(&self, key: &Key) -> bool {
+        self.revealed.contains_key(key)
+    }
+
     /// Whether no secret was revealed, dropped or marked in between.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.revealed, &other.revealed)

@@ -102,6 +102,12 @@ impl Client {
             initial.refused.store(Arc::new(refused.collect()));
         }
         *initial.complete.lock() = Some(initial.snapshot(options.reveal.is_some()));
+        if let Some(newer) = &saved.newer {
+            let mut secrets = saved.secrets.clone();
+            secrets.extend(newer.secrets.clone());
+            initial.view.store(Arc::new(newer.view.clone()));
+            initial.secrets.store(Arc::new(secrets));
+        }
         initial.problem.send_replace(problem.map(Arc::new));
         let (mut mirror, _) = self.start_mirror(prefix, &options, initial, Some(saved.seen()));
         drop(mirror.reveal_secrets(self, options.reveal));
