@@ -22,15 +22,13 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
     let raising = async {
         while context.read(State::cluster_version) < COMMANDS_VERSION {
             ticks.tick().await;
-            if context.leadership().is_self_ready && context.founded().is_ok() {
-                let raised = require(
-                    &context,
-                    COMMANDS_VERSION,
-                    "raising it",
-                    Instant::now() + TIMEOUT,
-                )
-                .await;
-                if let Err(status) = raised {
+            if !context.leadership().is_self_ready || context.founded().is_err() {
+                continue;
+            }
+            // Members of several releases may have a version in common that is not the newest.
+            for version in (GUARDS..=COMMANDS_VERSION).rev() {
+                let deadline = Instant::now() + TIMEOUT;
+                if let Err(status) = require(&context, version, "raising it", deadline).await {
                     tracing::debug!(why = status.message(), "the cluster version stays");
                 }
             }

@@ -297,6 +297,7 @@ fn versions(status: &v1::StatusResponse) -> Option<Finding> {
     let lacks = |row: &v1::MemberStatus| match &row.report {
         None => " (sends no alerts)",
         Some(report) if report.instance == 0 => " (notices no reverts or clones)",
+        Some(_) if row.commands_version == 2 => " (lacks cluster version 3)",
         Some(_) => "",
     };
     let builds: BTreeSet<_> = reachable()

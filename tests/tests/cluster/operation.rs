@@ -9,6 +9,7 @@ use holdfast_tests::{
     harness::{
         ClusterOptions,
         program::{kvctl, kvctl_with_input},
+        wait,
     },
     history::Outcome,
     load::LoadOptions,
@@ -100,7 +101,12 @@ async fn upgrade(scene: &mut Scene, operator: &Operator) -> anyhow::Result<()> {
         scene.cluster.run(node)?;
         operator.until_healthy().await;
     }
-    Ok(())
+    let raised = format!("cluster version {}", holdfast_core::COMMANDS_VERSION);
+    wait::until(&raised, Duration::from_secs(30), || async {
+        let status = operator.run(&["status"]).await;
+        status.contains(&raised).then_some(())
+    })
+    .await
 }
 
 async fn configure(scene: &Scene, operator: &Operator) {

@@ -1,6 +1,7 @@
 //! The records of the second release after an upgrade, and its `kvctl` with this version.
 
 use holdfast_client::{Key, Operation, Transaction, WriteError};
+use holdfast_core::COMMANDS_VERSION;
 use holdfast_tests::{
     harness::{Cluster, ClusterOptions, program::run, wait},
     releases::Release,
@@ -66,7 +67,7 @@ async fn an_open_proposal_and_a_running_rollout_survive_an_upgrade() {
         released(&admin, "rollout resume app/").await;
     }
     let raised = wait::until("the cluster version", TIMEOUT, || async {
-        (admin.json("status").await["cluster_version"] == 2).then_some(())
+        (admin.json("status").await["cluster_version"] == COMMANDS_VERSION).then_some(())
     });
     raised.await.unwrap();
 

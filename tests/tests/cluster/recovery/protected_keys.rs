@@ -67,7 +67,8 @@ async fn keys_of_earlier_releases_are_protected_at_the_first_start() {
     for release in Release::all() {
         let options = with_passphrase(Some(release.program("kvd")));
         let mut cluster = Cluster::start_with(options).await.unwrap();
-        assert_eq!(plaintext_keys(&cluster, 1).len(), 2);
+        let has_plaintext = ["fbba416", "ad48458"].contains(&&*release.0);
+        assert_eq!(!plaintext_keys(&cluster, 1).is_empty(), has_plaintext);
         cluster.upgrade();
         for _ in 0..2 {
             cluster.kill_all();
