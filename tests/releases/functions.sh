@@ -22,3 +22,15 @@ cached_environment() {
     kvagent exec --context shop/shop.toml --prefix shop/ --node db7 --instance cached --reveal --state cache -- \
         printenv mode port password
 }
+
+# Settings of an agent that is the only candidate of the service `web`.
+service_settings() {
+    printf 'context = "%s"\nstate = "%s"\nnode = "db7"\n' "$HOLDFAST_CONTEXT" "$HOME/candidate"
+    printf '[[service]]\nname = "web"\nexec = ["/bin/sleep", "600"]\n'
+}
+
+# Settings of an agent that deposits a key as the identity `pc1`, and writes it to the file `deposited`.
+escrow_settings() {
+    printf 'context = "%s"\nstate = "%s"\n' "$HOME/pc1/pc1.toml" "$HOME/machine"
+    printf '[[escrow]]\nname = "disk"\nexec = ["/bin/sh", "-c", "cat > %s"]\n' "$HOME/deposited"
+}

@@ -55,7 +55,7 @@ async fn repeat(release: &Release, mut shell: Shell, are_all_new: bool) {
     assert!(problems.is_empty(), "{release:?}:\n{}", problems.join("\n"));
 }
 
-/// Times, random values, and positions in the log.
+/// Times, random values, positions in the log, and the cluster version.
 const VARYING: &[&str] = &[
     "at",
     "now",
@@ -63,6 +63,8 @@ const VARYING: &[&str] = &[
     "cluster_time",
     "asked_at",
     "backup_at",
+    "created_at",
+    "deposited_at",
     "expires_at",
     "heard_at",
     "issued_at",
@@ -77,6 +79,7 @@ const VARYING: &[&str] = &[
     "took_ms",
     "cluster",
     "cluster_id",
+    "cluster_version",
     "key_id",
     "serial",
     "sha256",

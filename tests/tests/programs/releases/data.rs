@@ -41,7 +41,7 @@ async fn folders_of_earlier_releases_open() {
             .await;
         let address = fs::read_to_string(shell.folder.join("address")).unwrap();
         replace_ca(&shell.folder.join("n1"), address.trim());
-        inspect(&mut shell, &release.recorded("folder.jsonl")).await;
+        inspect(&mut shell, &release, "folder.jsonl").await;
         shell.succeed("kvctl audit verify").await;
     }
 }
@@ -55,7 +55,7 @@ async fn backups_of_earlier_releases_are_restored() {
     for release in Release::all() {
         let mut shell = unpack(&release).await;
         shell.succeed(RESTORE).await;
-        inspect(&mut shell, &release.recorded("restored.jsonl")).await;
+        inspect(&mut shell, &release, "restored.jsonl").await;
     }
 }
 
@@ -144,12 +144,13 @@ fn replace_ca(dir: &Path, address: &str) {
     operator::write_context(&context, &ca, operator::ADMIN, &[address.to_owned()], now).unwrap();
 }
 
-async fn inspect(shell: &mut Shell, recorded: &Path) {
+async fn inspect(shell: &mut Shell, release: &Release, file: &str) {
+    let recorded = &release.recorded(file);
     shell.start_node().await;
     let mut problems = Vec::new();
     for mut step in transcript::read(recorded) {
-        // The releases listed their records without being asked.
-        if step.line == "kvctl list" {
+        // The first releases listed their records without being asked.
+        if step.line == "kvctl list" && ["fbba416", "ad48458"].contains(&&*release.0) {
             step.line += " --records";
         }
         problems.extend(step.repeat(shell, &[]).await);
