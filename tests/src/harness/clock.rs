@@ -59,8 +59,7 @@ impl Clock {
         run(&mut command).await
     }
 
-    /// One node after the other, as for an update. Nodes look at their own certificates every hour, which does not pass
-    /// here, and when they start.
+    /// One node after the other, as for an update.
     pub async fn restart_all(&self, cluster: &mut Cluster) -> anyhow::Result<()> {
         for node in 0..cluster.len() {
             cluster.stop(node)?;
@@ -76,8 +75,15 @@ impl Clock {
     }
 }
 
+/// Removes the shared memory that libfaketime leaves behind when its process is killed.
+pub(super) fn clean_up_after(pid: u32) {
+    for name in ["faketime_shm", "sem.faketime_sem"] {
+        drop(std::fs::remove_file(format!("/dev/shm/{name}_{pid}")));
+    }
+}
+
 /// Where Debian and its derivatives install it.
-fn library() -> Option<PathBuf> {
+pub(super) fn library() -> Option<PathBuf> {
     let folders = std::fs::read_dir("/usr/lib").ok()?.flatten();
     let mut libraries = folders.map(|folder| folder.path().join("faketime/libfaketimeMT.so.1"));
     libraries.find(|library| library.exists())

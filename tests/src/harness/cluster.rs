@@ -1,5 +1,6 @@
 //! A cluster of `kvd` processes.
 
+mod clocks;
 mod disaster;
 mod faults;
 mod moving;
@@ -35,6 +36,8 @@ pub struct ClusterOptions {
     pub network: Network,
     /// Whether [`Cluster::syncs`] can delay syncs. Not in namespaces.
     pub slow_syncs: bool,
+    /// Whether [`Cluster::set_clock`] works.
+    pub wrong_clocks: bool,
     /// Whether the first fault starts the check that [outages](outage) are reported.
     pub checks_outages: bool,
     /// Whether each node serves the etcd API.
@@ -81,6 +84,7 @@ impl Default for ClusterOptions {
             witnesses: 0,
             network: Network::Loopback,
             slow_syncs: false,
+            wrong_clocks: false,
             checks_outages: true,
             etcd: false,
             settings: Vec::new(),
@@ -465,6 +469,7 @@ impl Cluster {
             (None, Some(syncs)) => syncs.command(place, program),
             (None, None) => Command::new(program),
         };
+        command.envs(self.clock_environment(place));
         let everywhere = self.options.environment.iter();
         let here = self.nodes[place].environment.iter();
         command.envs(everywhere.chain(here).map(|(name, value)| (name, value)));

@@ -84,6 +84,7 @@ impl Process {
         self.signal(Signal::KILL);
         if self.status.is_none() {
             self.status = self.child.wait().ok();
+            super::clock::clean_up_after(self.pid());
             reaper::release(self.pid());
         }
     }
