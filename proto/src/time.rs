@@ -1,6 +1,6 @@
 //! Cluster time, which leaders stamp into commands.
 
-/// Milliseconds since 1970-01-01 UTC. Never decreases in the replicated state.
+/// Milliseconds since 1970-01-01 UTC. A later revision has an earlier time only after a correction of cluster time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(u64);
 

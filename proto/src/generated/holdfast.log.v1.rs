@@ -23,7 +23,7 @@ pub struct Command {
     pub guard: ::core::option::Option<Guard>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 50, 51, 52, 53, 54, 55, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
+        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 50, 51, 52, 53, 54, 55, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -71,6 +71,8 @@ pub mod command {
         ClusterVersion(super::ClusterVersion),
         #[prost(message, tag = "40")]
         Tick(super::Tick),
+        #[prost(message, tag = "41")]
+        TimeCorrect(super::TimeCorrect),
         /// 80-89: reserved for restore.
         #[prost(message, tag = "50")]
         RoleSet(super::super::super::v1::AccessRole),
@@ -502,6 +504,12 @@ pub struct ClusterInit {
 /// Advances cluster time, so that retention works without writes.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tick {}
+/// Sets cluster time back to the time of most voters' clocks. Requires cluster version 3.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimeCorrect {
+    #[prost(uint64, tag = "1")]
+    pub to_ms: u64,
+}
 /// Reply to a command. Stored with the request id and returned again if the request is repeated.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Reply {
@@ -822,13 +830,29 @@ pub mod state_row {
     }
 }
 /// A row of its own, so that programs without cluster versions refuse the state.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ClusterVersionRow {
     #[prost(uint32, tag = "1")]
     pub version: u32,
     /// 0: never
     #[prost(uint64, tag = "2")]
     pub etcd_compacted: u64,
+    /// the latest ones, oldest first; from version 3 on
+    #[prost(message, repeated, tag = "3")]
+    pub time_jumps: ::prost::alloc::vec::Vec<TimeJump>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TimeJump {
+    #[prost(uint64, tag = "1")]
+    pub from_ms: u64,
+    #[prost(uint64, tag = "2")]
+    pub to_ms: u64,
+    /// the newest one before the jump
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
+    /// as in StateHead, at the jump
+    #[prost(uint64, tag = "4")]
+    pub steady_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct NodeKeyRow {

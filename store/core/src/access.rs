@@ -11,6 +11,7 @@
 //! 3. A revoked identity stays revoked. The one exception is the first administrator of a restored
 //!    cluster, which has a new CA.
 
+mod correction;
 mod enrolment;
 mod identity;
 mod rights;

@@ -74,15 +74,15 @@ impl Effects {
 pub fn apply(state: &mut State, context: Context, command: Command) -> Outcome {
     let mut effects = Effects::default();
     let last_cleanup = state.clock.now.as_millis() / CLEANUP_INTERVAL_MS;
-    state.clock.advance(context.at);
+    state.advance_time(context.at);
     let reply = apply_once(state, context, command, &mut effects);
     if state.clock.now.as_millis() / CLEANUP_INTERVAL_MS != last_cleanup {
         retention::sweep(state, &mut effects);
         effects.discard_transient();
         state.sessions.remove_idle(state.clock.steady_ms);
         state.tokens.remove_expired(state.clock.now);
-        state.access.remove_old_tokens(state.clock.now);
-        state.fleet.remove_old(state.clock.now);
+        state.access.remove_old_tokens(state.settled_time());
+        state.remove_old_reports();
     }
     Outcome {
         reply,
@@ -295,7 +295,8 @@ fn perform(
             Ok(ReplyBody::Done)
         }
         Body::IdentityChange(change) => {
-            state.access.perform(*change, now, &limits)?;
+            let settled = state.settled_time();
+            state.access.perform(*change, now, settled, &limits)?;
             Ok(ReplyBody::Done)
         }
         Body::AuditAnchor {
@@ -316,6 +317,10 @@ fn perform(
             previous: Vec::new(),
         })),
         Body::Tick => Ok(ReplyBody::Done),
+        Body::TimeCorrect(to) => {
+            state.correct_time(to)?;
+            Ok(ReplyBody::Done)
+        }
         body => keyring::perform(state, &stamp, body, effects),
     }
 }

@@ -273,6 +273,18 @@ impl Authorities {
         }
     }
 
+    /// Moves requests and retirements from the future to this time.
+    pub(crate) fn correct_time(&mut self, to: Timestamp) {
+        for authority in self.all.clone().values() {
+            let mut authority = Authority::clone(authority);
+            authority.retired = authority.retired.map(|at| at.min(to));
+            if let Some(cause) = &mut authority.cause {
+                cause.at = cause.at.min(to);
+            }
+            self.set(authority);
+        }
+    }
+
     fn newest(&self) -> Option<&Arc<Authority>> {
         self.all.get_max().map(|(_, newest)| newest)
     }

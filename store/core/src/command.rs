@@ -196,6 +196,8 @@ pub enum Body {
     FleetForget(Vec<ReportKey>),
     /// Advances cluster time.
     Tick,
+    /// Sets cluster time back to this time.
+    TimeCorrect(Timestamp),
 }
 
 /// One put.

@@ -131,13 +131,18 @@ impl Fleet {
         removed.count() as u64
     }
 
-    /// Deletes reports of clients that stopped reporting long ago.
-    pub(crate) fn remove_old(&mut self, now: Timestamp) {
-        let is_old =
-            |stored: &StoredReport| now.millis_since(stored.received_at) > limits::FLEET_KEPT_MS;
-        let old = self.all.iter().filter(|(_, stored)| is_old(stored));
-        let old: Vec<ReportKey> = old.map(|(key, _)| key.clone()).collect();
-        self.forget(&old);
+    /// Lets reports from the future age from this time on.
+    pub(crate) fn correct_time(&mut self, to: Timestamp) {
+        let all = self.all.clone();
+        for (key, stored) in all.iter().filter(|(_, stored)| stored.received_at > to) {
+            let corrected = StoredReport {
+                received_at: to,
+                unchanged_since: stored.unchanged_since.min(to),
+                shared_at: stored.shared_at.map(|at| at.min(to)),
+                ..StoredReport::clone(stored)
+            };
+            self.insert(key.clone(), corrected);
+        }
     }
 
     pub(crate) fn rows(&self) -> impl Iterator<Item = v1::FleetEntry> {
@@ -251,6 +256,17 @@ impl State {
     /// The latest reports of the clients.
     pub fn fleet(&self) -> &Fleet {
         &self.fleet
+    }
+
+    /// Deletes reports of clients that stopped reporting long ago.
+    pub(crate) fn remove_old_reports(&mut self) {
+        let settled = self.settled_time();
+        let is_old = |stored: &StoredReport| {
+            settled.millis_since(self.corrected_time(stored.received_at)) > limits::FLEET_KEPT_MS
+        };
+        let old = self.fleet.all.iter().filter(|(_, stored)| is_old(stored));
+        let old: Vec<ReportKey> = old.map(|(key, _)| key.clone()).collect();
+        self.fleet.forget(&old);
     }
 }
 

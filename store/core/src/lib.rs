@@ -72,6 +72,7 @@ mod wire;
 pub use apply::{Context, Outcome, apply};
 pub use audit::{Anchor, AnchorHash};
 pub use authority::{Authority, AuthorityBegin, AuthorityTaken, AuthorityWanted, RotationCause};
+pub use clock::TimeJump;
 pub use command::{Body, ClusterInit, Command, CommandError, Delete, Expected, Put};
 pub use entry::{Entry, KeyEntry, RetiredValue, ValueLocation, VersionId, VersionMeta};
 pub use fleet::{Fleet, Report, ReportKey, StoredReport};

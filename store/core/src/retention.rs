@@ -1,4 +1,4 @@
-//! Retention: how long older versions are kept. All decisions depend only on cluster time.
+//! Retention: how long older versions are kept. All decisions depend only on [settled](State::settled_time) cluster time.
 //!
 //! An older version is kept while it is among the newest few of its key, or was replaced recently, within a
 //! byte budget per key. The history of a deleted key is kept by age, and for at least one day. If the
@@ -167,10 +167,11 @@ fn may_contain(range: &KeyRange, prefix: &[u8]) -> bool {
 /// Prunes the versions of a key that exceed its retention.
 pub(crate) fn trim(state: &mut State, key: &Key, effects: &mut Effects) {
     let retention = state.policies.of(key.as_bytes());
-    let now = state.clock.now;
+    let settled = state.settled_time();
     while let (current, Some(history)) = state.keys.current_and_history(key) {
         let current_at = current.map(|entry| entry.meta.at);
-        if keeps_oldest(history, current_at, retention, now) {
+        let age_ms = |at| settled.millis_since(state.corrected_time(at));
+        if keeps_oldest(history, current_at, retention, age_ms) {
             return;
         }
         prune(state, key, true, effects);
@@ -183,7 +184,7 @@ fn keeps_oldest(
     history: &History,
     current_at: Option<Timestamp>,
     retention: Retention,
-    now: Timestamp,
+    age_ms: impl Fn(Timestamp) -> u64,
 ) -> bool {
     if history.count() == 0 {
         return true;
@@ -198,8 +199,8 @@ fn keeps_oldest(
         return false;
     }
     if !exists {
-        let deleted = history.newest().map_or(now, |deletion| deletion.at);
-        if now.millis_since(deleted) >= retention.age_ms.max(limits::DELETED_KEY_MS) {
+        let deleted_ms = history.newest().map_or(0, |deletion| age_ms(deletion.at));
+        if deleted_ms >= retention.age_ms.max(limits::DELETED_KEY_MS) {
             return false;
         }
     }
@@ -212,7 +213,7 @@ fn keeps_oldest(
         return true;
     }
     let replaced_at = history.oldest_replaced_at().or(current_at);
-    replaced_at.is_none_or(|at| now.millis_since(at) < retention.age_ms)
+    replaced_at.is_none_or(|at| age_ms(at) < retention.age_ms)
 }
 
 /// Prunes the oldest version of a key, in memory and on disk.

@@ -17,7 +17,7 @@ use crate::{
     access::{IdentityInfo, Role as AccessRole},
     audit::Anchor,
     authority::Authority,
-    clock::Clock,
+    clock::TimeJump,
     command::CommandError,
     entry::{KeyEntry, VersionMeta},
     hash::Digest,
@@ -74,6 +74,7 @@ impl State {
         let version = wire::ClusterVersionRow {
             version: self.version,
             etcd_compacted: self.etcd_compacted,
+            time_jumps: self.time_jumps().iter().map(|it| it.to_wire()).collect(),
         };
         std::iter::once(Row::Head(self.head()))
             .chain((self.version != 0).then_some(Row::ClusterVersion(version)))
@@ -206,10 +207,8 @@ impl State {
     fn restore_head(&mut self, head: wire::StateHead) {
         self.revision = head.revision;
         self.compacted = head.compacted;
-        self.clock = Clock {
-            now: Timestamp::from_millis(head.clock_ms),
-            steady_ms: head.steady_ms,
-        };
+        self.clock.now = Timestamp::from_millis(head.clock_ms);
+        self.clock.steady_ms = head.steady_ms;
         self.sweep_from = Bytes::copy_from_slice(&head.sweep_from);
         self.members.next = head.next_member;
         self.recent = RecentChanges::starting_at(head.revision + 1);
@@ -233,7 +232,8 @@ impl State {
                 return Err(RowError::Newer(row.version));
             }
             Row::ClusterVersion(row) => {
-                (self.version, self.etcd_compacted) = (row.version, row.etcd_compacted)
+                (self.version, self.etcd_compacted) = (row.version, row.etcd_compacted);
+                self.clock.jumps = row.time_jumps.iter().map(TimeJump::from_wire).collect();
             }
             Row::NodeKey(row) => self.keyring.restore_node_key(row)?,
             Row::Recovery(row) => self.keyring.restore_recovery(row)?,

@@ -117,7 +117,7 @@ impl State {
         self.compacted + 1
     }
 
-    /// Cluster time of the newest command. Never decreases.
+    /// Cluster time of the newest command. Decreases only by a [correction](crate::Body::TimeCorrect).
     pub fn clock(&self) -> Timestamp {
         self.clock.now
     }
@@ -142,12 +142,11 @@ impl State {
         let mut sum = RollingHash::default();
         sum.add(head.finish());
         if self.version != 0 {
-            sum.add(
-                RowBuffer::new(b'V')
-                    .number(self.version.into())
-                    .number(self.etcd_compacted)
-                    .finish(),
-            );
+            let row = RowBuffer::new(b'V')
+                .number(self.version.into())
+                .number(self.etcd_compacted);
+            let jumps = self.time_jumps().iter();
+            sum.add(jumps.fold(row, |row, jump| jump.add_to_row(row)).finish());
         }
         sum.join(self.keys.hash)
             .join(self.policies.hash)

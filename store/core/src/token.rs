@@ -6,6 +6,7 @@ use holdfast_proto::{NodeName, Timestamp, limits};
 use imbl::OrdMap;
 
 use crate::{
+    TimeJump,
     hash::{RollingHash, RowBuffer, RowHash},
     member::Role,
     reply::{Reason, Refusal},
@@ -104,6 +105,14 @@ impl Tokens {
     pub(crate) fn remove(&mut self, digest: TokenDigest) {
         if let Some(token) = self.all.remove(&digest) {
             self.hash.remove(row_hash(&digest, &token));
+        }
+    }
+
+    /// Each token keeps the time that it had left.
+    pub(crate) fn correct_time(&mut self, jump: TimeJump) {
+        for (digest, mut token) in self.all.clone() {
+            token.expires = jump.shift(token.expires);
+            self.insert(digest, token);
         }
     }
 

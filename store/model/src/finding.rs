@@ -56,6 +56,7 @@ pub const IDS: &[&str] = &[
     "node-cloned",
     "node-lagging",
     "clock-wrong",
+    "time-jumped",
     "keyring-closed",
     "audit-failed",
     "audit-nearly-full",

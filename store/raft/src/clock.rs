@@ -1,6 +1,6 @@
 //! The time that a leader writes into commands.
 //!
-//! Cluster time expires history and join tokens on every node, and never runs backwards, so a leader whose
+//! Cluster time expires history and join tokens on every node, so a leader whose
 //! clock is far ahead would expire them too early for good. The wall clock is therefore trusted only while
 //! the clocks of most voters agree with it, which the server checks, and only as far as it advances with
 //! monotonic time. Otherwise cluster time continues from its last value at the pace of monotonic time.
@@ -112,6 +112,8 @@ impl Trust {
 
     /// Cluster time, continued at the pace of monotonic time.
     fn continue_from(&mut self, cluster_ms: u64, now: Instant) -> u64 {
+        // Cluster time was set back.
+        self.cluster.take_if(|anchor| anchor.time_ms > cluster_ms);
         let continued = self.cluster.map_or(0, |cluster| cluster.time_at(now));
         if continued < cluster_ms {
             self.cluster = Some(Anchor {
@@ -179,6 +181,13 @@ mod tests {
     fn an_untrusted_clock_is_used_if_it_is_close_to_cluster_time() {
         let (mut trust, start) = (Trust::default(), Instant::now());
         assert_eq!(trust.time(NOON + 2_000, start, || NOON), NOON + 2_000);
+    }
+
+    #[test]
+    fn an_untrusted_clock_follows_a_correction() {
+        let (mut trust, start) = (Trust::default(), Instant::now());
+        assert_eq!(trust.time(0, start, || NOON + YEAR), NOON + YEAR);
+        assert_eq!(trust.time(0, start, || NOON), NOON);
     }
 
     #[test]

@@ -76,12 +76,13 @@ impl Access {
         certificate: v1::IdentityCertificate,
         digest: TokenDigest,
         now: Timestamp,
+        settled: Timestamp,
         limits: &Limits,
     ) -> Result<(), Refusal> {
         let token = self.check_enrolment(digest, &identity, certificate.id, now)?;
         let (mut token, mut changed) = (token.clone(), self.clone());
         let origin = Origin::Token(digest);
-        changed.certify(identity.clone(), certificate, origin, now, limits)?;
+        changed.certify(identity.clone(), certificate, origin, settled, limits)?;
         if !self.is_repeated(&token, &identity, certificate.id) {
             let grant = GrantChange {
                 identity,

@@ -127,9 +127,9 @@ impl IdentityInfo {
     }
 
     /// Drops certificates that cannot be renewed any more and, at the limit, one that may do without its entry.
-    fn make_space(&mut self, now: Timestamp) -> Result<(), Refusal> {
+    fn make_space(&mut self, settled: Timestamp) -> Result<(), Refusal> {
         let is_kept = |one: &v1::IdentityCertificate| {
-            one.expires_at_ms.saturating_add(limits::RENEWAL_GRACE_MS) > now.as_millis()
+            one.expires_at_ms.saturating_add(limits::RENEWAL_GRACE_MS) > settled.as_millis()
         };
         self.certificates.retain(is_kept);
         if self.certificates.len() < limits::IDENTITY_CERTIFICATES {
@@ -175,6 +175,7 @@ impl Access {
         &mut self,
         change: IdentityChange,
         now: Timestamp,
+        settled: Timestamp,
         limits: &Limits,
     ) -> Result<(), Refusal> {
         match change {
@@ -182,12 +183,12 @@ impl Access {
                 identity,
                 certificate,
                 origin: Origin::Token(digest),
-            } => self.enroll(identity, certificate, digest, now, limits),
+            } => self.enroll(identity, certificate, digest, now, settled, limits),
             IdentityChange::Certify {
                 identity,
                 certificate,
                 origin,
-            } => self.certify(identity, certificate, origin, now, limits),
+            } => self.certify(identity, certificate, origin, settled, limits),
             IdentityChange::RevokeCertificate { identity, id } => {
                 self.revoke_certificate(identity, id, now, limits)
             }
@@ -217,7 +218,7 @@ impl Access {
         identity: Arc<str>,
         certificate: v1::IdentityCertificate,
         origin: Origin,
-        now: Timestamp,
+        settled: Timestamp,
         limits: &Limits,
     ) -> Result<(), Refusal> {
         let mut known = self.certifiable(&identity, limits)?;
@@ -233,7 +234,7 @@ impl Access {
         }
         let earlier = known.certificate(id).map_or(0, |one| one.expires_at_ms);
         known.certificates.retain(|one| one.id != id);
-        known.make_space(now)?;
+        known.make_space(settled)?;
         known.issued = Some(Timestamp::from_millis(certificate.issued_at_ms));
         known.expires = Some(Timestamp::from_millis(certificate.expires_at_ms));
         known.certificates.push(v1::IdentityCertificate {
@@ -285,7 +286,8 @@ impl Access {
             }
         }
         if id.is_none() {
-            known.unlisted_revoked = Some(now);
+            // After a correction of the time, an earlier revocation may reach further.
+            known.unlisted_revoked = known.unlisted_revoked.max(Some(now));
         }
         self.change(now, |access| {
             // A thief may have created them.

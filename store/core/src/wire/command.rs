@@ -170,6 +170,7 @@ fn parse_body(body: Wire) -> Result<Body, CommandError> {
         Wire::FleetReports(reports) => Body::FleetReports(fleet::parse_reports(reports)?),
         Wire::FleetForget(forget) => Body::FleetForget(fleet::parse_keys(forget)?),
         Wire::Tick(wire::Tick {}) => Body::Tick,
+        Wire::TimeCorrect(correct) => Body::TimeCorrect(Timestamp::from_millis(correct.to_ms)),
         Wire::NodeKeySet(set) => Body::NodeKeySet {
             member: NodeId(set.member),
             key: keyring::parse_node_key(&set.public_key, set.protector)?,
@@ -401,5 +402,8 @@ fn body_to_wire(body: Body) -> Wire {
         Body::FleetReports(reports) => Wire::FleetReports(fleet::reports_to_wire(reports)),
         Body::FleetForget(keys) => Wire::FleetForget(fleet::keys_to_wire(keys)),
         Body::Tick => Wire::Tick(wire::Tick {}),
+        Body::TimeCorrect(to) => Wire::TimeCorrect(wire::TimeCorrect {
+            to_ms: to.as_millis(),
+        }),
     }
 }

@@ -9,7 +9,7 @@ use prost::Message as _;
 use crate::store::{DAY_MS, Store, put, request, with_request};
 
 /// A report of `instance` about `prefix`.
-fn sample(instance: &str, prefix: &str, revision: u64) -> v1::FleetReport {
+pub(crate) fn sample(instance: &str, prefix: &str, revision: u64) -> v1::FleetReport {
     v1::FleetReport {
         prefix: prefix.as_bytes().to_vec().into(),
         instance: instance.to_owned(),
@@ -25,7 +25,7 @@ fn report(wire: v1::FleetReport) -> Report {
     wire.try_into().unwrap()
 }
 
-fn all(reports: impl IntoIterator<Item = v1::FleetReport>) -> Body {
+pub(crate) fn all(reports: impl IntoIterator<Item = v1::FleetReport>) -> Body {
     let by = |wire| (Arc::from("client/web"), report(wire));
     Body::FleetReports(reports.into_iter().map(by).collect())
 }

@@ -20,5 +20,6 @@ mod requests;
 mod restore;
 mod retention;
 mod store;
+mod time;
 mod transactions;
 mod version;
