@@ -68,6 +68,6 @@ fn text(entry: &Entry) -> &str {
 }
 
 /// Whether a finding about an event still lasts.
-fn is_recent(entry: &Entry, now: Timestamp) -> bool {
-    now.millis_since(entry.meta.at) < 24 * 60 * 60 * 1_000
+fn is_recent(state: &State, entry: &Entry, now: Timestamp) -> bool {
+    now.millis_since(state.corrected_time(entry.meta.at)) < 24 * 60 * 60 * 1_000
 }

@@ -53,7 +53,13 @@ pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     let parts = state.range(&all).filter_map(|(key, _)| Part::of(key));
     let names: BTreeSet<ServiceName> = parts.map(|(name, _)| name).collect();
     let of = |name: &ServiceName| match read(state, name) {
-        Ok(service) => findings_of(&service, now),
+        Ok(mut service) => {
+            service.changed_at = state.corrected_time(service.changed_at);
+            if let Some(holder) = &mut service.holder {
+                holder.since = state.corrected_time(holder.since);
+            }
+            findings_of(&service, now)
+        }
         Err(why) => vec![invalid_record(&name.state_key(), &why)],
     };
     names.iter().flat_map(of).collect()

@@ -104,15 +104,17 @@ pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
             Err(why) => return Some(invalid_record(&name.active_key(), &why)),
         };
         let finding = match key.pending() {
-            Some((version, _, at)) if now.millis_since(at) > WAITING_MS => Finding::new(
-                "transit-waiting",
-                Severity::Warning,
-                name.as_str(),
-                format!(
-                    "version {version} of the key {name} is not used, because not all who decrypt have it"
-                ),
-                format!("kvctl fleet {}", name.prefix()),
-            ),
+            Some((version, _, at)) if now.millis_since(state.corrected_time(at)) > WAITING_MS => {
+                Finding::new(
+                    "transit-waiting",
+                    Severity::Warning,
+                    name.as_str(),
+                    format!(
+                        "version {version} of the key {name} is not used, because not all who decrypt have it"
+                    ),
+                    format!("kvctl fleet {}", name.prefix()),
+                )
+            }
             _ if key.exists() && !key.versions.contains_key(&key.active) => Finding::new(
                 "transit-unusable",
                 Severity::Critical,

@@ -8,7 +8,7 @@ use std::{
 
 use holdfast_client::AlertRule;
 use holdfast_model::finding::Severity;
-use holdfast_proto::NodeId;
+use holdfast_proto::{NodeId, limits::CLOCK_APART_MS};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -68,8 +68,11 @@ impl Ledger {
         absences: &mut Absences,
         now_ms: u64,
     ) -> Vec<Alert> {
-        let has_passed =
-            |since_ms, time| Duration::from_millis(now_ms.saturating_sub(since_ms)) >= time;
+        // A time in the future is from a wrong clock, and must not hold anything back.
+        let has_passed = |since_ms, time| {
+            Duration::from_millis(now_ms.saturating_sub(since_ms)) >= time
+                || since_ms > now_ms + CLOCK_APART_MS
+        };
         let find = |id, subject| findings.iter().find(|finding| finding.is(id, subject));
         let new = findings.iter().filter(|finding| {
             rule.selects(finding.id, finding.severity)

@@ -70,7 +70,13 @@ pub(super) fn silenced_until_ms(state: &State, name: &ReceiverName, now_ms: u64)
     let entry = state.get(name.silence_key().as_bytes())?;
     let length_ms = u64::try_from(entry.value.as_i64()?).ok()?;
     let max_ms = ReceiverName::MAX_SILENCE.as_millis() as u64;
-    let until_ms = entry.meta.at.as_millis() + length_ms.min(max_ms);
+    // By revision, so that a silence from a wrong time does not begin again when that time comes.
+    let later = state
+        .time_jumps()
+        .iter()
+        .filter(|jump| jump.revision >= entry.meta.revision.get());
+    let began = later.map(|jump| jump.to).fold(entry.meta.at, Ord::min);
+    let until_ms = began.as_millis() + length_ms.min(max_ms);
     (until_ms > now_ms).then_some(until_ms)
 }
 

@@ -66,13 +66,14 @@ impl audit_server::Audit for AuditService {
         };
         let copy = exchange::copy_of(context, member).await?;
         let copied = copy.heads.borrow().sequence;
-        let anchored = context.read(|state| {
+        let anchored = {
+            let state = &context.replica.store().view();
             let newest = state
                 .anchors(member)
                 .next_back()
                 .map(|anchor| anchor.sequence);
             newest.filter(|newest| *newest > copied && exchange::is_kept(context, state, member))
-        });
+        };
         let gap = match (failure, anchored) {
             (Some(failure), _) => Some(exchange::unknown_after(&copy, &failure)),
             (_, Some(anchored)) => Some(format!(

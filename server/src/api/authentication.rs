@@ -39,13 +39,14 @@ pub(crate) fn admit_identity<'a>(
 ) -> Result<&'a Identity, Status> {
     let Some(identity) = caller.identity() else {
         if let Some(certificate) = caller.certificate() {
+            let what = format!("the certificate of {}", certificate.identity);
+            let why = match certificate.was_early {
+                true => format!("{what} is not valid yet, because a clock is or was wrong"),
+                false => refused::expiry(&what, certificate.expires),
+            };
             // Without a reason, clients take it like a failed handshake, and try again later.
             return Err(Status::unauthenticated(format!(
-                "{}; if it is not renewed by itself, ask an administrator for a new one (`kvctl identity issue`)",
-                refused::expiry(
-                    &format!("the certificate of {}", certificate.identity),
-                    certificate.expires
-                )
+                "{why}; if it is not renewed by itself, ask an administrator for a new one (`kvctl identity issue`)"
             )));
         }
         return Err(Reason::Unauthenticated

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use holdfast_proto::{
     NodeId,
+    limits::CLOCK_APART_MS,
     v1::{self, backup_server},
 };
 use holdfast_raft::PeerNode;
@@ -28,6 +29,7 @@ use crate::{
         NodeContext, deadline,
         peers::{request_until, request_within},
     },
+    health,
     status::Reason,
 };
 
@@ -101,6 +103,10 @@ impl backup_server::Backup for BackupService {
         }
         all.backups
             .sort_by(|a, b| (b.at_ms, &a.name).cmp(&(a.at_ms, &b.name)));
+        // Clients take the first as the newest, which one from the future is not.
+        let now = health::status::now(&self.context, &self.context.replica.store().view());
+        all.backups
+            .sort_by_key(|backup| backup.at_ms > now.as_millis() + CLOCK_APART_MS);
         Ok(Response::new(all))
     }
 

@@ -35,7 +35,7 @@ pub(crate) async fn pull(
     let mut parts = open(context, source, request).await?;
     let patience = if follow { Duration::MAX } else { PART_TIMEOUT };
     while let Some(part) = next_part(&mut parts, patience).await? {
-        let (copy, now_ms) = (context.audit.copy(member), context.replica.now_ms());
+        let (copy, now_ms) = (context.audit.copy(member), context.audit_expiry_ms());
         let appended = blocking(move || Ok(copy.append(&part, now_ms))).await?;
         context.audit.risks.lock().copy = match &appended {
             Err(error) if error.kind() != io::ErrorKind::InvalidData => {
@@ -179,7 +179,7 @@ pub(crate) fn is_kept(context: &NodeContext, state: &State, member: NodeId) -> b
         || !context
             .audit
             .retention()
-            .is_over(last, context.replica.now_ms())
+            .is_over(last, context.audit_expiry_ms())
 }
 
 pub(crate) async fn blocking<R: Send + 'static>(

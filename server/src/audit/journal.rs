@@ -10,6 +10,10 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use holdfast_proto::{
@@ -55,6 +59,8 @@ pub(super) struct Journal {
     folder: PathBuf,
     node: NodeId,
     retention: Retention,
+    /// Records expire by this time if the clock is later.
+    pub(super) settled_ms: Arc<AtomicU64>,
     /// The newest segment, or `None` if it has to be opened first.
     open: Option<SegmentFile>,
     head: Head,
@@ -74,6 +80,7 @@ impl Journal {
             folder,
             node,
             retention,
+            settled_ms: Arc::default(),
             open: None,
             head: Head::default(),
             inherited: None,
@@ -111,7 +118,7 @@ impl Journal {
         // The file may have been deleted or truncated from outside.
         self.open.take_if(|file| file.is_short_of(self.head.length));
         self.reopen()?;
-        let age = self.begun_ms.map_or(0, |begun| at_ms.saturating_sub(begun));
+        let age = self.begun_ms.map_or(0, |begun| at_ms.abs_diff(begun));
         let is_full =
             self.head.length >= self.retention.segment_bytes || age >= self.retention.segment_ms;
         if self.open.is_none() || is_full || self.closed == Some(self.head.segment) {
@@ -271,7 +278,8 @@ impl Journal {
     fn start_segment(&mut self, at_ms: u64) -> Result<(), JournalError> {
         files::create_folder(&self.folder)?;
         let segments = segment::list(&self.folder)?;
-        let gone = self.retention.dispensable(&segments, at_ms);
+        let settled_ms = self.settled_ms.load(Ordering::Relaxed).min(at_ms);
+        let gone = self.retention.dispensable(&segments, settled_ms);
         let first = self.head.sequence + 1;
         let header = Header {
             node: self.node,

@@ -48,7 +48,10 @@ pub(crate) mod verify;
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     thread::JoinHandle,
     time::{Duration, Instant},
 };
@@ -84,6 +87,7 @@ pub(crate) struct Audit {
     denied: Mutex<Denials>,
     thread: Mutex<Option<JoinHandle<()>>>,
     retention: Retention,
+    settled_ms: Arc<AtomicU64>,
     copies: Mutex<BTreeMap<NodeId, Arc<LogCopy>>>,
     pub(crate) risks: Mutex<Risks>,
 }
@@ -114,6 +118,7 @@ impl Audit {
         now_ms: impl Fn() -> u64 + Send + 'static,
     ) -> std::io::Result<Self> {
         let journal = Journal::new(folder.clone(), node, retention);
+        let settled_ms = journal.settled_ms.clone();
         let (jobs, receiver) = mpsc::channel(QUEUE_LENGTH);
         let status = WriterStatus {
             head: Arc::new(watch::Sender::new(Head::default())),
@@ -127,6 +132,7 @@ impl Audit {
             denied: Mutex::new(Denials::new(Instant::now())),
             thread: Mutex::new(Some(thread)),
             retention,
+            settled_ms,
             copies: Mutex::default(),
             risks: Mutex::default(),
         })
@@ -222,6 +228,11 @@ impl Audit {
             ))
         };
         self.copies.lock().entry(member).or_insert_with(new).clone()
+    }
+
+    /// Sets the time by which the records of this node expire. Its own clock alone deletes nothing.
+    pub(crate) fn expire_by(&self, settled_ms: u64) {
+        self.settled_ms.store(settled_ms, Ordering::Relaxed);
     }
 
     pub(crate) fn retention(&self) -> Retention {

@@ -41,10 +41,23 @@ impl Retention {
         let gone = segments.windows(2).take_while(|pair| {
             let is_too_large = bytes > self.max_bytes;
             bytes = bytes.saturating_sub(size(&pair[..1]));
-            let next = segment::first_record(&pair[1].1);
-            is_too_large || next.is_some_and(|next| self.is_over(next.at_ms, now_ms))
+            is_too_large
         });
-        gone.count()
+        gone.count().max(self.expired(segments, now_ms))
+    }
+
+    /// A segment that begins in the future or before an earlier one was begun with a wrong clock, and decides nothing.
+    fn expired(&self, segments: &[(u64, PathBuf)], now_ms: u64) -> usize {
+        let (mut count, mut latest_ms) = (0, 0);
+        for (place, (_, path)) in segments.iter().enumerate() {
+            match segment::first_record(path).map(|first| first.at_ms) {
+                Some(at_ms) if at_ms < latest_ms || (at_ms > now_ms && place > 0) => {}
+                Some(at_ms) if self.is_over(at_ms, now_ms) => (count, latest_ms) = (place, at_ms),
+                None if place == 0 => {}
+                _ => break,
+            }
+        }
+        count
     }
 
     /// Whether the segments before these were deleted for their age or their size.

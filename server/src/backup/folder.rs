@@ -140,10 +140,19 @@ impl Folder {
         Ok(own)
     }
 
-    /// Deletes the oldest scheduled backups and keeps `keep` of them.
-    pub(crate) fn prune(&self, keep: usize, now_ms: u64) -> Result<usize, BackupError> {
+    /// Deletes the oldest scheduled backups and keeps `keep` of them. Those after `settled_ms` may have a wrong time,
+    /// and displace only each other.
+    pub(crate) fn prune(
+        &self,
+        keep: usize,
+        now_ms: u64,
+        settled_ms: u64,
+    ) -> Result<usize, BackupError> {
         let mut pruned = 0;
-        for old in self.scheduled(now_ms)?.into_iter().skip(keep.max(1)) {
+        let all = self.scheduled(now_ms)?;
+        let is_settled = |backup: &BackupReader| backup.header().at_ms <= settled_ms;
+        let groups = all.chunk_by(|one, next| is_settled(one) == is_settled(next));
+        for old in groups.flat_map(|group| group.iter().skip(keep.max(1))) {
             fs::remove_file(old.path())
                 .map_err(|error| BackupError::io(old.path(), "removed", error))?;
             pruned += 1;

@@ -291,7 +291,9 @@ fn old_backups_are_pruned_and_failed_ones_removed() {
     for at in 1..=5 {
         fill(&folder, AT_MS + at, at, header());
     }
-    assert_eq!(folder.prune(2, u64::MAX).unwrap(), 3);
+    // Those after a jump of the time displace no earlier ones.
+    assert_eq!(folder.prune(2, u64::MAX, AT_MS + 2).unwrap(), 1);
+    assert_eq!(folder.prune(2, u64::MAX, u64::MAX).unwrap(), 2);
     let (unpublished, file) = folder.begin(AT_MS + 9, 9).unwrap();
     let full = |_: &mut dyn std::io::Write| {
         let full = std::io::Error::from(std::io::ErrorKind::StorageFull);
@@ -337,7 +339,7 @@ fn only_own_scheduled_backups_are_pruned() {
         fill(&n1, AT_MS + at, at, header());
     }
     assert_eq!(n1.own().unwrap().len(), 4);
-    assert_eq!(n1.prune(1, u64::MAX).unwrap(), 2);
+    assert_eq!(n1.prune(1, u64::MAX, u64::MAX).unwrap(), 2);
     let kept = names(temp.path());
     let ends: Vec<_> = kept
         .iter()

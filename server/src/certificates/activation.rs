@@ -29,7 +29,7 @@ pub(crate) fn is_due(state: &State, name: &CertificateName, now: SystemTime) -> 
         return false;
     };
     if *name == service_ca() {
-        return of_ca(state).is_some_and(|at| now >= at);
+        return of_ca(state).is_some_and(|at| now >= at.max(next.info().not_before));
     }
     let written = stored::revision(state, &name.next(Part::Key));
     !is_awaited(state, name, now)

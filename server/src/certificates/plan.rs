@@ -18,7 +18,7 @@ use holdfast_seal::SecretBytes;
 use tonic::Status;
 
 pub(crate) use self::earlier::Selection;
-use super::{activation, approval, change::Change, history::History, stored};
+use super::{activation, approval, change::Change, history::History, renewal, stored};
 use crate::{
     context::NodeContext,
     keyring::Keys,
@@ -32,6 +32,8 @@ pub(crate) struct Planner<'a> {
     keys: &'a Keys,
     cluster: &'a str,
     now: SystemTime,
+    /// Earlier than `now` after a jump ahead, which may be wrong.
+    settled: SystemTime,
 }
 
 /// Plans from the newest state, on a background thread: creating an RSA key can take a second.
@@ -47,6 +49,7 @@ pub(crate) async fn plan<T: Send + 'static>(
             state: &state,
             keys: &context.keys,
             cluster: &context.cluster,
+            settled: context.settled_time(),
             now: context.now(),
         })
     });
@@ -201,7 +204,7 @@ impl Planner<'_> {
             .is_some_and(|requested| requested.public_key() == key.public_key()))
     }
 
-    /// The certificates that are valid now, each on its own.
+    /// The certificates that may be valid now, each on its own.
     fn valid(
         &self,
         certificates: Vec<rustls_pki_types::CertificateDer<'static>>,
@@ -209,7 +212,10 @@ impl Planner<'_> {
         let single = certificates
             .into_iter()
             .flat_map(|one| CertificateChain::new(vec![one], None));
-        single.filter(|one| one.check(self.now).is_ok()).collect()
+        let times = [self.settled, self.now, renewal::latest_time(self.state)];
+        single
+            .filter(|one| times.iter().any(|at| one.check(*at).is_ok()))
+            .collect()
     }
 }
 

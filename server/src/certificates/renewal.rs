@@ -9,7 +9,10 @@ use holdfast_model::certificate::{
 use holdfast_pki::{CertificateChain, CertificateInfo};
 
 use super::stored;
-use crate::identity::{authority::CLOCK_TOLERANCE, service_ca as signing};
+use crate::{
+    context::clocks::system_time,
+    identity::{authority::CLOCK_TOLERANCE, service_ca as signing},
+};
 
 /// Who replaces a certificate, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +50,9 @@ pub(crate) fn of(state: &State, name: &CertificateName) -> Option<Renewal> {
             {
                 return from(written + MIN_INTERVAL);
             }
+            if is_from_future(state, chain.info(), settings.valid_seconds) {
+                return from(written);
+            }
             if chain.info().not_after >= end(&ca) {
                 return Some(Renewal::AfterCa);
             }
@@ -55,6 +61,20 @@ pub(crate) fn of(state: &State, name: &CertificateName) -> Option<Renewal> {
         return Some(Renewal::Manual);
     }
     Some(planned(name, chain.info(), settings.valid_seconds, written))
+}
+
+/// Whether the service CA signed it at a time that the cluster has corrected since.
+fn is_from_future(state: &State, info: &CertificateInfo, asked_seconds: u64) -> bool {
+    let signed = before(info.not_after, Duration::from_secs(asked_seconds));
+    let is_early = info.not_before > system_time(state.clock().as_millis());
+    state.time_jumps().iter().any(|jump| jump.is_correction())
+        && (is_early || signed > latest_time(state) + CLOCK_TOLERANCE)
+}
+
+/// Cluster time, or the time before the unsettled jumps if that is later: a correction may be wrong too.
+pub(crate) fn latest_time(state: &State) -> SystemTime {
+    let before = state.unsettled_jumps().first().map(|jump| jump.from);
+    system_time(before.unwrap_or_default().max(state.clock()).as_millis())
 }
 
 /// After two thirds of the validity, and up to a thirtieth of it later: certificates of the same age are not all renewed
@@ -72,7 +92,7 @@ fn planned(
         0 => (validity(info), MIN_INTERVAL),
         // Without the time before the signature that allows for wrong clocks.
         _ => (
-            validity(info).saturating_sub(CLOCK_TOLERANCE),
+            validity(info).saturating_sub(CLOCK_TOLERANCE).min(asked),
             MIN_INTERVAL.min(asked / 2),
         ),
     };

@@ -95,10 +95,8 @@ pub(crate) fn revision(state: &State, key: &Key) -> u64 {
 
 /// When a key was written.
 pub(crate) fn written_at(state: &State, key: &Key) -> Option<SystemTime> {
-    Some(
-        SystemTime::UNIX_EPOCH
-            + Duration::from_millis(state.get(key.as_bytes())?.meta.at.as_millis()),
-    )
+    let at = state.corrected_time(state.get(key.as_bytes())?.meta.at);
+    Some(SystemTime::UNIX_EPOCH + Duration::from_millis(at.as_millis()))
 }
 
 /// The plaintext of a key.

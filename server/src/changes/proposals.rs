@@ -101,7 +101,7 @@ fn check_transition(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
         let is_reported = valid
             .as_ref()
             .is_some_and(|change| change.state == ChangeState::Emergency)
-            && before.is_some_and(|before| is_recent(before, review.now));
+            && before.is_some_and(|before| is_recent(review.before, before, review.now));
         require(!is_reported, || {
             "a change without approval stays a finding for a day".to_owned()
         })?;
@@ -141,12 +141,17 @@ fn check_transition(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
 pub(super) fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Finding> {
     let all = state.range(&KeyRange::prefix(ProposedChange::PREFIX));
     // Most were decided long ago, and need not be parsed.
-    let candidates =
-        all.filter(move |(_, entry)| is_recent(entry, now) || text(entry).contains("\"proposed\""));
+    let candidates = all.filter(move |(_, entry)| {
+        is_recent(state, entry, now) || text(entry).contains("\"proposed\"")
+    });
     let records = candidates.filter(|(key, _)| records::kind(state, key) == Some(Record::Proposal));
     records.filter_map(move |(key, entry)| {
         let change = match stored(state, key, entry) {
-            Ok(change) if change.state == ChangeState::Emergency && is_recent(entry, now) => change,
+            Ok(change)
+                if change.state == ChangeState::Emergency && is_recent(state, entry, now) =>
+            {
+                change
+            }
             Ok(_) => return None,
             Err(why) => return Some(invalid_record(key, &why)),
         };

@@ -2,6 +2,7 @@
 
 mod decision;
 pub(crate) mod task;
+mod time;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -215,7 +216,9 @@ pub(super) fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Fi
     let records = all.filter(|(key, _)| records::kind(state, key) == Some(Record::Rollout));
     records.filter_map(move |(key, entry)| {
         let rollout = match Rollout::stored_at(key, text(entry)) {
-            Ok(rollout) if rollout.state == RolloutState::Reverted && is_recent(entry, now) => {
+            Ok(rollout)
+                if rollout.state == RolloutState::Reverted && is_recent(state, entry, now) =>
+            {
                 rollout
             }
             Ok(_) => return None,

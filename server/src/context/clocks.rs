@@ -1,10 +1,17 @@
 //! This node's clock, and whether it agrees with the other nodes' clocks.
 
-use std::sync::Arc;
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
+use holdfast_core::State;
+use holdfast_model::cluster_version::TIME_CORRECTIONS;
 use holdfast_proto::limits::CLOCK_APART_MS;
 use holdfast_raft::Clock;
 use parking_lot::Mutex;
+
+use super::NodeContext;
 
 /// This node's clock and the result of the last comparison.
 pub(crate) struct Clocks {
@@ -45,6 +52,11 @@ impl Clocks {
         self.clock.wall_ms()
     }
 
+    /// Whether the clock was ever compared with those of most voters.
+    pub(crate) fn is_compared(&self) -> bool {
+        *self.verdict.lock() != Verdict::Unknown
+    }
+
     /// Describes a difference to the other members' clocks and how to correct it.
     pub(crate) fn problem(&self) -> Option<String> {
         let Verdict::Differs(ahead_ms) = *self.verdict.lock() else {
@@ -75,14 +87,45 @@ impl Clocks {
     }
 }
 
+impl NodeContext {
+    /// The present time, or for six hours after a jump ahead the [time before it](State::settled_time).
+    pub(crate) fn settled_ms(&self) -> u64 {
+        let now_ms = self.replica.now_ms();
+        let settled_ms = self.read(State::settled_time).as_millis();
+        // The state only has the time of its last command.
+        match now_ms > settled_ms + CLOCK_APART_MS {
+            true => settled_ms,
+            false => now_ms,
+        }
+    }
+
+    /// Like [`NodeContext::settled_ms`].
+    pub(crate) fn settled_time(&self) -> SystemTime {
+        system_time(self.settled_ms())
+    }
+
+    /// The time by which audit records expire. None does while the cluster records no jumps.
+    pub(crate) fn audit_expiry_ms(&self) -> u64 {
+        match self.read(State::cluster_version) >= TIME_CORRECTIONS {
+            true => self.settled_ms(),
+            false => 0,
+        }
+    }
+}
+
+/// Converts milliseconds since 1970.
+pub(crate) fn system_time(ms: u64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(ms)
+}
+
 /// Formats a duration with one unit.
-fn rough(ms: u64) -> String {
+pub(crate) fn rough(ms: u64) -> String {
     let seconds = ms / 1_000;
     match seconds {
         0..600 => format!("{seconds} s"),
         600..7_200 => format!("{} min", seconds / 60),
         7_200..172_800 => format!("{} h", seconds / 3_600),
-        _ => format!("{} days", seconds / 86_400),
+        _ => format!("{} days", (seconds + 43_200) / 86_400),
     }
 }
 

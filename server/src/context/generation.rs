@@ -76,7 +76,14 @@ impl NodeContext {
         let delay = Duration::from_millis(from_ms.saturating_sub(own.content.at_ms));
         let left_ms = delay.saturating_sub(started.elapsed()).as_millis() as u64;
         let now_ms = self.replica.now_ms();
-        let from_ms = from_ms.min(now_ms + left_ms);
+        let corrected_ms = self.read(|state| {
+            let mut jumps = state.time_jumps().iter();
+            let later = jumps.rfind(|jump| jump.is_correction() && jump.revision >= own.revision());
+            later.map_or(from_ms, |jump| {
+                jump.to.as_millis() + delay.as_millis() as u64
+            })
+        });
+        let from_ms = from_ms.min(corrected_ms).min(now_ms + left_ms);
         if now_ms >= from_ms {
             return Ok(());
         }

@@ -108,7 +108,7 @@ impl RefusedClients {
 
 impl Attempts {
     fn is_recent(&self, now_ms: u64) -> bool {
-        now_ms.saturating_sub(self.last_ms) < limits::FLEET_STALE_MS
+        now_ms.abs_diff(self.last_ms) < limits::FLEET_STALE_MS
     }
 }
 

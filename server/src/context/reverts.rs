@@ -39,6 +39,6 @@ pub(crate) fn accepted_at_ms(state: &State) -> u64 {
             Value::Integer(ms) => u64::try_from(ms).unwrap_or(0),
             _ => 0,
         };
-        stated.max(entry.meta.at.as_millis())
+        stated.max(state.corrected_time(entry.meta.at).as_millis())
     })
 }

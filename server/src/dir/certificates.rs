@@ -9,8 +9,7 @@ use crate::{
     dir::configuration::NodeConfiguration,
     identity::{
         AuthorityError, CertificateAuthority, KeyError, NodeKey, SigningIdentity,
-        authority::to_pem,
-        tls::{NodeTls, TlsError},
+        authority::to_pem, tls::NodeTls,
     },
 };
 
@@ -47,17 +46,7 @@ impl NodeDir {
     /// This node's TLS identity and trust. Renews the certificate first if it expires soon or does not contain the
     /// advertised address.
     pub fn tls(&self, now: SystemTime) -> Result<NodeTls, DirError> {
-        let tls = match self.load_tls(now) {
-            // Signed by this voter while its clock was ahead.
-            Err(DirError::Tls {
-                source: TlsError::ClockBehind { .. },
-                ..
-            }) if self.holds_authority() && self.authority()?.is_valid_at(now) => {
-                self.renew(now)?;
-                self.load_tls(now)?
-            }
-            tls => tls?,
-        };
+        let tls = self.load_tls(now)?;
         let is_good = tls.names_address(&self.configuration.advertise) && !tls.is_due(now);
         if is_good || !self.holds_authority() {
             return Ok(tls);

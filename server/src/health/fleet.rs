@@ -90,7 +90,7 @@ fn due_revision(state: &State, prefix: &Bytes, now: Timestamp) -> u64 {
     let range = KeyRange::prefix(prefix.clone());
     let due = state
         .range(&range)
-        .filter(|(_, entry)| now.millis_since(entry.meta.at) > MAX_DELAY_MS);
+        .filter(|(_, entry)| now.millis_since(state.corrected_time(entry.meta.at)) > MAX_DELAY_MS);
     due.map(|(_, entry)| entry.meta.revision.get())
         .max()
         .unwrap_or(0)

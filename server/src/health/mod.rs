@@ -13,6 +13,7 @@ mod processes;
 pub(crate) mod refused;
 pub(crate) mod replication;
 pub(crate) mod status;
+mod time;
 mod undo;
 
 use std::{
@@ -44,12 +45,11 @@ pub(crate) async fn check(
         let mut findings = status::problems(&context.replica.status(), &status, &state, now);
         findings.extend(nodes::risks(&status));
         findings.extend(replication::risks(&status, now));
+        findings.extend(time::finding(&state, context.replica.now_ms()));
         findings.extend(backups::findings(&status, now));
-        findings.extend(
-            state
-                .recovery()
-                .and_then(|key| cluster::recovery(key.verified_at, now)),
-        );
+        findings.extend(state.recovery().and_then(|key| {
+            cluster::recovery(key.verified_at.map(|at| state.corrected_time(at)), now)
+        }));
         findings.extend(fleet::reverted(&status));
         findings.extend(expiry::findings(&context, &state));
         context.refused.observe(&status);

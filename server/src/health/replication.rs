@@ -66,7 +66,7 @@ pub(super) fn risks(status: &v1::StatusResponse, now: Timestamp) -> Vec<Finding>
     }
     for (member, report) in reports(status).filter(|(_, report)| !report.lacks_entries) {
         let name = &member.name;
-        if now.millis_since(Timestamp::from_millis(report.reverted_at_ms)) < DAY_MS {
+        if now.as_millis().abs_diff(report.reverted_at_ms) < DAY_MS {
             let description = format!("{name} {REVERTED}, and has received them again");
             findings.push(Finding::new(
                 "node-reverted",

@@ -125,7 +125,8 @@ pub(crate) async fn gather(context: &NodeContext) -> v1::StatusResponse {
     }
     rows.sort_by_key(|row| row.member.as_ref().map_or(0, |member| member.id));
     answer.members = rows;
-    let problems = context.read(|state| problems(&replica, &answer, state, now(context, state)));
+    let state = context.replica.store().view();
+    let problems = problems(&replica, &answer, &state, now(context, &state));
     answer.problems = descriptions(problems).collect();
     if answer.problems.is_empty() {
         answer.problems = nodes::starting(&answer);
@@ -155,7 +156,7 @@ pub(super) fn problems(
 }
 
 /// Returns cluster time. The state's clock lags while there are no writes.
-pub(super) fn now(context: &NodeContext, state: &State) -> Timestamp {
+pub(crate) fn now(context: &NodeContext, state: &State) -> Timestamp {
     Timestamp::from_millis(context.replica.now_ms()).max(state.clock())
 }
 

@@ -183,7 +183,8 @@ impl CertificateAuthority {
         CaPin::of(self.key.public_key().der())
     }
 
-    /// A certificate for a node at `address` (`HOST:PORT`), valid from an hour before `now` for a year.
+    /// A certificate for a node at `address` (`HOST:PORT`), valid until a year after `now`. It begins with the CA, so
+    /// clients also accept one that was signed while the clock was ahead.
     pub fn sign_node(
         &self,
         name: &NodeName,
@@ -192,6 +193,10 @@ impl CertificateAuthority {
         now: SystemTime,
     ) -> Result<CertificateDer<'static>, AuthorityError> {
         let mut parameters = parameters(&self.cluster, name.as_str(), now, LIFETIME);
+        if let Ok((_, ca)) = X509Certificate::from_der(&self.certificate) {
+            let start = ca.validity().not_before.to_datetime();
+            parameters.not_before = parameters.not_before.min(start);
+        }
         parameters.subject_alt_names = address_names(address)?;
         parameters
             .subject_alt_names

@@ -230,13 +230,15 @@ impl NodeTls {
         Arc::new(config)
     }
 
-    /// Whether less than a third of the certificate's validity remains.
+    /// Whether less than a third of the certificate's validity remains, or it was signed in the future.
     pub fn is_due(&self, now: SystemTime) -> bool {
         let own = self.own.in_use();
-        own.cert.first().is_none_or(|certificate| {
-            validity(certificate)
-                .is_none_or(|(_, end)| end < seconds(now) + RENEW_BEFORE.as_secs() as i64)
-        })
+        let [certificate, authority] = &own.cert[..] else {
+            return true;
+        };
+        let ends_soon = validity(certificate)
+            .is_none_or(|(_, end)| end < seconds(now) + RENEW_BEFORE.as_secs() as i64);
+        ends_soon || (begins_after(certificate, now) && !begins_after(authority, now))
     }
 
     /// Whether the certificate names the host of this address (`HOST:PORT`).
@@ -304,9 +306,12 @@ fn check_clock(
     certificate: &CertificateDer<'_>,
     now: SystemTime,
 ) -> Result<(), TlsError> {
+    // If the CA is valid, the clock was ahead when the certificate was signed, and the node renews it.
+    let is_behind = begins_after(authority, now);
     let now = seconds(now);
     if let Some((start, _)) = validity(certificate)
         && now < start
+        && is_behind
     {
         let made = start + CLOCK_TOLERANCE.as_secs() as i64;
         return Err(TlsError::ClockBehind {
@@ -348,6 +353,11 @@ fn read_pem(file: &'static str, pem: &str) -> Result<CertificateDer<'static>, Tl
         file,
         problem: error.to_string(),
     })
+}
+
+/// Whether a certificate is not valid yet.
+pub(crate) fn begins_after(certificate: &CertificateDer<'_>, now: SystemTime) -> bool {
+    validity(certificate).is_some_and(|(start, _)| start > seconds(now))
 }
 
 /// Seconds since 1970 from when and until when a certificate is valid.

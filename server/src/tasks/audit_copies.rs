@@ -44,11 +44,11 @@ async fn copy(context: Arc<NodeContext>, member: NodeId) {
         if asked_others_at.is_none_or(|at| at.elapsed() > OTHERS_INTERVAL) {
             asked_others_at = Some(Instant::now());
             let is_kept =
-                is_present || context.read(|state| exchange::is_kept(&context, state, member));
+                is_present || exchange::is_kept(&context, &context.replica.store().view(), member);
             if is_kept {
                 exchange::pull_from_others(&context, member).await;
             }
-            let (copy, now_ms) = (context.audit.copy(member), context.replica.now_ms());
+            let (copy, now_ms) = (context.audit.copy(member), context.audit_expiry_ms());
             drop(tokio::task::spawn_blocking(move || copy.expire(!is_kept, now_ms)).await);
         }
         tokio::time::sleep(if is_present {
@@ -65,12 +65,13 @@ async fn scrub(context: &Arc<NodeContext>) {
     let (mut done, mut ticks) = ((Vec::new(), Instant::now()), tasks::ticks(SCRUB_DELAY));
     loop {
         ticks.tick().await;
-        let members: Vec<_> = context.read(|state| {
+        let members: Vec<_> = {
+            let state = &context.replica.store().view();
             let kept = state
                 .members()
                 .filter(|one| exchange::is_kept(context, state, one.id));
             kept.map(|one| (one.id, one.removed)).collect()
-        });
+        };
         if context.is_witness || (members == done.0 && done.1.elapsed() < SCRUB_INTERVAL) {
             continue;
         }
@@ -84,7 +85,9 @@ async fn scrub(context: &Arc<NodeContext>) {
                 segments
                     .take_while(|_| !node.closing.is_cancelled())
                     .for_each(drop);
-                node.audit.copy(member).expire(false, node.replica.now_ms())
+                node.audit
+                    .copy(member)
+                    .expire(false, node.audit_expiry_ms())
             });
             drop(reading.await);
         }

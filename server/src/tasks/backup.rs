@@ -147,12 +147,12 @@ impl Schedule {
         let (context, backups, keep) = (&self.context, self.backups.clone(), self.keep);
         let made_with = context.read(encryption_keys);
         let path = backups.make(&context.replica, &context.keys, true).await?;
-        let now_ms = latest_now_ms(context);
+        let (now_ms, settled_ms) = (latest_now_ms(context), context.settled_ms());
         let pruned = blocking(move || {
             if let Some(path) = replaced {
                 fs::remove_file(&path).map_err(|error| BackupError::io(&path, "removed", error))?;
             }
-            let pruned = backups.folder().prune(keep, now_ms)?;
+            let pruned = backups.folder().prune(keep, now_ms, settled_ms)?;
             backups.refresh(now_ms).map(|()| pruned)
         });
         let pruned = pruned.await?;

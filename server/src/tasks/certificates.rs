@@ -8,7 +8,7 @@
 
 use std::{
     sync::Arc,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime},
 };
 
 use holdfast_core::Role;
@@ -78,7 +78,11 @@ async fn fetch_ca_key(context: &NodeContext, dir: &Arc<NodeDir>) {
 
 /// Renews the certificate if it is due, with the CA's key or through a voter.
 async fn renew(context: &NodeContext, dir: &Arc<NodeDir>, tls: &NodeTls) -> Result<(), String> {
-    let now = context.now();
+    // Before the clocks are compared, cluster time is that of the last command, which may be far off.
+    let now = match context.clocks.is_compared() {
+        true => context.now(),
+        false => SystemTime::now(),
+    };
     if !tls.is_due(now) {
         return Ok(());
     }
@@ -129,6 +133,7 @@ fn generation_in_use(context: &NodeContext) -> u64 {
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(60 * 60);
+/// Short, because the time can jump.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 const RENEWAL_RETRY: Duration = Duration::from_secs(5);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

@@ -4,21 +4,40 @@
 //! clock to consensus while it is within [`CLOCK_APART_MS`] of most voters' clocks, its own included. Otherwise
 //! cluster time goes on without this clock (see [`holdfast_raft::Clock`]). If too few peers answer, nothing
 //! changes.
+//!
+//! If most clocks agree on a time before cluster time, the leader sets cluster time back.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use holdfast_proto::{limits::CLOCK_APART_MS, peer::v1 as peer};
+use holdfast_model::cluster_version::TIME_CORRECTIONS;
+use holdfast_proto::{limits::CLOCK_APART_MS, log::v1 as log, peer::v1 as peer};
 use holdfast_raft::PeerNode;
 
-use crate::context::{NodeContext, clocks::Verdict, peers::request_within};
+use crate::{
+    admission::Body,
+    context::{
+        NodeContext,
+        clocks::{Verdict, rough, system_time},
+        peers::request_within,
+    },
+    identity::tls,
+};
 
 /// Compares until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
-    let mut pause = FIRST_PAUSE;
+    let (mut pause, mut behind_since) = (FIRST_PAUSE, None);
     while !context.closing.is_cancelled() {
         let verdict = compare(&context).await;
         context.clocks.note(verdict);
+        match verdict {
+            Verdict::Agrees => correct(&context, &mut behind_since).await,
+            _ => behind_since = None,
+        }
+        context.audit.expire_by(context.audit_expiry_ms());
         // After a start, peers may not respond yet: retry soon.
         pause = match verdict {
             Verdict::Unknown => (pause * 2).min(INTERVAL),
@@ -27,6 +46,32 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             () = context.closing.cancelled() => return,
+        }
+    }
+}
+
+/// Sets cluster time back to the clocks: at once if that undoes a recent jump, otherwise after [`CORRECTION_DELAY`].
+async fn correct(context: &NodeContext, behind_since: &mut Option<Instant>) {
+    let (state, to_ms) = (context.replica.store().view(), context.replica.now_ms());
+    let behind_ms = state.clock().as_millis().saturating_sub(to_ms);
+    // A time before the creation of the CA is certainly wrong.
+    if behind_ms <= CLOCK_APART_MS || tls::begins_after(&context.trust.own(), system_time(to_ms)) {
+        *behind_since = None;
+        return;
+    }
+    let has_lasted = behind_since.get_or_insert_with(Instant::now).elapsed() >= CORRECTION_DELAY;
+    let undoes_jump = to_ms + CLOCK_APART_MS >= state.settled_time().as_millis();
+    let may_correct =
+        context.leadership().is_self_ready && state.cluster_version() >= TIME_CORRECTIONS;
+    if may_correct && (has_lasted || undoes_jump) {
+        let body = Body::TimeCorrect(log::TimeCorrect { to_ms });
+        let deadline = Instant::now() + INTERVAL;
+        match context
+            .propose_own(context.author(), String::new(), body, deadline)
+            .await
+        {
+            Ok(_) => tracing::warn!(by = rough(behind_ms), "cluster time was set back"),
+            Err(status) => tracing::debug!(%status, "could not set cluster time back yet"),
         }
     }
 }
@@ -80,6 +125,8 @@ fn judge(mut ahead_ms: Vec<i64>, voters: usize, votes: bool) -> Verdict {
 }
 
 const INTERVAL: Duration = Duration::from_secs(5);
+/// Clocks that are behind for a shorter time change nothing.
+const CORRECTION_DELAY: Duration = Duration::from_secs(30);
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 

@@ -11,7 +11,7 @@ use std::{
 };
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use holdfast_core::State;
+use holdfast_core::{State, TimeJump};
 use holdfast_model::certificate::{CertificateName, CertificatePart as Part, service_ca};
 use holdfast_proto::{Backoff, Key, KeyRange, Value};
 use tonic::Status;
@@ -41,7 +41,7 @@ async fn renew(context: &Arc<NodeContext>, issuers: &Commands) {
     loop {
         tokio::select! {
             _ = ticks.tick() => if context.leadership().is_self_ready {
-                let steps = renewals.begin(&context.replica.store().view(), context.now());
+                let steps = renewals.begin(&context.replica.store().view(), context.now(), context.settled_time());
                 running.extend(steps.into_iter().map(|(name, step)| attempt(context, issuers, name, step)));
             },
             Some((name, has_succeeded)) = running.next() => renewals.end(&name, has_succeeded),
@@ -89,6 +89,8 @@ struct Renewals(HashMap<CertificateName, Progress>);
 struct Progress {
     /// The newest revision of the keys that decide about the renewal. The other fields begin anew when it changes.
     revision: u64,
+    /// The unsettled jumps of cluster time, which have the same effect.
+    jumps: Vec<TimeJump>,
     renewal: Option<Renewal>,
     /// After failures: when to try again.
     retry_at: Option<Instant>,
@@ -98,12 +100,19 @@ struct Progress {
 
 impl Renewals {
     /// The steps that are due and not running.
-    fn begin(&mut self, state: &State, now: SystemTime) -> Vec<(CertificateName, Step)> {
+    fn begin(
+        &mut self,
+        state: &State,
+        now: SystemTime,
+        settled: SystemTime,
+    ) -> Vec<(CertificateName, Step)> {
         let names = stored::names(state);
         self.0
             .retain(|name, progress| progress.is_running || names.contains(name));
         let begin = |name: CertificateName| {
             let progress = self.0.entry(name.clone()).or_default();
+            // The replacement of a CA cannot be undone.
+            let now = if name == service_ca() { settled } else { now };
             let step = progress.step(state, &name, now)?;
             progress.is_running = true;
             Some((name, step))
@@ -137,9 +146,10 @@ impl Progress {
             .iter()
             .map(|key| stored::revision(state, key))
             .max()?;
-        if revision != self.revision {
+        if revision != self.revision || state.unsettled_jumps() != self.jumps {
             *self = Self {
                 revision,
+                jumps: state.unsettled_jumps().to_vec(),
                 renewal: renewal::of(state, name),
                 ..Self::default()
             };

@@ -1,5 +1,7 @@
 //! A node with a wrong wall clock does not affect the cluster clock, and is reported.
 
+mod jumps;
+
 use std::time::{Duration, SystemTime};
 
 use holdfast_client::{Client, Context, HistoryOptions, Role};

@@ -295,7 +295,7 @@ async fn an_operator_overrides_a_setting_with_all_servers_down() {
 
 #[cfg(debug_assertions)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reports_are_stale_after_three_minutes_and_deleted_after_a_month() {
+async fn reports_are_stale_after_three_minutes_and_outlast_a_jump_of_a_month() {
     let mut cluster = Cluster::of(1).await.unwrap();
     let client = cluster.client().await.unwrap();
     client.put("shop/number", "1").await.unwrap();
@@ -323,8 +323,8 @@ async fn reports_are_stale_after_three_minutes_and_deleted_after_a_month() {
     passes(31 * 24 * 60 * 60);
     // The cluster clock advances with writes, or after a minute.
     client.put("shop/number", "3").await.unwrap();
-    listed(&client, "both to be forgotten", |fleet| {
-        fleet.entries.is_empty()
+    listed(&client, "both to be stale", |fleet| {
+        stands(fleet, "one", Standing::Stale) && stands(fleet, "two", Standing::Stale)
     })
     .await;
 }

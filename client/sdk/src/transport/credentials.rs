@@ -216,7 +216,12 @@ impl Client {
 
 /// Whether `later` has the key of `earlier`, and another certificate that is not older.
 fn is_renewal(later: &Context, earlier: &Context) -> bool {
-    later.key == earlier.key && later.cert != earlier.cert && later.validity() >= earlier.validity()
+    let is_from_future = earlier
+        .validity()
+        .is_some_and(|(start, _)| start > SystemTime::now());
+    later.key == earlier.key
+        && later.cert != earlier.cert
+        && (is_from_future || later.validity() >= earlier.validity())
 }
 
 /// The file names a CA to trust, so it counts only if the holder of the private key has written it.

@@ -66,13 +66,19 @@ impl Renewal {
         left <= validity / 3 || self.offered.load(Relaxed) > self.followed.load(Relaxed)
     }
 
-    /// The whole validity of the certificate, and what is left of it.
+    /// The whole validity of the certificate, and what is left of it: nothing if it was signed in the future.
     fn validity(&self) -> (Duration, Duration) {
         let Some((start, end)) = self.credentials.in_use().validity else {
             return (Duration::MAX, Duration::MAX);
         };
         let until_end = |from| end.duration_since(from).unwrap_or_default();
-        (until_end(start + BACKDATED), until_end(SystemTime::now()))
+        let now = SystemTime::now();
+        let left = if now < start {
+            Duration::ZERO
+        } else {
+            until_end(now)
+        };
+        (until_end(start + BACKDATED), left)
     }
 
     fn interval(&self) -> Duration {

@@ -169,3 +169,11 @@ fn a_ledger_without_versions_is_continued() {
     };
     assert_eq!(receiver.at(60, &[SLOW, DOWN]), [Change::Began]);
 }
+
+#[test]
+fn reminders_continue_after_the_time_was_set_back() {
+    let mut receiver = Receiver::default();
+    assert_eq!(receiver.at(7_000 * HOUR, &[SLOW]), [Change::Began]);
+    assert_eq!(receiver.at(HOUR, &[SLOW]), [Change::Continues]);
+    assert_eq!(receiver.at(2 * HOUR, &[SLOW]), []);
+}

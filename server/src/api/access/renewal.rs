@@ -23,7 +23,7 @@ use crate::{
     audit::Entry,
     cluster_version::{self, MACHINES},
     context::NodeContext,
-    identity::{PublicKey, tls::CertificateStatus},
+    identity::{PublicKey, authority::CLOCK_TOLERANCE, tls::CertificateStatus},
     status::{Reason, invalid},
 };
 
@@ -61,9 +61,9 @@ pub(super) async fn renew(
     let is_listed = before.is_some();
     let before = before.unwrap_or(v1::IdentityCertificate {
         id: shown.id,
-        issued_at_ms: shown.issued.as_millis(),
+        issued_at_ms: certificate.issued.as_millis().min(now_ms),
         expires_at_ms: certificate.expires.as_millis(),
-        validity_ms: certificate.expires.millis_since(shown.issued),
+        validity_ms: certificate.expires.millis_since(certificate.issued),
         renewal: match certificate.is_temporary {
             true => v1::Renewal::Temporary.into(),
             false => v1::Renewal::Unspecified.into(),
@@ -75,12 +75,15 @@ pub(super) async fn renew(
     let mut listed = before;
     listed.expires_at_ms = next_expiry(&before, is_renewable, now_ms)?;
     let is_extended = listed.expires_at_ms > certificate.expires.as_millis() + ROUNDING_MS;
-    if !is_renewable && next.is_none() {
+    // Its replacement keeps the expiry, in case the clocks are wrong now.
+    let is_early = certificate.issued.as_millis()
+        > now_ms.max(state.clock().as_millis()) + CLOCK_TOLERANCE.as_millis() as u64;
+    if !is_renewable && (next.is_none() || is_early) {
         return Err(refuse(TEMPORARY));
     }
 
     let mut response = v1::IdentityRenewResponse::default();
-    if is_extended || is_old {
+    if is_extended || is_old || is_early {
         let generation = next.map_or(0, |next| next.generation);
         let authority = certificates::held_by_generation(context, generation)?;
         let key = PublicKey::from_der(&certificate.holder.2.public_key).map_err(invalid)?;
@@ -103,7 +106,7 @@ pub(super) async fn renew(
         _ => before.issued_at_ms,
     };
     // One that only follows the CA is shorter than its original, so only its entry knows the validity.
-    if listed != before || (is_old && !is_listed) {
+    if listed != before || ((is_old || is_early) && !is_listed) {
         listed.renewed = true;
         let body = body_of(Change::Certify(log::Certify {
             identity: identity.clone(),

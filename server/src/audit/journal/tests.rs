@@ -317,6 +317,14 @@ fn records_are_kept_for_their_time_and_a_lack_of_space_is_announced() {
     const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
     let log = Log::with(Retention::new(365, 16));
     let mut journal = log.open();
+    journal.append(vec![entry()], NOW).unwrap();
+    // Wrong clocks neither delete records nor keep them for ever.
+    for wrong in [NOW + 4_000 * DAY_MS, NOW + 8_000 * DAY_MS, 1, NOW] {
+        journal.settled_ms.store(NOW, Ordering::Relaxed);
+        journal.append(vec![entry()], wrong).unwrap();
+    }
+    assert_eq!(log.records().len(), 5);
+    journal.settled_ms.store(u64::MAX, Ordering::Relaxed);
     for day in 0..800 {
         journal.append(vec![entry()], NOW + day * DAY_MS).unwrap();
     }

@@ -198,7 +198,7 @@ impl Planner<'_> {
         }
         let revoked = earlier.as_ref().map_or(&[][..], RevocationList::revoked);
         lists.push(
-            signing::revocation_list(ca, revoked, self.state.revision(), self.now)
+            signing::revocation_list(ca, revoked, self.state.revision(), self.settled)
                 .map_err(invalid)?,
         );
         put_lists(change, &lists);
@@ -206,7 +206,7 @@ impl Planner<'_> {
     }
 
     fn new_ca(&self) -> Result<KeyedCertificate, Status> {
-        let (certificate, key) = signing::create(self.cluster, self.now).map_err(invalid)?;
+        let (certificate, key) = signing::create(self.cluster, self.settled).map_err(invalid)?;
         CertificateChain::new(vec![certificate], None)
             .and_then(|chain| KeyedCertificate::new(chain, key))
             .map_err(invalid)

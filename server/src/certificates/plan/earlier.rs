@@ -128,7 +128,7 @@ impl Planner<'_> {
         if versions.is_empty() {
             return Err(missing(name));
         }
-        versions.retain(|chain| chain.info().not_after > self.now && !chain.info().is_ca);
+        versions.retain(|chain| chain.info().not_after > self.settled && !chain.info().is_ca);
         let mut lists = stored::revocations(self.state).map_err(invalid)?;
         for (place, _) in stored::versions(self.state, &service_ca()) {
             let Some(ca) = self.pair(&place)?.filter(signing::may_revoke) else {
@@ -142,14 +142,14 @@ impl Planner<'_> {
             for chain in versions.iter().filter(|chain| chain.is_issued_by(own)) {
                 let serial = hex::decode(&chain.info().serial).map_err(invalid)?;
                 if !revoked.iter().any(|one| one.serial == serial) {
-                    let at = jiff::Timestamp::try_from(self.now)
+                    let at = jiff::Timestamp::try_from(self.settled)
                         .map_err(invalid)?
                         .as_second();
                     revoked.push(Revoked { serial, at });
                 }
             }
             lists.push(
-                signing::revocation_list(&ca, &revoked, self.state.revision(), self.now)
+                signing::revocation_list(&ca, &revoked, self.state.revision(), self.settled)
                     .map_err(invalid)?,
             );
         }

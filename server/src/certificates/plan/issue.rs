@@ -31,13 +31,16 @@ impl Planner<'_> {
         let settings = &template.settings;
         let key = signing::generate(settings.algorithm).map_err(invalid)?;
         let valid = Duration::from_secs(settings.valid_seconds);
+        // After a jump, the certificate is valid whichever time is right.
+        let latest = self.now.max(renewal::latest_time(self.state));
+        let doubt = latest.duration_since(self.settled).unwrap_or_default();
         let leaf = signing::sign(
             &ca,
             self.cluster,
             &Subject { name, template },
             &key,
-            self.now,
-            valid,
+            self.settled,
+            valid + Duration::from_secs(doubt.as_secs()),
         )
         .map_err(invalid)?;
         let with = |issuers: &[_]| {

@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 use super::{
     active,
     decision::{self, Decision, Instances},
-    leftovers, obstacle,
+    leftovers, obstacle, time,
 };
 use crate::{
     admission::{Actor, Write},
@@ -77,7 +77,12 @@ async fn advance(
     );
     let decision = match obstacle(state, rollout) {
         Some(why) => Decision::Revert(why),
-        None => decision::next(rollout, &Instances::of(state, rollout, now_ms), now_ms),
+        None => match &time::since_jump(state, rollout, now_ms) {
+            Some(rollout) => {
+                decision::next(rollout, &Instances::of(state, rollout, now_ms), now_ms)
+            }
+            None => Decision::Wait,
+        },
     };
     let revert = |why: &str| {
         tracing::warn!(prefix, why, "a rollout is reverted");

@@ -99,7 +99,7 @@ impl Published {
         let written = |key: &Key| {
             state
                 .get(key.as_bytes())
-                .map(|entry| (entry.meta.revision, entry.meta.at))
+                .map(|entry| (entry.meta.revision, state.corrected_time(entry.meta.at)))
         };
         let is_old =
             written(key).is_none_or(|(_, at)| now.millis_since(at) > limits::FLEET_KEPT_MS);

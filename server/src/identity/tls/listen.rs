@@ -34,6 +34,7 @@ pub struct PeerStream {
     stream: CoalescingWriter<TlsStream<TcpStream>>,
     peer: Peer,
     certificate: Option<ClientCertificate>,
+    expiry: client::ConnectionExpiry,
     trust: Arc<Trust>,
     since: Instant,
 }
@@ -43,11 +44,8 @@ impl PeerStream {
         self.certificate.as_ref()
     }
 
-    fn check(&self) -> io::Result<()> {
-        let has_ended = |certificate: &ClientCertificate| match certificate.had_expired {
-            true => self.since.elapsed() > RENEWAL_TIMEOUT,
-            false => UnixTime::now().as_secs() > certificate.expires.as_millis() / 1_000,
-        };
+    fn check(&mut self) -> io::Result<()> {
+        let has_ended = |certificate| self.expiry.has_ended(certificate);
         if self.certificate.as_ref().is_some_and(has_ended) {
             let why = "the client's certificate has expired";
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, why));
@@ -148,7 +146,10 @@ async fn handshake(
         let now = UnixTime::now();
         let holder = verified_peer(&trust, der, others, address, now)?;
         certificate = ClientCertificate::new(&holder, der, now);
-        if !certificate.as_ref().is_some_and(|one| one.had_expired) {
+        if certificate
+            .as_ref()
+            .is_none_or(ClientCertificate::was_valid)
+        {
             peer = holder;
         }
     }
@@ -160,6 +161,7 @@ async fn handshake(
         stream: CoalescingWriter::new(stream),
         peer,
         certificate,
+        expiry: client::ConnectionExpiry::new(),
         trust,
         since: Instant::now(),
     })
@@ -244,7 +246,5 @@ const BACKLOG: usize = 64;
 const MAX_HANDSHAKES: usize = 512;
 /// How long a client with a certificate of a retired CA may receive the reason.
 const REASON_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a client with an expired certificate may take to renew it.
-const RENEWAL_TIMEOUT: Duration = Duration::from_secs(30);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

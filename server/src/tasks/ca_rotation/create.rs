@@ -36,9 +36,12 @@ impl Rotation {
         let generation = wanted.generation;
         let replaces = wanted.certificate.clone();
         let made = tokio::task::spawn_blocking(move || {
-            let authority =
-                CertificateAuthority::create_next(&context.cluster, generation, context.now())
-                    .map_err(|error| error.to_string())?;
+            let authority = CertificateAuthority::create_next(
+                &context.cluster,
+                generation,
+                context.settled_time(),
+            )
+            .map_err(|error| error.to_string())?;
             let certificate = Bytes::copy_from_slice(authority.certificate());
             // Stored before it is proposed, because only this node has the key.
             dir.keep_next(&certificate)
