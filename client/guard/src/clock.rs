@@ -67,10 +67,11 @@ impl Sub<Duration> for BootTime {
 }
 
 impl Deadline {
-    /// For a lease whose renewal was *sent* at `sent_at`. The service gets `stop_time` to end by itself.
-    pub fn new(sent_at: BootTime, ttl: Duration, stop_time: Duration) -> Self {
-        let expires_at = sent_at + ttl;
-        let kill_at = expires_at - (ttl / 10).min(MAX_MARGIN);
+    /// For a lease that certainly lasts for `valid_for` from `sent_at`, when its renewal was *sent*. The caller allows for
+    /// clocks that differ in speed. The service gets `stop_time` to end by itself.
+    pub fn new(sent_at: BootTime, valid_for: Duration, stop_time: Duration) -> Self {
+        let expires_at = sent_at + valid_for;
+        let kill_at = expires_at - (valid_for / 40).min(MAX_MARGIN);
         Self {
             stop_at: kill_at - stop_time,
             kill_at,
@@ -80,7 +81,7 @@ impl Deadline {
     }
 }
 
-/// For the kernel to end the processes, and for clocks that differ in speed.
+/// For the kernel to end the processes.
 const MAX_MARGIN: Duration = Duration::from_millis(500);
 /// Timers stand still while the machine is suspended.
 const MAX_SLEEP: Duration = Duration::from_millis(250);

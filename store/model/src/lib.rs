@@ -31,6 +31,7 @@ pub mod duration;
 pub mod escrow;
 pub mod finding;
 pub mod layer;
+pub mod lease;
 pub mod proposal;
 pub mod record;
 pub mod renewal;

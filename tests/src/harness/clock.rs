@@ -75,6 +75,16 @@ impl Clock {
     }
 }
 
+/// The environment of a process whose clocks, also the monotonic ones, run at this multiple of their speed.
+pub fn slewed(rate: f64) -> anyhow::Result<Vec<(&'static str, String)>> {
+    let library = library().context("libfaketime is not installed")?;
+    Ok(vec![
+        ("LD_PRELOAD", library.display().to_string()),
+        ("FAKETIME", format!("+0 x{rate}")),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "0".to_owned()),
+    ])
+}
+
 /// Removes the shared memory that libfaketime leaves behind when its process is killed.
 pub(super) fn clean_up_after(pid: u32) {
     for name in ["faketime_shm", "sem.faketime_sem"] {

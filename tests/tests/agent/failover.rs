@@ -5,6 +5,7 @@ mod faults;
 mod last_good;
 mod mix;
 mod readiness;
+mod slew;
 
 use std::{fs, time::Duration};
 

@@ -144,11 +144,7 @@ impl Session<'_> {
     /// Until when the service may run; `None` when the lease has ended.
     pub(super) fn permitted(&self) -> Option<Deadline> {
         let (deadline, settings) = ((*self.deadline.borrow())?, &self.candidate.settings);
-        let own = Deadline::new(
-            BootTime::now(),
-            settings.lease.get(),
-            settings.stop_timeout.get(),
-        );
+        let own = settings.deadline(BootTime::now(), settings.lease.get());
         Some(match settings.without_quorum {
             WithoutQuorum::Stop => deadline,
             WithoutQuorum::Continue => Deadline {
@@ -333,12 +329,8 @@ impl Session<'_> {
             match client.renew_lease(self.lease, settings.lease.get()).await {
                 Ok(Some(ttl)) => {
                     // An adopted lease may be shorter than the settings say now.
-                    let stop_time = settings
-                        .stop_timeout
-                        .get()
-                        .min(ttl.saturating_sub(RENEWAL_INTERVAL * 5));
                     self.deadline
-                        .send_replace(Some(Deadline::new(sent_at, ttl, stop_time)));
+                        .send_replace(Some(settings.deadline(sent_at, ttl)));
                     complaint = Complaint::default();
                 }
                 Ok(None) | Err(WriteError::Denied { .. }) => break,

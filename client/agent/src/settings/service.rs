@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use holdfast_model::service::ServiceName;
+use holdfast_guard::{BootTime, Deadline};
+use holdfast_model::{lease::certain_time, service::ServiceName};
 use serde::Deserialize;
 
 use super::{
@@ -34,8 +35,8 @@ pub(crate) struct ServiceSettings {
     /// Time after which another node takes over from a silent one. Default: 6s; at most 5m.
     #[serde(default = "seconds::<6>")]
     pub(crate) lease: DurationSetting,
-    /// Time between SIGTERM and SIGKILL when the lease runs out. It is a part of the lease. Default: 2s.
-    #[serde(default = "seconds::<2>")]
+    /// Time between SIGTERM and SIGKILL when the lease runs out. It is a part of the lease. Default: 1500ms.
+    #[serde(default = "default_stop_timeout")]
     pub(crate) stop_timeout: DurationSetting,
     /// The same for moves and restarts, during which the lease is renewed. Default: 30s.
     #[serde(default = "seconds::<30>")]
@@ -69,6 +70,16 @@ impl ServiceSettings {
     /// The name of its table in messages about the settings.
     pub(crate) fn table(&self) -> String {
         format!("service[{}]", self.name)
+    }
+
+    /// When the service must end if no renewal follows the one that was sent at `sent_at`.
+    pub(crate) fn deadline(&self, sent_at: BootTime, ttl: Duration) -> Deadline {
+        let mut deadline = Deadline::new(sent_at, certain_time(ttl), self.stop_timeout.get());
+        deadline.stop_at = deadline
+            .stop_at
+            .max(sent_at + MIN_RUNNING_TIME)
+            .min(deadline.kill_at);
+        deadline
     }
 
     pub(super) fn check(
@@ -164,12 +175,36 @@ fn seconds<const SECONDS: u64>() -> DurationSetting {
     DurationSetting::of(Duration::from_secs(SECONDS))
 }
 
+fn default_stop_timeout() -> DurationSetting {
+    DurationSetting::of(Duration::from_millis(1_500))
+}
+
 fn default_restarts() -> u32 {
     3
 }
 
 /// For an election, or a restart of the agent.
 const MIN_RENEWAL_TIME: Duration = Duration::from_secs(3);
+/// After a renewal. A `stop_timeout` that leaves less is shortened.
+const MIN_RUNNING_TIME: Duration = Duration::from_millis(2_500);
 const MAX_LEASE: Duration = Duration::from_secs(300);
 /// The address of its guard's socket contains it.
 const MAX_UNIT_BYTES: usize = 80;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_service_is_killed_in_time_while_both_clocks_are_slewed() {
+        for (lease, stop) in [(4, 1), (6, 3), (60, 2), (60, 57), (300, 2)] {
+            let text = format!("name = 'web'\nlease = '{lease}s'\nstop_timeout = '{stop}s'");
+            let settings: ServiceSettings = toml::from_str(&text).unwrap();
+            let (sent_at, ttl) = (BootTime::now(), settings.lease.get());
+            let deadline = settings.deadline(sent_at, ttl);
+            let by_slow_clock = ttl.div_f64(1.0 + 1.0 / 12.0).mul_f64(1.0 - 1.0 / 12.0);
+            assert!(deadline.kill_at < sent_at + by_slow_clock, "{text}");
+            assert!(deadline.stop_at >= sent_at + MIN_RUNNING_TIME, "{text}");
+        }
+    }
+}

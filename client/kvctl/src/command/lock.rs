@@ -4,6 +4,7 @@ use std::{ffi::OsString, path::PathBuf, process::ExitCode, time::Duration};
 
 use holdfast_client::{Client, LockError, LockGuard, LockOptions, limits};
 use holdfast_guard::{BootTime, Cause, Deadline, Ending, Guarded, Program, ProgramPlan};
+use holdfast_model::lease::certain_time;
 
 use crate::{
     convert::duration,
@@ -114,7 +115,7 @@ impl Lock {
         let renewed_at = if is_renewed {
             now
         } else {
-            now + left - self.ttl
+            now + left - certain_time(self.ttl)
         };
         Guarded::start(&socket, &plan, || self.deadline(renewed_at), true).await
     }
@@ -163,7 +164,11 @@ impl Lock {
     }
 
     fn deadline(&self, renewed_at: BootTime) -> Deadline {
-        Deadline::new(renewed_at, self.ttl, (self.ttl / 5).min(GRACE))
+        Deadline::new(
+            renewed_at,
+            certain_time(self.ttl),
+            (self.ttl / 5).min(GRACE),
+        )
     }
 }
 

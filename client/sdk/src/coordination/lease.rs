@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use holdfast_model::lease::certain_time;
 use holdfast_proto::{Key, LeaseId, v1};
 use tokio::{runtime::Handle, sync::watch, task::AbortHandle};
 use tonic::{Response, Status};
@@ -15,10 +16,11 @@ use crate::{Client, ReadError, WriteError, error::Failure, kv::entry::InvalidRes
 /// deletes the lease and its keys when [`Lease::ttl`] has passed; [`Lease::revoke`] deletes them at
 /// once.
 ///
-/// A [`Lease`] renews itself every third of its time to live. The local expiry counts from before
-/// the renewal was *sent*, so this process considers the lease lost before the store does, never
-/// after. The clock is the monotonic clock of the machine. If the machine may be suspended, also
-/// check a fencing token (see [`crate::Hold::token`]).
+/// A [`Lease`] renews itself every sixth of its time to live. It expires locally 11/13 of that time
+/// after the last renewal was *sent*. So this process considers the lease lost before the store
+/// does, even if its clock and that of the leader each run off by one twelfth. The clock is the
+/// monotonic clock of the machine. If the machine may be suspended, also check a fencing token (see
+/// [`crate::Hold::token`]).
 ///
 /// ```no_run
 /// use std::time::Duration;
@@ -87,7 +89,7 @@ impl Client {
         let id = LeaseId::new(response.lease).ok_or(InvalidResponse("lease"))?;
         let (ttl, granted_at) = (Duration::from_millis(response.ttl_ms), Instant::now());
         // Any attempt may have been the one that was applied, so after a long wait only a renewal tells the time left.
-        if granted_at - sent_at > ttl / 2 {
+        if granted_at - sent_at > ttl / 3 {
             let renewed = self.renew(id, ttl.min(self.timeout()), ttl).await;
             if renewed.is_ok_and(|left| !left.is_zero()) {
                 sent_at = granted_at;
@@ -96,8 +98,8 @@ impl Client {
         Ok(Lease::start(self, id, ttl, sent_at))
     }
 
-    /// Renews a lease of `ttl` once, for programs that keep their own time. It is then valid for the returned time from the
-    /// start of this call; `None`: it no longer exists. Gives up after a third of `ttl`.
+    /// Renews a lease of `ttl` once, for programs that keep their own time. Returns its time to live, of which
+    /// [`certain_time`] counts from the start of this call; `None`: it no longer exists. Gives up after a third of `ttl`.
     #[doc(hidden)]
     pub async fn renew_lease(
         &self,
@@ -194,7 +196,7 @@ impl Client {
 impl Lease {
     fn start(client: &Client, id: LeaseId, ttl: Duration, sent_at: Instant) -> Self {
         let (state_sender, state) = watch::channel(LeaseState {
-            expires_at: sent_at + ttl,
+            expires_at: sent_at + certain_time(ttl),
             ended: false,
         });
         let (end, ended) = watch::channel(false);
@@ -308,8 +310,8 @@ async fn keep_alive(
     mut ended: watch::Receiver<bool>,
 ) {
     loop {
-        let expires_at = sent_at + ttl;
-        let renew_at = (sent_at + ttl / 3).max(Instant::now() + MIN_RENEWAL_INTERVAL);
+        let expires_at = sent_at + certain_time(ttl);
+        let renew_at = (sent_at + ttl / 6).max(Instant::now() + MIN_RENEWAL_INTERVAL);
         let renewal = async {
             tokio::time::sleep_until(renew_at.into()).await;
             let now = Instant::now();
@@ -328,7 +330,7 @@ async fn keep_alive(
                     break;
                 }
                 state_sender.send_replace(LeaseState {
-                    expires_at: sent_at + ttl,
+                    expires_at: sent_at + certain_time(ttl),
                     ended: false,
                 });
             }
