@@ -2,6 +2,7 @@
 
 mod address;
 mod faults;
+mod health;
 mod last_good;
 mod mix;
 mod readiness;

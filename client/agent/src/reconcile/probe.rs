@@ -164,25 +164,10 @@ async fn served_certificate(
         Some(name) => name,
         None => ServerName::try_from(probe.host().to_owned()).map_err(|error| error.to_string())?,
     };
-    let verifier = Arc::new(RecordingVerifier {
-        provider: Arc::new(aws_lc_rs::default_provider()),
-        proven: Mutex::default(),
-        intermediates: Mutex::default(),
-    });
-    let mut config = ClientConfig::builder_with_provider(Arc::clone(&verifier.provider))
-        .with_safe_default_protocol_versions()
-        .map_err(|error| error.to_string())?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::clone(&verifier) as _)
-        .with_no_client_auth();
-    // A resumed session would show the old certificate.
-    config.resumption = Resumption::disabled();
+    let (connector, verifier) = connector().map_err(|error| error.to_string())?;
     let connected: io::Result<()> = async {
         let stream = TcpStream::connect(&probe.address).await?;
-        TlsConnector::from(Arc::new(config))
-            .connect(name, stream)
-            .await
-            .map(drop)
+        connector.connect(name, stream).await.map(drop)
     }
     .await;
     // After the proof, a handshake fails only if the service expects a certificate of the client.
@@ -196,9 +181,26 @@ async fn served_certificate(
     }
 }
 
+/// A client that accepts every certificate, and the record of the certificate.
+pub(super) fn connector() -> Result<(TlsConnector, Arc<RecordingVerifier>), Error> {
+    let verifier = Arc::new(RecordingVerifier {
+        provider: Arc::new(aws_lc_rs::default_provider()),
+        proven: Mutex::default(),
+        intermediates: Mutex::default(),
+    });
+    let mut config = ClientConfig::builder_with_provider(Arc::clone(&verifier.provider))
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::clone(&verifier) as _)
+        .with_no_client_auth();
+    // A resumed session would show the old certificate.
+    config.resumption = Resumption::disabled();
+    Ok((TlsConnector::from(Arc::new(config)), verifier))
+}
+
 /// Accepts every certificate, because it is examined afterwards, but verifies that the service has its private key.
 #[derive(Debug)]
-struct RecordingVerifier {
+pub(super) struct RecordingVerifier {
     provider: Arc<CryptoProvider>,
     proven: Mutex<Option<CertificateDer<'static>>>,
     intermediates: Mutex<Vec<CertificateDer<'static>>>,

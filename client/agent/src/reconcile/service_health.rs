@@ -1,14 +1,22 @@
 //! Asks the service of a set regularly whether it works, for `kvctl fleet` and for rollouts.
 
-use std::time::Duration;
+use std::{error::Error, time::Duration};
 
 use bytes::Bytes;
-use http::{Request, Uri, header::HOST};
+use http::{Request, StatusCode, Uri, header::HOST};
 use http_body_util::Empty;
 use hyper_util::rt::TokioIo;
-use tokio::{net::TcpStream, time::Instant};
+use rustls::pki_types::ServerName;
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpStream,
+    time::{Instant, timeout},
+};
 
-use super::hook::{self, HookContext};
+use super::{
+    hook::{self, HookContext},
+    probe,
+};
 use crate::{
     error::chain,
     monitor::{ServiceHealth, Sets, Statuses},
@@ -72,39 +80,53 @@ pub(crate) async fn run(
             let result = hook::run_program(exec, context, limit).await;
             result.map_err(|error| chain(&error))
         }
-        HealthCheck::Url(url) => match tokio::time::timeout(limit, ask(url)).await {
-            Ok(answer) => answer,
+        HealthCheck::Url(url, name) => match timeout(limit, ask(url, name.as_deref())).await {
+            Ok(Ok(status)) if status.is_success() => Ok(()),
+            Ok(Ok(status)) => Err(format!("{url} answered with {status}")),
+            Ok(Err(error)) => Err(format!("{url}: {}", chain(&*error))),
             Err(_) => Err(format!("{url} did not answer within {limit:?}")),
+        },
+        HealthCheck::Tcp(address) => match timeout(limit, TcpStream::connect(address)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(error)) => Err(format!("{address}: {error}")),
+            Err(_) => Err(format!("{address} did not answer within {limit:?}")),
         },
     }
 }
 
-async fn ask(url: &Uri) -> Result<(), String> {
-    let failed = |error: &dyn std::error::Error| format!("{url}: {}", chain(error));
-    let host = url.host().unwrap_or_default();
-    let address = (host.trim_matches(['[', ']']), url.port_u16().unwrap_or(80));
-    let stream = TcpStream::connect(address).await;
-    let stream = stream.map_err(|error| failed(&error))?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|error| failed(&error))?;
+async fn ask(url: &Uri, name: Option<&str>) -> Result<StatusCode, Box<dyn Error + Send + Sync>> {
+    let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
+    let is_tls = url.scheme_str() == Some("https");
+    let port = url.port_u16().unwrap_or(if is_tls { 443 } else { 80 });
     let path = url.path_and_query().map_or("/", |path| path.as_str());
     let authority = url.authority().map_or(host, |authority| authority.as_str());
     let request = Request::get(path)
-        .header(HOST, authority)
-        .body(Empty::<Bytes>::new())
-        .map_err(|error| failed(&error))?;
-    // The connection ends with this function.
-    let answer = tokio::select! {
-        answer = sender.send_request(request) => answer.map_err(|error| failed(&error))?,
-        ended = connection => {
-            let why = ended.err().map_or("the connection was closed".to_owned(), |error| chain(&error));
-            return Err(format!("{url}: {why}"));
-        }
+        .header(HOST, name.unwrap_or(authority))
+        .body(Empty::new())?;
+    let stream = TcpStream::connect((host, port)).await?;
+    if !is_tls {
+        return Ok(send(stream, request).await?);
+    }
+    // No restart repairs a certificate, so that is left to its probe. The request contains no credentials.
+    let (connector, _) = probe::connector()?;
+    let name = ServerName::try_from(name.unwrap_or(host).to_owned())?;
+    Ok(send(connector.connect(name, stream).await?, request).await?)
+}
+
+async fn send(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    request: Request<Empty<Bytes>>,
+) -> hyper::Result<StatusCode> {
+    let (mut sender, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    let driving = async {
+        // The request gets the error, or the answer that came before the end.
+        let _ = connection.await;
+        std::future::pending().await
     };
-    match answer.status().is_success() {
-        true => Ok(()),
-        false => Err(format!("{url} answered with {}", answer.status())),
+    tokio::select! {
+        answer = sender.send_request(request) => Ok(answer?.status()),
+        never = driving => never,
     }
 }
 
@@ -119,6 +141,15 @@ mod tests {
 
     use super::*;
 
+    async fn check(settings: &str) -> Result<(), String> {
+        let settings: crate::settings::HealthSettings = toml::from_str(settings).unwrap();
+        let context = HookContext {
+            variables: Vec::new(),
+            folder: None,
+        };
+        run(&settings.check().unwrap(), &context, settings.timeout.get()).await
+    }
+
     #[tokio::test]
     async fn the_status_of_an_answer_decides() {
         let router = Router::new()
@@ -127,16 +158,19 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let server = tokio::spawn(async move { axum::serve(listener, router).await });
-        let at = |path: &str| format!("http://{address}{path}").parse::<Uri>().unwrap();
-        assert_eq!(ask(&at("/good")).await, Ok(()));
-        let bad = ask(&at("/bad")).await.unwrap_err();
+        let at = |path: &str| format!("url = 'http://{address}{path}'");
+        let tcp = format!("tcp = '{address}'");
+        assert_eq!(check(&tcp).await, Ok(()));
+        assert_eq!(check(&at("/good")).await, Ok(()));
+        let bad = check(&at("/bad")).await.unwrap_err();
         assert!(
             bad.ends_with("answered with 503 Service Unavailable"),
             "{bad}"
         );
         server.abort();
         assert!(server.await.unwrap_err().is_cancelled());
-        let gone = ask(&at("/good")).await.unwrap_err();
+        let gone = check(&at("/good")).await.unwrap_err();
         assert!(gone.contains("refused"), "{gone}");
+        assert!(check(&tcp).await.unwrap_err().contains("refused"));
     }
 }

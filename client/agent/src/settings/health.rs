@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use http::{Uri, uri::Scheme};
+use http::{Uri, uri::Authority};
+use rustls::pki_types::ServerName;
 use serde::Deserialize;
 
 use super::{DurationSetting, InvalidField, hook::check_exec};
 
-/// A regular check of the service: exactly one of `exec` and `url`.
+/// A regular check of the service: exactly one of `exec`, `url` and `tcp`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HealthSettings {
@@ -15,6 +16,10 @@ pub(crate) struct HealthSettings {
     exec: Option<Vec<String>>,
     /// Address such as `http://127.0.0.1:8080/health`. The service is healthy if the answer has a status from 200 to 299.
     url: Option<String>,
+    /// Name of the site for which `url` is asked, in TLS and HTTP. Default: the host in `url`.
+    server_name: Option<String>,
+    /// `HOST:PORT`. The service is healthy if it accepts a connection.
+    tcp: Option<String>,
     /// Pause between two checks. Default: 10s for a set, 2s for a service.
     pub(crate) interval: Option<DurationSetting>,
     /// Time limit of a check. Default: 5s.
@@ -26,30 +31,47 @@ pub(crate) struct HealthSettings {
 #[derive(Clone, Debug)]
 pub(crate) enum HealthCheck {
     Exec(Vec<String>),
-    Url(Uri),
+    /// With the name of the site.
+    Url(Uri, Option<String>),
+    Tcp(String),
 }
 
 impl HealthSettings {
     pub(crate) fn check(&self) -> Result<HealthCheck, InvalidField> {
-        match (&self.exec, &self.url) {
-            (Some(exec), None) => {
+        if let Some(name) = &self.server_name
+            && (self.url.is_none() || ServerName::try_from(name.as_str()).is_err())
+        {
+            let why = "it needs url, and must be a DNS name such as \"shop.example\"";
+            return Err(InvalidField::new("server_name", why));
+        }
+        match (&self.exec, &self.url, &self.tcp) {
+            (Some(exec), None, None) => {
                 check_exec(exec)?;
                 Ok(HealthCheck::Exec(exec.clone()))
             }
-            (None, Some(url)) => {
-                let parsed: Option<Uri> = url.parse().ok();
-                let usable = parsed
-                    .filter(|url| url.scheme() == Some(&Scheme::HTTP) && url.host().is_some());
-                usable.map(HealthCheck::Url).ok_or_else(|| {
+            (None, Some(url), None) => match url.parse::<Uri>() {
+                Ok(url) if matches!(url.scheme_str(), Some("http" | "https")) => {
+                    Ok(HealthCheck::Url(url, self.server_name.clone()))
+                }
+                _ => {
                     let why = format!(
-                        "{url:?} is not an address such as \"http://127.0.0.1:8080/health\"; for https use exec"
+                        "{url:?} is not an address such as \"http://127.0.0.1:8080/health\""
                     );
-                    InvalidField::new("url", why)
-                })
-            }
+                    Err(InvalidField::new("url", why))
+                }
+            },
+            (None, None, Some(address)) => match address.parse::<Authority>() {
+                Ok(parsed) if parsed.port_u16() > Some(0) && !parsed.host().is_empty() => {
+                    Ok(HealthCheck::Tcp(address.clone()))
+                }
+                _ => {
+                    let why = format!("{address:?} is not HOST:PORT, such as \"127.0.0.1:5432\"");
+                    Err(InvalidField::new("tcp", why))
+                }
+            },
             _ => Err(InvalidField::new(
                 "exec",
-                "a health check needs exactly one of exec and url",
+                "a health check needs exactly one of exec, url and tcp",
             )),
         }
     }

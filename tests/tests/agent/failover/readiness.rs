@@ -171,6 +171,14 @@ async fn check_names_what_a_service_lacks() {
             "needs CAP_NET_ADMIN and CAP_NET_RAW",
         ),
         (
+            "exec = ['true']\nhealth.tcp = '127.0.0.1'",
+            "is not HOST:PORT",
+        ),
+        (
+            "exec = ['true']\nhealth = { tcp = '[::1]:80', server_name = 'shop' }",
+            "it needs url",
+        ),
+        (
             "exec = ['no-such-program']",
             "there is no program no-such-program",
         ),
