@@ -1,4 +1,7 @@
 //! An address that moves with its service. It has a lifetime, so the kernel removes it if nobody renews it.
+//!
+//! Outgoing connections must not use it. So it is assigned as a single host, which the kernel never promotes to the primary
+//! address of the network. In IPv4 it also stays behind the node's own address, and in IPv6 it is not preferred.
 
 mod announce;
 
@@ -34,9 +37,22 @@ pub(super) struct Interface {
     link: Option<LinkAddr>,
     /// Whether the machine has the floating address now.
     pub(super) is_assigned: bool,
+    /// Whether it is listed before the node's own address, and so the source for gateways outside the network.
+    is_first: bool,
 }
 
+/// A floating address while a guard keeps it. Dropping this removes the address.
+pub(super) struct Assignment(Interface);
+
 impl FloatingAddress {
+    /// Adds the address to its interface. It is gone within `time`.
+    pub(super) fn assign(self, time: Duration) -> Result<Assignment, String> {
+        let interface = self.interface()?;
+        let added = interface.keep_for(time);
+        added.map_err(|error| format!("could not add the address {self}: {error}"))?;
+        Ok(Assignment(interface))
+    }
+
     /// Finds the interface that has another address in the same network.
     pub(super) fn interface(self) -> Result<Interface, String> {
         let all =
@@ -63,7 +79,12 @@ impl FloatingAddress {
             return Err(format!("the interface {name} of {self} is down"));
         }
         let links = all.iter().filter(|other| other.interface_name == name);
+        let mut earlier = all.iter().take_while(|other| other != first);
         Ok(Interface {
+            is_first: self.ip.is_ipv4()
+                && earlier.any(|other| {
+                    other.interface_name == name && ip_of(other.address) == Some(self.ip)
+                }),
             address: self,
             index: nix::net::if_::if_nametoindex(name)
                 .map_err(|error| format!("{name}: {error}"))?,
@@ -77,23 +98,49 @@ impl FloatingAddress {
     }
 }
 
+impl Assignment {
+    /// Keeps the address for at most `time`. Returns its interface, if that is usable.
+    pub(super) fn renew(&mut self, time: Duration) -> Option<&Interface> {
+        let found = self.0.address.interface().ok();
+        if found
+            .as_ref()
+            .is_none_or(|found| found.index != self.0.index)
+        {
+            // Without the node's own address, it would be the source of connections. Fails if it is gone already.
+            let _ = self.0.remove();
+        }
+        self.0 = found?;
+        // The agent notices an interface that is down.
+        self.0.keep_for(time).ok().map(|()| &self.0)
+    }
+}
+
+impl Drop for Assignment {
+    fn drop(&mut self) {
+        // If this fails, its lifetime ends.
+        let _ = self.0.remove();
+    }
+}
+
 impl Interface {
     /// Adds the address, or renews its lifetime. It is gone within `time`.
-    pub(super) fn keep_for(&self, time: Duration) -> io::Result<()> {
+    fn keep_for(&self, time: Duration) -> io::Result<()> {
         let seconds = time.saturating_sub(KERNEL_DELAY).as_secs() as u32;
         if seconds == 0 {
             return Ok(());
         }
+        if self.is_first {
+            self.remove()?;
+        }
         let mut lifetime = CacheInfo::default();
         lifetime.ifa_valid = seconds;
-        // Outgoing connections must not use it. For IPv4 it is secondary, and for IPv6 not preferred.
         lifetime.ifa_preferred = if self.address.ip.is_ipv4() {
             seconds
         } else {
             0
         };
         let mut message = self.message();
-        // The lease shows that it is no duplicate, and the network has its route. In IPv4, only the primary address has one.
+        // The lease shows that it is no duplicate, and the network has its route.
         let mut flags = AddressFlags::Nodad;
         flags.set(AddressFlags::Noprefixroute, self.address.ip.is_ipv6());
         message.attributes.extend([
@@ -106,7 +153,7 @@ impl Interface {
         )
     }
 
-    pub(super) fn remove(&self) -> io::Result<()> {
+    fn remove(&self) -> io::Result<()> {
         request(RouteNetlinkMessage::DelAddress(self.message()), 0)
     }
 
@@ -117,7 +164,7 @@ impl Interface {
         } else {
             AddressFamily::Inet6
         };
-        message.header.prefix_len = self.address.length as u8;
+        message.header.prefix_len = max_length(ip) as u8;
         message.header.index = self.index;
         message.attributes = vec![AddressAttribute::Local(ip), AddressAttribute::Address(ip)];
         message

@@ -6,9 +6,9 @@ use holdfast_guard::{BootTime, Ending, Guard, Program, ProgramPlan, Report};
 use holdfast_model::service::ServiceName;
 use sd_notify::NotifyState;
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 
-use super::{FloatingAddress, address::Interface, unit::Unit};
+use super::{FloatingAddress, address::Assignment, candidate::Session, unit::Unit};
 
 /// What a guard runs, and what the next agent needs to adopt it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -19,8 +19,48 @@ pub(super) struct Plan {
     /// Without one, it runs `program`.
     pub(super) unit: Option<String>,
     pub(super) program: ProgramPlan,
-    pub(super) address: Option<FloatingAddress>,
-    pub(super) grace: Duration,
+    /// The first address, which is all that guards of earlier releases read.
+    address: Option<FloatingAddress>,
+    #[serde(default)]
+    more_addresses: Vec<FloatingAddress>,
+    grace: Duration,
+}
+
+impl Plan {
+    pub(super) fn new(session: &Session<'_>, token: u64) -> Self {
+        let settings = &session.candidate.settings;
+        let ips = Vec::from_iter(
+            settings
+                .addresses
+                .iter()
+                .map(|address| address.ip.to_string()),
+        );
+        let variables = [
+            ("HOLDFAST_SERVICE", Some(settings.name.to_string())),
+            ("HOLDFAST_NODE", Some(session.candidate.node.clone())),
+            ("HOLDFAST_FENCING_TOKEN", Some(token.to_string())),
+            ("HOLDFAST_ADDRESS", ips.first().cloned()),
+            ("HOLDFAST_ADDRESSES", ips.first().map(|_| ips.join(" "))),
+        ];
+        let variables = variables
+            .into_iter()
+            .filter_map(|(name, value)| Some((name.to_owned(), value?)));
+        let mut addresses = settings.addresses.iter().copied();
+        Self {
+            service: settings.name.clone(),
+            lease: session.lease.get(),
+            token,
+            unit: settings.unit.clone(),
+            program: ProgramPlan {
+                command: settings.exec.iter().flatten().map(Into::into).collect(),
+                variables: variables.collect(),
+                ..ProgramPlan::default()
+            },
+            address: addresses.next(),
+            more_addresses: addresses.collect(),
+            grace: settings.grace.get(),
+        }
+    }
 }
 
 /// If this process was started as a guard: runs it, and returns the exit code.
@@ -30,13 +70,11 @@ pub fn run_if_guard() -> Option<ExitCode> {
 
 async fn run(guard: &mut Guard, plan: Plan) {
     let reports = guard.reports();
-    // First, so that the service can listen on it.
-    let interface = match plan
-        .address
-        .map(|address| assign(address, &reports))
-        .transpose()
-    {
-        Ok(interface) => interface,
+    let time = reports.borrow().deadline.expires_at.remaining();
+    // First, so that the service can listen on them.
+    let addresses = plan.address.into_iter().chain(plan.more_addresses);
+    let addresses = match addresses.map(|address| address.assign(time)).collect() {
+        Ok(addresses) => addresses,
         Err(why) => return guard.fail(Ending::NotStarted(why)),
     };
     notify(&[NotifyState::Ready]);
@@ -52,63 +90,48 @@ async fn run(guard: &mut Guard, plan: Plan) {
     };
     tokio::select! {
         biased;
-        () = follow(reports, plan.address) => {}
+        () = follow(reports, addresses) => {}
         () = supervising => {}
     }
-    // The interface may have been created anew.
-    if let Some(interface) = plan
-        .address
-        .and_then(|address| address.interface().ok())
-        .or(interface)
-    {
-        // If this fails, its lifetime ends.
-        let _ = interface.remove();
-    }
-}
-
-fn assign(
-    address: FloatingAddress,
-    reports: &watch::Receiver<Report>,
-) -> Result<Interface, String> {
-    let interface = address.interface()?;
-    let added = interface.keep_for(reports.borrow().deadline.expires_at.remaining());
-    added.map_err(|error| format!("could not add the address {address}: {error}"))?;
-    Ok(interface)
 }
 
 /// Passes each deadline on to systemd and to the kernel. Never returns.
-async fn follow(mut reports: watch::Receiver<Report>, address: Option<FloatingAddress>) {
+async fn follow(mut reports: watch::Receiver<Report>, mut addresses: Vec<Assignment>) {
     let (mut announced_at, mut confirmed_at) = (BootTime::default(), BootTime::default());
-    let mut repeats_until = BootTime::default();
+    let (mut repeats_until, mut previous) = (BootTime::default(), None);
     loop {
         let (deadline, now) = (reports.borrow_and_update().deadline, BootTime::now());
         let watchdog = (deadline.kill_at + WATCHDOG_DELAY)
             .remaining()
             .max(WATCHDOG_DELAY);
-        notify(&[
-            NotifyState::Custom(&format!("WATCHDOG_USEC={}", watchdog.as_micros())),
-            NotifyState::Watchdog,
-        ]);
-        // On an interface that has lost its own address, this one would become the primary, and later take the other with it.
-        let interface = address.and_then(|address| address.interface().ok());
-        if let Some(interface) = &interface {
-            // The agent notices an interface that is down.
-            let _ = interface.keep_for(deadline.expires_at.remaining());
+        // After the deadline, nothing may put the watchdog off.
+        if !deadline.kill_at.has_passed() {
+            notify(&[
+                NotifyState::Custom(&format!("WATCHDOG_USEC={}", watchdog.as_micros())),
+                NotifyState::Watchdog,
+            ]);
         }
+        let time = deadline.expires_at.remaining();
+        let interfaces = Vec::from_iter(
+            addresses
+                .iter_mut()
+                .filter_map(|address| address.renew(time)),
+        );
+        let is_renewed = previous.replace(deadline) != Some(deadline) && deadline.is_confirmed;
         // At the start and after a gap, which may have been a partition. Not all partitions cause one.
-        if let Some(interface) =
-            interface.filter(|_| deadline.is_confirmed && !deadline.stop_at.has_passed())
-        {
+        if is_renewed && !interfaces.is_empty() && !deadline.stop_at.has_passed() {
             if now > std::mem::replace(&mut confirmed_at, now) + GAP {
                 repeats_until = now + REPEAT_TIME;
             }
             if now <= repeats_until || now >= announced_at + ANNOUNCE_INTERVAL {
                 announced_at = now;
-                // Neighbours that miss it ask by themselves.
-                let _ = interface.announce();
+                for interface in interfaces {
+                    // Neighbours that miss it ask by themselves.
+                    let _ = interface.announce();
+                }
             }
         }
-        if reports.changed().await.is_err() {
+        if let Ok(Err(_)) = timeout(REFRESH_INTERVAL, reports.changed()).await {
             return std::future::pending().await;
         }
     }
@@ -121,6 +144,8 @@ fn notify(states: &[NotifyState<'_>]) {
 
 /// Lets the guard kill the service before systemd kills both.
 const WATCHDOG_DELAY: Duration = Duration::from_millis(100);
+/// Without a report. Lifetimes of addresses are rounded down to seconds, so a later renewal can last longer.
+const REFRESH_INTERVAL: Duration = Duration::from_millis(600);
 const GAP: Duration = Duration::from_millis(1_500);
 const REPEAT_TIME: Duration = Duration::from_secs(2);
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(5);

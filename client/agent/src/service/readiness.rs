@@ -49,10 +49,10 @@ pub(super) async fn setup_problems(service: &ServiceSettings, launcher: &Launche
             if let Some(unit) = service.unit.clone() {
                 problems.extend(Unit(unit).problem(&guard).await);
             }
-            problems.extend(guard.problem_as_guard(service.address.is_some()).await);
+            problems.extend(guard.problem_as_guard(!service.addresses.is_empty()).await);
             problems.dedup();
         }
-        None if service.address.is_some() => {
+        None if !service.addresses.is_empty() => {
             let needed = CapabilitySet::NET_ADMIN | CapabilitySet::NET_RAW;
             if !capabilities(None).is_ok_and(|sets| sets.effective.contains(needed)) {
                 problems.push(
@@ -68,14 +68,16 @@ pub(super) async fn setup_problems(service: &ServiceSettings, launcher: &Launche
 
 /// An address that the machine has by other means would get a lifetime, and be removed.
 pub(super) fn address_problem(service: &ServiceSettings, is_active: bool) -> Option<String> {
-    let address = service.address?;
-    match address.interface() {
-        Ok(interface) if interface.is_assigned && !is_active => Some(format!(
-            "this machine has the address {} without the service; remove it, or use a free one",
-            address.ip
-        )),
-        found => found.err(),
-    }
+    service
+        .addresses
+        .iter()
+        .find_map(|address| match address.interface() {
+            Ok(interface) if interface.is_assigned && !is_active => Some(format!(
+                "this machine has the address {} without the service; remove it, or use a free one",
+                address.ip
+            )),
+            found => found.err(),
+        })
 }
 
 /// The first needed set that has neither its newest files nor others that will do.

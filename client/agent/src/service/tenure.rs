@@ -3,7 +3,7 @@
 use std::{convert::Infallible, future::pending, time::Duration};
 
 use holdfast_client::services::ServiceError;
-use holdfast_guard::{Cause, Guarded, ProgramPlan};
+use holdfast_guard::{Cause, Guarded};
 use holdfast_model::service::{Event, Release, Service, Step};
 use holdfast_proto::Backoff;
 use tokio::{
@@ -56,7 +56,7 @@ impl<'a> Tenure<'a> {
         adopted: Option<(Guarded, Plan)>,
     ) {
         let (candidate, (events, unwritten)) = (session.candidate, mpsc::unbounded_channel());
-        let plan = plan(session, token);
+        let plan = Plan::new(session, token);
         let tenure = Self {
             session,
             candidate,
@@ -428,35 +428,6 @@ impl<'a> Tenure<'a> {
     fn send(&self, event: Event) {
         // Fails only when the lease has ended.
         let _ = self.events.send(event);
-    }
-}
-
-fn plan(session: &Session<'_>, token: u64) -> Plan {
-    let Candidate { settings, node, .. } = session.candidate;
-    let variables = [
-        ("HOLDFAST_SERVICE", Some(settings.name.to_string())),
-        ("HOLDFAST_NODE", Some(node.clone())),
-        ("HOLDFAST_FENCING_TOKEN", Some(token.to_string())),
-        (
-            "HOLDFAST_ADDRESS",
-            settings.address.map(|address| address.ip.to_string()),
-        ),
-    ];
-    let variables = variables
-        .into_iter()
-        .filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    Plan {
-        service: settings.name.clone(),
-        lease: session.lease.get(),
-        token,
-        unit: settings.unit.clone(),
-        program: ProgramPlan {
-            command: settings.exec.iter().flatten().map(Into::into).collect(),
-            variables: variables.collect(),
-            ..ProgramPlan::default()
-        },
-        address: settings.address,
-        grace: settings.grace.get(),
     }
 }
 

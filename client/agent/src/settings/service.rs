@@ -1,10 +1,10 @@
 //! A service that runs on one node of several.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use holdfast_guard::{BootTime, Deadline};
 use holdfast_model::{lease::certain_time, service::ServiceName};
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{
     Action, DurationSetting, HealthSettings, HookSettings, InvalidField, SetSettings,
@@ -25,8 +25,9 @@ pub(crate) struct ServiceSettings {
     /// Sets and certificates (`certificate:NAME`) that must be up to date before this node takes over.
     #[serde(default)]
     pub(crate) needs: Vec<String>,
-    /// An address that moves with the service.
-    pub(crate) address: Option<FloatingAddress>,
+    /// One address or a list of them, which move with the service.
+    #[serde(default, rename = "address", deserialize_with = "addresses")]
+    pub(crate) addresses: Vec<FloatingAddress>,
     /// Nodes in the order in which they take over. Default: by name.
     #[serde(default)]
     pub(crate) prefer: Vec<String>,
@@ -156,12 +157,24 @@ impl ServiceSettings {
                 );
             }
         }
-        let ip = |service: &Self| service.address.map(|address| address.ip);
+        let ips = BTreeSet::from_iter(self.addresses.iter().map(|address| address.ip));
+        if ips.len() < self.addresses.len() {
+            return invalid(
+                "address",
+                "the list has an address twice; remove one".to_owned(),
+            );
+        }
         for other in earlier {
             let shared = [
                 ("name", other.name == self.name),
                 ("unit", self.unit.is_some() && other.unit == self.unit),
-                ("address", ip(self).is_some() && ip(other) == ip(self)),
+                (
+                    "address",
+                    other
+                        .addresses
+                        .iter()
+                        .any(|address| ips.contains(&address.ip)),
+                ),
             ];
             if let Some((field, _)) = shared.into_iter().find(|(_, is_shared)| *is_shared) {
                 return invalid(field, format!("{} has the same; change one", other.table()));
@@ -169,6 +182,27 @@ impl ServiceSettings {
         }
         Ok(())
     }
+}
+
+fn addresses<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<FloatingAddress>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(
+        untagged,
+        expecting = "expected an address in quotes, or a list of them"
+    )]
+    enum Texts {
+        One(String),
+        Several(Vec<String>),
+    }
+
+    let texts = match Texts::deserialize(deserializer)? {
+        Texts::One(text) => vec![text],
+        Texts::Several(texts) => texts,
+    };
+    texts
+        .iter()
+        .map(|text| text.parse().map_err(D::Error::custom))
+        .collect()
 }
 
 fn seconds<const SECONDS: u64>() -> DurationSetting {

@@ -179,6 +179,10 @@ async fn check_names_what_a_service_lacks() {
             "it needs url",
         ),
         (
+            "exec = ['true']\naddress = ['127.0.0.50/8', '127.0.0.50/32']",
+            "an address twice",
+        ),
+        (
             "exec = ['no-such-program']",
             "there is no program no-such-program",
         ),
