@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use holdfast_core::State;
 use holdfast_model::{
+    cluster_version,
     finding::Severity,
     record::{Record, Violation, require},
-    service::{self, FOLDER, Part, Phase, Service, ServiceName},
+    service::{self, FOLDER, Part, Service, ServiceName},
 };
-use holdfast_proto::{KeyRange, Timestamp};
+use holdfast_proto::{KeyRange, LeaseId, Timestamp};
 
 use crate::{
     admission::{
@@ -39,12 +40,44 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         review.rely_on(KeyRange::single(&key));
         review.rely_on(KeyRange::single(&name.holder_key()));
         let after = read(review.after, &name).map_err(broken(&key))?;
+        let is_supported = review.before.cluster_version() >= cluster_version::MAINTENANCE;
+        require(is_supported || after.state.maintenance.is_none(), || {
+            format!(
+                "maintenance needs cluster version {}; update every node first",
+                cluster_version::MAINTENANCE
+            )
+        })
+        .map_err(broken(&key))?;
         // What an earlier release has stored there can be deleted.
         if let Ok(before) = read(review.before, &name) {
             service::check(&before, &after).map_err(broken(&key))?;
         }
     }
     Ok(())
+}
+
+/// Whether a lease holds a service in maintenance. It then does not expire.
+pub(crate) fn is_in_maintenance(state: &State, lease: LeaseId) -> bool {
+    held_by(state, lease).any(|service| service.state.maintenance.is_some())
+}
+
+/// Whether a lease holds a service that runs while the cluster is down. A recovery then keeps the lease.
+pub(crate) fn outlasts_cluster(state: &State, lease: LeaseId) -> bool {
+    held_by(state, lease).any(|service| {
+        let agent = service.active_readiness();
+        service.state.maintenance.is_some()
+            || agent.is_some_and(|agent| agent.continues_without_quorum)
+    })
+}
+
+fn held_by(state: &State, lease: LeaseId) -> impl Iterator<Item = Service> {
+    let keys = state
+        .lease(lease)
+        .into_iter()
+        .flat_map(|lease| lease.keys.iter());
+    keys.filter_map(Part::of)
+        .filter(|(_, part)| *part == Part::Holder)
+        .filter_map(|(name, _)| read(state, &name).ok())
 }
 
 /// Services that do not run, could not fail over, or have moved.
@@ -89,18 +122,38 @@ fn findings_of(service: &Service, now: Timestamp) -> Vec<Finding> {
     let is_stranded = service.successors().is_empty();
     // Moves and restarts take a moment, and starts as long as the agent allows.
     let age_ms = now.millis_since(service.changed_at);
-    let is_released = state.phase == Phase::Stopped;
+    if let Some(maintenance) = &state.maintenance {
+        let description = format!(
+            "is in maintenance on {}, so nothing restarts or moves it, even if that node is lost",
+            maintenance.node
+        );
+        add(
+            "service-maintenance",
+            Severity::Warning,
+            description,
+            "resume",
+        );
+    } else if state.is_stopped {
+        add(
+            "service-stopped",
+            Severity::Warning,
+            "was stopped by an operator".to_owned(),
+            "start",
+        );
+    } else if state.is_paused {
+        let description = "is paused, so nothing restarts or moves it".to_owned();
+        add("service-paused", Severity::Warning, description, "resume");
+    }
+    let remedy = if state.is_paused { "resume" } else { "status" };
     match (service.active(), &state.problem) {
-        _ if state.is_paused => {
-            let description = "is paused, so nothing restarts or moves it".to_owned();
-            add("service-paused", Severity::Warning, description, "resume");
-        }
-        (None, _) if is_stranded || (is_released && state.serial > 0 && age_ms > SETTLE_MS) => {
+        _ if state.is_stopped => {}
+        (None, _) if service.is_occupied() => {}
+        (None, _) if is_stranded || state.is_paused || (state.serial > 0 && age_ms > SETTLE_MS) => {
             add(
                 "service-down",
                 Severity::Critical,
                 format!("runs on no node{obstacles}"),
-                "status",
+                remedy,
             );
         }
         (Some(node), Some(why)) if age_ms > SETTLE_MS || state.failed.contains_key(node) => {
@@ -108,10 +161,10 @@ fn findings_of(service: &Service, now: Timestamp) -> Vec<Finding> {
                 "service-down",
                 Severity::Critical,
                 format!("fails on {node}: {why}"),
-                "status",
+                remedy,
             );
         }
-        (Some(node), _) if is_stranded => {
+        (Some(node), _) if is_stranded && !state.is_paused => {
             let description =
                 format!("runs on {node}, and no other node could take over{obstacles}");
             add(

@@ -6,17 +6,21 @@
 //!
 //! Invariants:
 //!
-//! 1. **The service runs only under a guard**, whose deadline comes from a renewal of the lease. The exception is
-//!    [`WithoutQuorum::Continue`](crate::settings::WithoutQuorum).
+//! 1. **The service runs only under a guard**, whose deadline comes from a renewal of the lease. The exceptions are a
+//!    `maintenance` and [`WithoutQuorum::Continue`](crate::settings::WithoutQuorum).
 //! 2. **The service is released only after its guard is done.** If that is in doubt, the lease expires.
 //! 3. **Stopping the service never waits for the cluster**, and renewals never wait for the service.
 //! 4. **An agent that ends leaves the guard alone**, so that the next one can adopt it.
+//!
+//! The large futures are boxed. Otherwise each level copies them, which overflows the stack in debug builds.
 
 mod address;
 mod candidate;
 mod guard;
 mod health;
 mod launcher;
+mod maintenance;
+mod memory;
 mod needs;
 mod readiness;
 mod standing;
@@ -31,7 +35,7 @@ use tracing::Instrument as _;
 
 pub use self::guard::run_if_guard;
 pub(crate) use self::{address::FloatingAddress, readiness::check};
-use self::{candidate::Candidate, launcher::Launcher};
+use self::{candidate::Candidate, launcher::Launcher, memory::Memory};
 use crate::{agent::Agent, settings::Settings};
 
 /// The tasks of all services.
@@ -52,6 +56,8 @@ struct Activity {
     /// When its guard stops it, unless the lease is renewed.
     stop_at: BootTime,
     hook_failure: Option<String>,
+    /// Whether its guard is of a release without maintenance.
+    has_old_guard: bool,
 }
 
 impl Services {
@@ -70,6 +76,7 @@ impl Services {
             let candidate = Candidate {
                 client: agent.client.clone(),
                 node: settings.node.clone(),
+                memory: Memory::load(&settings.state, &service.name),
                 settings: service,
                 launcher,
                 statuses,

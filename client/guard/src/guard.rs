@@ -147,7 +147,10 @@ impl Guard {
         let (orders, received) = mpsc::unbounded_channel();
         let shared = Shared {
             plan: Arc::default(),
-            report: watch::Sender::default(),
+            report: watch::Sender::new(Report {
+                can_disarm: true,
+                ..Report::default()
+            }),
             orders,
         };
         Ok(Self {
@@ -222,6 +225,10 @@ impl Shared {
                         self.extend(*deadline);
                         continue;
                     }
+                    Order::Disarm(time) => self
+                        .report
+                        .send_modify(|report| report.disarmed = Some(*time)),
+                    Order::Arm => self.report.send_modify(|report| report.disarmed = None),
                     Order::Interrupt | Order::Stop { .. } => {}
                 }
                 self.pass_on(order);
@@ -259,12 +266,17 @@ fn tell(report: &watch::Sender<Report>, ending: Option<Ending>) {
 
 /// Waits until a time of the latest deadline has passed.
 pub(crate) async fn passes(report: &watch::Sender<Report>, time: impl Fn(&Deadline) -> BootTime) {
+    // Arming moves the deadline backwards.
+    let mut reports = report.subscribe();
     loop {
-        let at = time(&report.borrow().deadline);
+        let at = time(&reports.borrow_and_update().effective_deadline());
         if at.has_passed() {
             return;
         }
-        at.reached().await;
+        tokio::select! {
+            () = at.reached() => {}
+            _ = reports.changed() => {}
+        }
     }
 }
 

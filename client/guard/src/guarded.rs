@@ -90,6 +90,31 @@ impl Guarded {
         Some((Self::follow(receiver, sender, pid, report), plan))
     }
 
+    /// Whether it is certain that no guard listens at a socket.
+    pub async fn is_absent(socket: &Path) -> bool {
+        let error = socket::connect(socket)
+            .await
+            .err()
+            .map(|error| error.kind());
+        matches!(
+            error,
+            Some(io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused)
+        )
+    }
+
+    /// Lets the service run without renewals; see [`Report::disarmed`]. Returns when the guard has confirmed it.
+    pub async fn disarm(&self, lease: Duration) {
+        self.order(Order::Disarm(lease));
+        self.until(|report| report.disarmed.is_some()).await;
+    }
+
+    /// Lets deadlines apply again, beginning with this one. Returns when the guard has confirmed it.
+    pub async fn arm(&self, deadline: Deadline) {
+        self.extend(deadline);
+        self.order(Order::Arm);
+        self.until(|report| report.disarmed.is_none()).await;
+    }
+
     /// Moves the deadline, never backwards.
     pub fn extend(&self, deadline: Deadline) {
         self.order(Order::Extend(deadline));

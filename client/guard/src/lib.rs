@@ -15,6 +15,7 @@
 //! 3. **A deadline is a point in [`BootTime`]**, so a message that is late extends nothing, and a suspended machine counts.
 //! 4. **A guard reports that it is done only when no process of the service is left.** Only then may a lease be released.
 //! 5. **Messages only gain optional fields**, because a guard outlives an upgrade of its supervisor.
+//! 6. **A disarmed guard has no deadline.** Its supervisor must first have made sure that nobody else can get the lease.
 //!
 //! Not here: leases, systemd and addresses. Nothing here helps if both processes are killed at once, or if the whole machine
 //! is frozen and its clock with it.

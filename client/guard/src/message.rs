@@ -1,6 +1,6 @@
 //! What a supervisor and its guard tell each other: lines of JSON.
 
-use std::{fmt, io};
+use std::{fmt, io, time::Duration};
 
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
@@ -11,7 +11,7 @@ use tokio::{
     },
 };
 
-use crate::Deadline;
+use crate::{BootTime, Deadline};
 
 /// From the supervisor.
 #[derive(Serialize, Deserialize)]
@@ -23,6 +23,9 @@ pub(crate) enum Order {
         is_tied: bool,
     },
     Extend(Deadline),
+    /// See [`Report::disarmed`].
+    Disarm(Duration),
+    Arm,
     /// Passes SIGTERM on, which the service may ignore.
     Interrupt,
     Stop {
@@ -51,6 +54,18 @@ pub struct Report {
     pub cause: Option<Cause>,
     /// Whether no process of the service is left.
     pub is_done: bool,
+    /// Guards of earlier releases ignore that order.
+    pub can_disarm: bool,
+    /// Set while it is disarmed: it acts as if a lease of this length had just been renewed.
+    pub disarmed: Option<Duration>,
+}
+
+impl Report {
+    /// The deadline that applies now.
+    pub fn effective_deadline(&self) -> Deadline {
+        let renewed = |time| Deadline::new(BootTime::now(), time, Duration::ZERO);
+        self.disarmed.map_or(self.deadline, renewed)
+    }
 }
 
 /// How a service has ended by itself.

@@ -77,9 +77,22 @@ impl LeaderTasks {
         let now = Instant::now();
         let state = self.context.replica.store().view();
         self.context.renewals.follow(&state, now);
+        // After a recovery, owners need time to find this node, and nobody could succeed them yet.
+        if self.context.check_leases_usable().is_err() {
+            return;
+        }
         let Some((term, due)) = self.context.renewals.due(now, MAX_EXPIRIES) else {
             return;
         };
+        let (kept, due): (Vec<_>, Vec<_>) = due
+            .into_iter()
+            .partition(|(lease, _)| crate::services::is_in_maintenance(&state, *lease));
+        if !kept.is_empty() {
+            self.context.renewals.settled(term, &kept);
+        }
+        if due.is_empty() {
+            return;
+        }
         let context = self.context.clone();
         tokio::spawn(async move {
             let leases: Vec<u64> = due.iter().map(|(lease, _)| lease.get()).collect();

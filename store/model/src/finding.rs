@@ -97,6 +97,8 @@ pub const IDS: &[&str] = &[
     "service-unprotected",
     "service-failed",
     "service-paused",
+    "service-maintenance",
+    "service-stopped",
     "service-moved",
     "transit-unusable",
     "transit-waiting",

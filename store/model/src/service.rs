@@ -11,8 +11,10 @@
 //!
 //! 1. **`holder` ends only with its lease, or with an event of its agent**, which has stopped the service before.
 //! 2. **A node on which the service has failed gets it again only if no other can run it**, so it never moves in a circle.
+//! 3. **During a [`Maintenance`], the holder's lease does not expire, and no node takes over.**
 
 mod event;
+mod maintenance;
 mod name;
 mod rules;
 
@@ -23,6 +25,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::{
     event::{Change, Event, Release, Step},
+    maintenance::{Maintenance, Stage},
     name::{Part, ServiceName},
     rules::check,
 };
@@ -74,6 +77,13 @@ pub struct ServiceState {
     pub worked: BTreeMap<String, u64>,
     /// Whether agents leave the service as it is.
     pub is_paused: bool,
+    /// Whether an operator has stopped it. It is then also paused, which agents of earlier releases obey.
+    #[serde(default)]
+    pub is_stopped: bool,
+    /// Set while the holder's guard may be disarmed. The service is then also paused.
+    pub maintenance: Option<Maintenance>,
+    /// The serial of the last maintenance that was ended. Earlier releases drop both fields, and so cannot end one.
+    pub ended_maintenance: Option<u64>,
     /// Lasts until the service is healthy on the target.
     pub moving: Option<Move>,
     /// The nodes that have given up, with their reasons.
@@ -139,6 +149,15 @@ pub struct Readiness {
     pub preference: Option<usize>,
     /// Why its hook has failed.
     pub hook_failure: Option<String>,
+    /// Whether it obeys [`ServiceState::is_stopped`].
+    #[serde(default)]
+    pub can_stop: bool,
+    /// Whether it and its guard support a [`Maintenance`].
+    #[serde(default)]
+    pub can_disarm: bool,
+    /// Whether it keeps the service running while it cannot renew its lease.
+    #[serde(default)]
+    pub continues_without_quorum: bool,
 }
 
 impl Service {
@@ -212,6 +231,11 @@ impl Service {
         self.holder.as_ref().map(|holder| holder.node.as_str())
     }
 
+    /// Whether a node may be running it.
+    pub fn is_occupied(&self) -> bool {
+        self.holder.is_some() || self.state.maintenance.is_some()
+    }
+
     /// Whether it is healthy on its holder.
     pub fn is_running(&self) -> bool {
         self.holder.is_some() && self.state.phase == Phase::Running
@@ -220,6 +244,11 @@ impl Service {
     /// What the agent of a node says, if it is up.
     pub fn readiness(&self, node: &str) -> Option<&Readiness> {
         Some(&self.nodes.get(node)?.as_ref()?.readiness)
+    }
+
+    /// What the agent of the holder says.
+    pub fn active_readiness(&self) -> Option<&Readiness> {
+        self.readiness(self.active()?)
     }
 
     /// Why a node could not take over now.
@@ -263,10 +292,13 @@ impl Service {
         preference.unwrap_or(usize::MAX)
     }
 
-    /// One word: `paused`, `moving`, `down`, `starting`, `running` or `failing`.
+    /// One word: `stopping`, `stopped`, `maintenance`, `paused`, `moving`, `down`, `starting`, `running` or `failing`.
     pub fn condition(&self) -> &'static str {
         let moving = self.state.moving.as_ref();
         match self.state.phase {
+            _ if self.state.is_stopped && self.is_occupied() => "stopping",
+            _ if self.state.is_stopped => "stopped",
+            _ if self.state.maintenance.is_some() => "maintenance",
             _ if self.state.is_paused => "paused",
             _ if moving.is_some_and(|moving| self.obstacle(&moving.to).is_none()) => "moving",
             _ if self.holder.is_none() => "down",

@@ -4,8 +4,10 @@ mod address;
 mod faults;
 mod health;
 mod last_good;
+mod maintenance;
 mod mix;
 mod readiness;
+mod recovery;
 mod slew;
 
 use std::{fs, time::Duration};

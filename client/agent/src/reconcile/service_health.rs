@@ -80,12 +80,14 @@ pub(crate) async fn run(
             let result = hook::run_program(exec, context, limit).await;
             result.map_err(|error| chain(&error))
         }
-        HealthCheck::Url(url, name) => match timeout(limit, ask(url, name.as_deref())).await {
-            Ok(Ok(status)) if status.is_success() => Ok(()),
-            Ok(Ok(status)) => Err(format!("{url} answered with {status}")),
-            Ok(Err(error)) => Err(format!("{url}: {}", chain(&*error))),
-            Err(_) => Err(format!("{url} did not answer within {limit:?}")),
-        },
+        HealthCheck::Url(url, name) => {
+            match timeout(limit, Box::pin(ask(url, name.as_deref()))).await {
+                Ok(Ok(status)) if status.is_success() => Ok(()),
+                Ok(Ok(status)) => Err(format!("{url} answered with {status}")),
+                Ok(Err(error)) => Err(format!("{url}: {}", chain(&*error))),
+                Err(_) => Err(format!("{url} did not answer within {limit:?}")),
+            }
+        }
         HealthCheck::Tcp(address) => match timeout(limit, TcpStream::connect(address)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(format!("{address}: {error}")),

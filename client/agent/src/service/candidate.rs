@@ -2,13 +2,14 @@
 
 use std::{convert::Infallible, time::Duration};
 
+use futures::FutureExt as _;
 use holdfast_client::{
     Client, LeaseId, Transaction, WatchItem, WatchOptions, WriteError, services::ServiceError,
 };
 use holdfast_guard::{BootTime, Deadline, Guarded};
 use holdfast_model::{
     cluster_version,
-    service::{Event, Service},
+    service::{Event, Release, Service, Step},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -16,7 +17,8 @@ use tokio::{
 };
 
 use super::{
-    Activity, StopSignal, guard::Plan, launcher::Launcher, readiness, tenure::Tenure, unit,
+    Activity, StopSignal, guard::Plan, launcher::Launcher, memory::Memory, readiness,
+    tenure::Tenure, unit,
 };
 use crate::{
     error::chain,
@@ -30,6 +32,7 @@ pub(super) struct Candidate {
     pub(super) node: String,
     pub(super) settings: ServiceSettings,
     pub(super) launcher: Launcher,
+    pub(super) memory: Memory,
     pub(super) statuses: Statuses,
     pub(super) activity: watch::Sender<Activity>,
     pub(super) stop: StopSignal,
@@ -60,7 +63,14 @@ pub(super) struct View {
 
 impl Candidate {
     /// Runs until the agent stops.
-    pub(super) async fn run(self, mut adopted: Option<(Guarded, Plan)>) {
+    pub(super) async fn run(self, adopted: Option<(Guarded, Plan)>) {
+        tokio::select! {
+            () = Box::pin(self.run_sessions(adopted)) => {}
+            never = self.memory.persist() => match never {},
+        }
+    }
+
+    async fn run_sessions(&self, mut adopted: Option<(Guarded, Plan)>) {
         loop {
             let lease = match adopted
                 .as_ref()
@@ -68,12 +78,12 @@ impl Candidate {
             {
                 Some(lease) => lease,
                 None => tokio::select! {
-                    lease = self.grant() => lease,
+                    lease = Box::pin(self.grant()) => lease,
                     () = self.stop.given() => return,
                 },
             };
             let session = Session {
-                candidate: &self,
+                candidate: self,
                 lease,
                 deadline: watch::Sender::new(Some(Deadline::default())),
                 view: watch::Sender::new(None),
@@ -81,16 +91,17 @@ impl Candidate {
                 problem: watch::Sender::new(Some("its agent is starting".to_owned())),
                 is_active: watch::Sender::new(adopted.is_some()),
             };
-            let background = futures::future::join5(
-                session.renew(),
-                session.observe(),
-                session.inspect(),
-                session.publish(),
-                session.share_revisions(),
-            );
+            let background = futures::future::select_all([
+                session.renew().boxed(),
+                session.observe().boxed(),
+                session.inspect().boxed(),
+                session.publish().boxed(),
+                session.track_maintenance().boxed(),
+                session.share_revisions().boxed(),
+            ]);
             let is_stopping = tokio::select! {
                 (never, ..) = background => match never {},
-                is_stopping = session.serve(adopted.take()) => is_stopping,
+                is_stopping = Box::pin(session.serve(adopted.take())) => is_stopping,
             };
             if is_stopping {
                 return;
@@ -154,6 +165,12 @@ impl Session<'_> {
         })
     }
 
+    /// Whether the deadline leaves time for another renewal.
+    pub(super) fn is_renewed(&self) -> bool {
+        let deadline = *self.deadline.borrow();
+        deadline.is_some_and(|deadline| !(deadline.stop_at - RENEWAL_INTERVAL).has_passed())
+    }
+
     /// Waits until the lease has ended.
     pub(super) async fn ended(&self) {
         // The sender lives as long as `self`.
@@ -189,15 +206,15 @@ impl Session<'_> {
 
     /// Takes over and holds the service until the lease ends. Returns `true` if the agent stops instead.
     async fn serve(&self, mut adopted: Option<(Guarded, Plan)>) -> bool {
-        let candidate = self.candidate;
+        let (candidate, mut token) = (self.candidate, 0);
         loop {
-            let token = match &adopted {
+            token = match &adopted {
                 Some((_, plan)) => plan.token,
                 None => tokio::select! {
                     biased;
                     () = candidate.stop.given() => break,
                     () = self.ended() => return false,
-                    token = self.take_over() => token,
+                    token = Box::pin(self.take_over(token)) => token,
                 },
             };
             tracing::info!(
@@ -206,6 +223,9 @@ impl Session<'_> {
                 "this node holds the service"
             );
             self.set_active(true);
+            candidate
+                .memory
+                .update(|notes| (notes.token, notes.guard) = (token, candidate.launcher.socket()));
             let agent_ends = async {
                 candidate.stop.given().await;
                 if candidate.is_shutting_down().await {
@@ -214,7 +234,7 @@ impl Session<'_> {
                 }
             };
             tokio::select! {
-                () = Tenure::hold(self, token, adopted.take()) => self.set_active(false),
+                () = Box::pin(Tenure::hold(self, token, adopted.take())) => self.set_active(false),
                 () = agent_ends => return true,
             }
             if candidate.is_shutting_down().await {
@@ -235,7 +255,7 @@ impl Session<'_> {
     }
 
     /// Returns the fencing token when this node has become the holder.
-    async fn take_over(&self) -> u64 {
+    async fn take_over(&self, last_token: u64) -> u64 {
         let (settings, node) = (&self.candidate.settings, &self.candidate.node);
         let (mut since, mut vacancy, mut complaint) = (Instant::now(), None, Complaint::default());
         loop {
@@ -259,8 +279,15 @@ impl Session<'_> {
                     .then(|| view.clone())
             });
             let service = view.await.service;
-            if let Some(holder) = service.holder {
-                return holder.token;
+            if let Some(holder) = &service.holder {
+                if holder.token > last_token {
+                    return holder.token;
+                }
+                // A recovery has brought back a tenure that has ended. Others may have had greater tokens since.
+                let release = Event::Holder(holder.token, Step::Released(Release::Deadline));
+                self.record(&service, &release, &mut complaint).await;
+                since = Instant::now();
+                continue;
             }
             match self
                 .try_take_over(
@@ -290,15 +317,12 @@ impl Session<'_> {
             node,
             ..
         } = self.candidate;
-        let is_renewed = self
-            .deadline
-            .borrow()
-            .is_some_and(|deadline| !(deadline.stop_at - RENEWAL_INTERVAL).has_passed());
+        let may_start = self.is_renewed() && self.lost_maintenance(service).is_none();
         let event = Event::TakeOver {
             node: node.clone(),
             lease: self.lease,
         };
-        let (true, Some(change)) = (is_renewed, service.change(&event)?) else {
+        let (true, Some(change)) = (may_start, service.change(&event)?) else {
             return Ok(None);
         };
         let Some(conditions) = readiness::currency(

@@ -58,7 +58,7 @@ impl Plan {
             },
             address: addresses.next(),
             more_addresses: addresses.collect(),
-            grace: settings.grace.get(),
+            grace: settings.grace(false),
         }
     }
 }
@@ -100,7 +100,10 @@ async fn follow(mut reports: watch::Receiver<Report>, mut addresses: Vec<Assignm
     let (mut announced_at, mut confirmed_at) = (BootTime::default(), BootTime::default());
     let (mut repeats_until, mut previous) = (BootTime::default(), None);
     loop {
-        let (deadline, now) = (reports.borrow_and_update().deadline, BootTime::now());
+        let (deadline, now) = (
+            reports.borrow_and_update().effective_deadline(),
+            BootTime::now(),
+        );
         let watchdog = (deadline.kill_at + WATCHDOG_DELAY)
             .remaining()
             .max(WATCHDOG_DELAY);

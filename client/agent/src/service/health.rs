@@ -18,9 +18,36 @@ pub(super) struct Health<'a> {
     pub(super) context: &'a HookContext,
 }
 
+/// Why a service is not healthy.
+pub(super) struct Failure {
+    pub(super) why: String,
+    /// Whether it has used up its time to start.
+    pub(super) is_timeout: bool,
+}
+
+impl From<String> for Failure {
+    fn from(why: String) -> Self {
+        Self {
+            why,
+            is_timeout: false,
+        }
+    }
+}
+
+impl Candidate {
+    /// The time for a service that has run here to become healthy again.
+    pub(super) fn restart_timeout(&self) -> Duration {
+        self.settings.start_timeout(self.memory.notes().start_time)
+    }
+}
+
 impl Health<'_> {
-    /// Waits until the service is healthy, for at most its `start_timeout`.
-    pub(super) async fn start(&self, is_adopted: bool) -> Result<(), String> {
+    /// Waits until the service is healthy, for at most its `start_timeout`, or until it is `overdue`.
+    pub(super) async fn start(
+        &self,
+        is_adopted: bool,
+        overdue: impl Future<Output = ()>,
+    ) -> Result<(), Failure> {
         let settings = &self.candidate.settings;
         let mut last = "it has not started".to_owned();
         let checking = async {
@@ -34,14 +61,20 @@ impl Health<'_> {
                 sleep((began.elapsed() / 4).clamp(MIN_START_INTERVAL, RETRY_DELAY)).await;
             }
         };
-        let limit = settings.start_timeout.get();
+        let began = Instant::now();
         tokio::select! {
             biased;
-            why = self.ended() => Err(why),
-            checked = timeout(limit, checking) => {
-                checked.map_err(|_| format!("it has not become healthy within {limit:?}: {last}"))
-            }
+            why = self.ended() => return Err(why.into()),
+            () = checking => return Ok(()),
+            _ = timeout(settings.start_timeout(None), overdue) => {}
         }
+        Err(Failure {
+            why: format!(
+                "it has not become healthy within {:.0?}: {last}",
+                began.elapsed()
+            ),
+            is_timeout: true,
+        })
     }
 
     /// Waits until a healthy service fails, and returns why.
@@ -50,7 +83,8 @@ impl Health<'_> {
         let interval = settings.health.as_ref().and_then(|health| health.interval);
         let interval = interval.map_or(INTERVAL, DurationSetting::get);
         let checking = async {
-            let (mut failures, mut files, mut changed_at) = (0, self.files(), None);
+            let (mut failures, mut files, mut excused_since) = (0, self.files(), None);
+            let mut hook_seen_at = Instant::now();
             loop {
                 sleep(if failures == 0 {
                     interval
@@ -58,15 +92,26 @@ impl Health<'_> {
                     interval.min(RETRY_DELAY)
                 })
                 .await;
+                let before = self.files();
                 let result = self.check().await;
-                // The hook of a set may restart the service. Further changes do not excuse one that has failed since.
-                if std::mem::replace(&mut files, self.files()) != files && failures == 0 {
-                    changed_at = Some(Instant::now());
+                let has_changed = std::mem::replace(&mut files, self.files()) != files;
+                let is_hook_pending = files.iter().any(|(_, is_pending)| *is_pending);
+                // The hook of a set may restart the service. That excuses failures until a check passes after the hook.
+                // Further changes do not excuse a service that has failed since.
+                if result.is_ok() && before == files && !is_hook_pending {
+                    excused_since = None;
+                } else if result.is_ok() || (has_changed && failures == 0) {
+                    excused_since = Some(Instant::now());
                 }
-                let may_be_starting =
-                    changed_at.is_some_and(|at| at.elapsed() < settings.start_timeout.get());
+                if has_changed || is_hook_pending {
+                    hook_seen_at = Instant::now();
+                }
+                let is_excused = excused_since
+                    .is_some_and(|since| since.elapsed() < settings.start_timeout(None))
+                    && hook_seen_at.elapsed() < self.candidate.restart_timeout()
+                    && readiness::address_problem(settings, true).is_none();
                 failures = if result.is_ok() { 0 } else { failures + 1 };
-                if let (Err(why), true) = (result, failures >= MAX_FAILURES && !may_be_starting) {
+                if let (Err(why), true) = (result, failures >= MAX_FAILURES && !is_excused) {
                     return why;
                 }
             }
@@ -108,12 +153,12 @@ impl Health<'_> {
         }
     }
 
-    /// The digests of the needed sets.
-    fn files(&self) -> Vec<String> {
+    /// For each needed set: its digest, and whether its hook has yet to end.
+    fn files(&self) -> Vec<(String, bool)> {
         let sets = self.candidate.statuses.subscribe();
         let needs = self.candidate.settings.needs.iter();
         needs
-            .filter_map(|name| Some(sets.borrow().get(name)?.digest.clone()))
+            .filter_map(|name| Some(sets.borrow().get(name)?.generation()))
             .collect()
     }
 }

@@ -53,12 +53,12 @@ impl Launcher {
     /// Whether a guard runs, or was killed. Only the agent's unit says where they run, so a command looks in both places.
     pub(super) fn has_guard(&self) -> bool {
         let in_unit = Path::new(UNIT_FOLDER).join(format!("{}.sock", self.instance));
-        self.file("sock").exists() || in_unit.exists()
+        self.socket().exists() || in_unit.exists()
     }
 
     /// Returns the guard that runs. If it was killed together with the agent, ends what it has left.
     pub(super) async fn adopt(&self, service: &ServiceName) -> Option<(Guarded, Plan)> {
-        let adopted = Guarded::adopt::<Plan>(&self.file("sock")).await;
+        let adopted = Guarded::adopt::<Plan>(&self.socket()).await;
         if adopted.is_none()
             && let Ok(text) = fs::read(self.file("processes")).await
             && let Ok(mut left) = serde_json::from_slice::<Family>(&text)
@@ -80,7 +80,7 @@ impl Launcher {
                 self.folder.display()
             )
         };
-        let socket = self.file("sock");
+        let socket = self.socket();
         modes::create_private_folder(&self.folder).map_err(failed)?;
         match self.unit() {
             Some(unit) => {
@@ -141,6 +141,24 @@ impl Launcher {
         {
             unit.kill().await;
         }
+    }
+
+    /// Whether it is certain that neither a guard nor the service runs. Without systemd, [`Self::adopt`] has ended its processes.
+    pub(super) async fn is_vacant(&self, service: &ServiceSettings) -> bool {
+        for unit in self
+            .unit()
+            .into_iter()
+            .chain(service.unit.clone().map(Unit))
+        {
+            if !unit.is_gone().await {
+                return false;
+            }
+        }
+        Guarded::is_absent(&self.socket()).await
+    }
+
+    pub(super) fn socket(&self) -> PathBuf {
+        self.file("sock")
     }
 
     fn file(&self, extension: &str) -> PathBuf {

@@ -10,7 +10,7 @@ use super::{
     candidate::{Candidate, Complaint, POLL_INTERVAL, RETRY_DELAY, Session},
     readiness,
 };
-use crate::error::chain;
+use crate::{error::chain, settings::WithoutQuorum};
 
 impl Session<'_> {
     /// Which older files this node may start the service with.
@@ -85,10 +85,14 @@ impl Session<'_> {
         let (mut has_written, mut complaint) = (false, Complaint::default());
         loop {
             let readiness = self.until(Instant::now(), |view| {
+                let activity = activity.borrow().clone();
                 let readiness = Readiness {
                     problem: self.problem.borrow().clone(),
                     preference: settings.prefer.iter().position(|other| other == node),
-                    hook_failure: activity.borrow().hook_failure.clone(),
+                    hook_failure: activity.hook_failure,
+                    can_stop: true,
+                    can_disarm: !activity.has_old_guard,
+                    continues_without_quorum: settings.without_quorum == WithoutQuorum::Continue,
                 };
                 match view.service.nodes.get(node).and_then(Option::as_ref) {
                     Some(agent) if agent.lease == self.lease => {

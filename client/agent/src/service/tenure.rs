@@ -15,7 +15,7 @@ use super::{
     Activity,
     candidate::{Candidate, Complaint, RENEWAL_INTERVAL, RETRY_DELAY, Session},
     guard::Plan,
-    health::Health,
+    health::{Failure, Health},
 };
 use crate::{
     error::chain,
@@ -72,7 +72,7 @@ impl<'a> Tenure<'a> {
         };
         let running = async move {
             let release = tokio::select! {
-                release = tenure.run(adopted) => release,
+                release = Box::pin(tenure.run(adopted)) => release,
                 never = tenure.run_hook() => match never {},
             };
             tracing::info!(?release, "the service has ended on this node");
@@ -81,7 +81,7 @@ impl<'a> Tenure<'a> {
         };
         let writing = async {
             tokio::select! {
-                () = write(candidate, unwritten) => {}
+                () = Box::pin(write(candidate, unwritten)) => {}
                 () = session.ended() => {}
             }
         };
@@ -106,7 +106,8 @@ impl<'a> Tenure<'a> {
                 Outcome::Failed(why) if self.falls_back(&why).await => continue,
                 Outcome::Failed(why) => why,
             };
-            self.failures.send_modify(|failures| *failures += 1);
+            self.failures
+                .send_modify(|failures| *failures = failures.saturating_add(1));
             let failures = *self.failures.borrow();
             tracing::warn!(why, failures, "the service has failed");
             // The target of a move gets one attempt.
@@ -143,7 +144,13 @@ impl<'a> Tenure<'a> {
                     BACKOFF.pause(failures.saturating_sub(settings.restarts))
                 })
                 .await;
-                self.unpaused().await;
+                if self
+                    .session
+                    .last_known()
+                    .is_some_and(|service| service.state.is_paused)
+                {
+                    self.unpaused().await;
+                }
             };
             tokio::select! {
                 biased;
@@ -155,6 +162,7 @@ impl<'a> Tenure<'a> {
                     return Release::Failure(why);
                 }
                 () = waiting => {}
+                never = Box::pin(self.session.obey_maintenance(self.plan.token, None)) => match never {},
             }
             if gives_up {
                 self.candidate.request(Remedy::Newest).await;
@@ -195,11 +203,16 @@ impl<'a> Tenure<'a> {
             activity,
             ..
         } = self.candidate;
+        activity.send_modify(|activity| {
+            activity.has_old_guard = is_adopted && !guard.report().can_disarm
+        });
         let extending = async {
             let mut renewals = self.session.deadline.subscribe();
             while let Some(deadline) = self.session.permitted() {
                 guard.extend(deadline);
-                let stop_at = deadline.stop_at.max(guard.report().deadline.stop_at);
+                let stop_at = deadline
+                    .stop_at
+                    .max(guard.report().effective_deadline().stop_at);
                 activity.send_modify(|activity| activity.stop_at = stop_at);
                 let _ = timeout(RENEWAL_INTERVAL * 2, renewals.changed()).await;
             }
@@ -219,15 +232,15 @@ impl<'a> Tenure<'a> {
                     _ => Outcome::Failed(report.ending.map_or_else(|| "its guard was ended or hung".to_owned(), |it| it.to_string())),
                 },
                 outcome = self.departure() => outcome,
-                outcome = self.monitor(&guard, is_adopted) => outcome,
+                outcome = Box::pin(self.monitor(&guard, is_adopted)) => outcome,
+                never = Box::pin(self.session.obey_maintenance(plan.token, Some(&guard))) => match never {},
             };
             activity.send_modify(|activity| activity.is_healthy = false);
-            let grace = if matches!(outcome, Outcome::Lost) {
-                settings.stop_timeout
-            } else {
-                settings.grace
+            let grace = match outcome {
+                Outcome::Lost => settings.stop_timeout.get(),
+                _ => settings.grace(matches!(outcome, Outcome::Failed(_))),
             };
-            guard.stop(grace.get()).await;
+            guard.stop(grace).await;
             launcher.settle(plan).await;
             outcome
         };
@@ -245,10 +258,17 @@ impl<'a> Tenure<'a> {
             guard,
             context: &self.context,
         };
-        let mut started = health.start(is_adopted).await;
+        let launched_at = Instant::now();
+        let mut started = health.start(is_adopted, self.overdue(is_adopted)).await;
+        if started.is_ok() && !is_adopted {
+            let time = Some(launched_at.elapsed());
+            self.candidate
+                .memory
+                .update(|notes| notes.start_time = time);
+        }
         loop {
-            let why = match started {
-                Err(why) => why,
+            let Failure { why, is_timeout } = match started {
+                Err(failure) => failure,
                 Ok(()) => {
                     tracing::info!("the service is healthy");
                     self.candidate
@@ -257,7 +277,7 @@ impl<'a> Tenure<'a> {
                     self.has_arrived.send_replace(true);
                     self.report(Step::Running);
                     tokio::select! {
-                        why = health.failure() => why,
+                        why = health.failure() => why.into(),
                         never = self.tend() => match never {},
                     }
                 }
@@ -265,28 +285,46 @@ impl<'a> Tenure<'a> {
             self.candidate
                 .activity
                 .send_modify(|activity| activity.is_healthy = false);
-            if !self
-                .current()
-                .await
-                .is_some_and(|(service, _)| service.state.is_paused)
-            {
+            // An agent that starts during maintenance may not reach the cluster.
+            let is_paused = match self.current().await {
+                Some((service, _)) => service.state.is_paused,
+                None => guard.report().disarmed.is_some(),
+            };
+            if !is_paused {
+                // Further attempts would take as long, so this uses up the restarts.
+                if is_timeout {
+                    let restarts = self.candidate.settings.restarts;
+                    self.failures
+                        .send_modify(|failures| *failures = restarts.max(*failures));
+                }
                 return Outcome::Failed(why);
             }
             self.report(Step::Failing(why));
             // An operator may start a unit again.
             let recovered = async {
-                while health.start(false).await.is_err() {
+                while health.start(false, pending()).await.is_err() {
                     sleep(RETRY_DELAY).await;
                 }
             };
             started = tokio::select! {
                 () = recovered => Ok(()),
                 () = self.unpaused() => match guard.report().is_running {
-                    true => health.start(false).await,
+                    true => health.start(false, pending()).await,
                     false => return Outcome::Resumed,
                 },
             };
         }
+    }
+
+    /// Waits until a service that has run here before takes unusually long to become healthy, and another node could take over.
+    async fn overdue(&self, is_adopted: bool) {
+        if !is_adopted && !*self.has_arrived.borrow() {
+            return pending().await;
+        }
+        sleep(self.candidate.restart_timeout()).await;
+        self.session
+            .until(Instant::now(), |view| view.service.heir().map(drop))
+            .await;
     }
 
     /// While the service is healthy: forgets failures, and moves it back to a preferred node.
@@ -342,6 +380,9 @@ impl<'a> Tenure<'a> {
                 .is_none_or(|holder| holder.token != self.plan.token)
             {
                 return Some(Outcome::Lost);
+            }
+            if service.state.is_stopped {
+                return Some(Outcome::Leave(Release::Stop));
             }
             let moving = service
                 .state
@@ -408,17 +449,11 @@ impl<'a> Tenure<'a> {
     }
 
     async fn unpaused(&self) {
-        if self
-            .session
-            .last_known()
-            .is_some_and(|service| service.state.is_paused)
-        {
-            self.session
-                .until(self.since, |view| {
-                    (!view.service.state.is_paused).then_some(())
-                })
-                .await;
-        }
+        self.session
+            .until(self.since, |view| {
+                (!view.service.state.is_paused).then_some(())
+            })
+            .await;
     }
 
     fn report(&self, step: Step) {

@@ -39,12 +39,10 @@ pub(crate) struct ServiceSettings {
     /// Time between SIGTERM and SIGKILL when the lease runs out. It is a part of the lease. Default: 1500ms.
     #[serde(default = "default_stop_timeout")]
     pub(crate) stop_timeout: DurationSetting,
-    /// The same for moves and restarts, during which the lease is renewed. Default: 30s.
-    #[serde(default = "seconds::<30>")]
-    pub(crate) grace: DurationSetting,
-    /// Time for the service to become healthy. Default: 60s.
-    #[serde(default = "seconds::<60>")]
-    pub(crate) start_timeout: DurationSetting,
+    /// The same for moves and restarts, during which the lease is renewed. Default: 30s, and 5s after a failure.
+    grace: Option<DurationSetting>,
+    /// Time for the service to become healthy. Default: 60s, and less for a restart of a service that starts quickly.
+    start_timeout: Option<DurationSetting>,
     /// Restarts on this node before the service moves. Default: 3.
     #[serde(default = "default_restarts")]
     pub(crate) restarts: u32,
@@ -71,6 +69,26 @@ impl ServiceSettings {
     /// The name of its table in messages about the settings.
     pub(crate) fn table(&self) -> String {
         format!("service[{}]", self.name)
+    }
+
+    /// The time between SIGTERM and SIGKILL while the lease is renewed.
+    pub(crate) fn grace(&self, has_failed: bool) -> Duration {
+        let default = if has_failed {
+            GRACE_AFTER_FAILURE
+        } else {
+            GRACE
+        };
+        self.grace.map_or(default, DurationSetting::get)
+    }
+
+    /// The time to become healthy. For a restart, `usual` is what the last start took.
+    pub(crate) fn start_timeout(&self, usual: Option<Duration>) -> Duration {
+        let default = usual.map_or(START_TIMEOUT, |usual| {
+            usual
+                .saturating_mul(3)
+                .clamp(MIN_START_TIMEOUT, START_TIMEOUT)
+        });
+        self.start_timeout.map_or(default, DurationSetting::get)
     }
 
     /// When the service must end if no renewal follows the one that was sent at `sent_at`.
@@ -217,6 +235,11 @@ fn default_restarts() -> u32 {
     3
 }
 
+const GRACE: Duration = Duration::from_secs(30);
+/// A service that hangs ignores SIGTERM, and clients are waiting.
+const GRACE_AFTER_FAILURE: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const MIN_START_TIMEOUT: Duration = Duration::from_secs(10);
 /// For an election, or a restart of the agent.
 const MIN_RENEWAL_TIME: Duration = Duration::from_secs(3);
 /// After a renewal. A `stop_timeout` that leaves less is shortened.
@@ -228,6 +251,28 @@ const MAX_UNIT_BYTES: usize = 80;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_default_times_are_shortened_after_a_failure() {
+        let times = |more: &str| {
+            let settings: ServiceSettings =
+                toml::from_str(&format!("name = 'web'\n{more}")).unwrap();
+            let start = |usual: Option<u64>| {
+                settings
+                    .start_timeout(usual.map(Duration::from_secs))
+                    .as_secs()
+            };
+            (
+                [None, Some(1), Some(8), Some(40)].map(start),
+                [false, true].map(|has_failed| settings.grace(has_failed).as_secs()),
+            )
+        };
+        assert_eq!(times(""), ([60, 10, 24, 60], [30, 5]));
+        assert_eq!(
+            times("start_timeout = '50s'\ngrace = '20s'"),
+            ([50; 4], [20; 2])
+        );
+    }
 
     #[test]
     fn a_service_is_killed_in_time_while_both_clocks_are_slewed() {

@@ -1,4 +1,4 @@
-//! `service`: shows, moves and pauses services that fail over between nodes.
+//! `service`: shows, moves, pauses and stops services that fail over between nodes.
 
 pub(crate) mod show;
 
@@ -6,11 +6,14 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use holdfast_client::Client;
-use holdfast_model::service::{Event, Service, ServiceName};
+use holdfast_model::{
+    cluster_version,
+    service::{Event, Service, ServiceName, Stage},
+};
 
 use crate::{convert::duration, error::CommandError, session::Session};
 
-/// Show, move and pause services that agents run on one node at a time
+/// Show, move, pause and stop services that agents run on one node at a time
 #[derive(Debug, clap::Args)]
 #[command(arg_required_else_help = true)]
 pub(crate) struct ServiceCommand {
@@ -36,42 +39,78 @@ enum Action {
         /// The target [default: the node that would take over]
         #[arg(long, value_name = "NODE")]
         to: Option<String>,
-        /// Reason for the history and the audit log
-        #[arg(
-            long,
-            value_name = "TEXT",
-            default_value = "",
-            hide_default_value = true
-        )]
-        note: String,
+        #[command(flatten)]
+        note: Note,
         /// Time to wait for the result; 0s does not wait. The move continues in any case
         #[arg(long, value_name = "TIME", value_parser = duration::parse, default_value = "5m")]
         wait: Duration,
+        /// Also end a pause or maintenance. This declares a node in maintenance switched off; if it is not, the service may run twice
+        #[arg(long)]
+        force: bool,
     },
-    /// Leave a service as it is, for maintenance: nothing restarts or moves it, and no node takes over
+    /// Leave a service as it is: nothing restarts or moves it, and no node takes over
     Pause {
         /// Name of the service
         name: ServiceName,
-        /// Reason for the history and the audit log
-        #[arg(
-            long,
-            value_name = "TEXT",
-            default_value = "",
-            hide_default_value = true
-        )]
-        note: String,
+        /// Keep it running, with its addresses, even while all nodes and agents are stopped
+        #[arg(long)]
+        maintenance: bool,
+        #[command(flatten)]
+        note: Note,
+        #[command(flatten)]
+        wait: Wait,
     },
-    /// End a pause, and let the nodes on which the service has failed try again
+    /// End a pause, maintenance or stop, and let the nodes on which the service has failed try again
     Resume {
         /// Name of the service
         name: ServiceName,
+        /// Declare the node in maintenance switched off; if it is not, the service may run twice
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        wait: Wait,
     },
+    /// Stop a service. No node runs it until you start it
+    Stop {
+        /// Name of the service
+        name: ServiceName,
+        #[command(flatten)]
+        note: Note,
+        #[command(flatten)]
+        wait: Wait,
+    },
+    /// Start a service that runs on no node
+    Start {
+        /// Name of the service
+        name: ServiceName,
+        #[command(flatten)]
+        wait: Wait,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Note {
+    /// Reason for the history and the audit log
+    #[arg(
+        long = "note",
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    text: String,
+}
+
+#[derive(Debug, clap::Args)]
+struct Wait {
+    /// Time to wait for the agent; 0s does not wait. The request stays in any case
+    #[arg(long = "wait", value_name = "TIME", value_parser = duration::parse, default_value = "90s")]
+    time: Duration,
 }
 
 impl ServiceCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let (name, event, wait) = match self.action {
+        let (name, event, wait, force) = match self.action {
             Action::List => return show::list(session, &client).await,
             Action::Status { name } => return show::status(session, &client, &name).await,
             Action::Move {
@@ -79,19 +118,48 @@ impl ServiceCommand {
                 to,
                 note,
                 wait,
-            } => (name, Event::Move { to, reason: note }, wait),
-            Action::Pause { name, note } => (name, Event::Pause(note), Duration::ZERO),
-            Action::Resume { name } => (name, Event::Resume, Duration::ZERO),
+                force,
+            } => (
+                name,
+                Event::Move {
+                    to,
+                    reason: note.text,
+                },
+                wait,
+                force,
+            ),
+            Action::Pause {
+                name,
+                maintenance: true,
+                note,
+                wait,
+            } => {
+                require_maintenance(&client).await?;
+                (name, Event::Maintain(note.text), wait.time, false)
+            }
+            Action::Pause { name, note, .. } => {
+                (name, Event::Pause(note.text), Duration::ZERO, false)
+            }
+            Action::Resume { name, force, wait } => (name, Event::Resume, wait.time, force),
+            Action::Stop { name, note, wait } => (name, Event::Stop(note.text), wait.time, false),
+            Action::Start { name, wait } => (name, Event::Start, wait.time, false),
         };
-        let mut service = client.services().change(&name, &event).await?;
-        if let Some(moving) = service.state.moving.clone().filter(|_| !wait.is_zero()) {
-            session
-                .output
-                .info(format_args!("moving {name} to {}", moving.to));
-            let arrived = tokio::time::timeout(wait, arrival(&client, &name, &moving.to)).await;
-            service = arrived.map_err(|_| {
+        let request = match force {
+            true => Event::Forced(Box::new(event.clone())),
+            false => event.clone(),
+        };
+        let mut service = client.services().change(&name, &request).await?;
+        if !wait.is_zero() {
+            let what = if matches!(event, Event::Move { .. }) {
+                "move"
+            } else {
+                "request"
+            };
+            let ended =
+                tokio::time::timeout(wait, completion(session, &client, service, &event)).await;
+            service = ended.map_err(|_| {
                 CommandError::unknown(format!(
-                    "the move has not ended within {}, and continues; see `kvctl service status {name}`",
+                    "the {what} has not ended within {}, and continues; see `kvctl service status {name}`",
                     duration::show(wait)
                 ))
             })??;
@@ -100,6 +168,77 @@ impl ServiceCommand {
             true => session.output.json(&show::json(&service)),
             false => session.output.line(show::summary(&service)),
         }
+    }
+}
+
+/// An older node would store the request, and not enforce it.
+async fn require_maintenance(client: &Client) -> Result<(), CommandError> {
+    let info = client.cluster().info().await?;
+    // An identity without a role learns nothing, and is refused later.
+    if !info.name.is_empty() && info.version < cluster_version::MAINTENANCE {
+        return Err(CommandError::failed(format!(
+            "maintenance needs cluster version {}; update every node first",
+            cluster_version::MAINTENANCE
+        )));
+    }
+    Ok(())
+}
+
+/// Waits until the agents have done what an event asks for. `service` is the state after the event.
+async fn completion(
+    session: &Session,
+    client: &Client,
+    mut service: Service,
+    event: &Event,
+) -> Result<Service, CommandError> {
+    let name = service.name.clone();
+    if let (Event::Move { .. }, Some(moving)) = (event, &service.state.moving) {
+        session
+            .output
+            .info(format_args!("moving {name} to {}", moving.to));
+        return arrival(client, &name, &moving.to).await;
+    }
+    if let (Some(maintenance), None) = (&service.state.maintenance, outcome(&service, event)) {
+        session.output.info(format_args!(
+            "waiting for the agent of {}; if that node is switched off, run `kvctl service resume {name} --force`",
+            maintenance.node
+        ));
+    }
+    loop {
+        match outcome(&service, event) {
+            Some(true) => return Ok(service),
+            Some(false) => {
+                let summary = show::summary(&service);
+                return Err(CommandError::failed(format!(
+                    "{summary}; `kvctl service status {name}` says why"
+                )));
+            }
+            None => tokio::time::sleep(POLL_INTERVAL).await,
+        }
+        // A failover of the cluster only delays the answer.
+        if let Ok((newer, _)) = client.services().get(&name).await {
+            service = newer;
+        }
+    }
+}
+
+/// Whether an event has had its effect; `None` while an agent has yet to act.
+fn outcome(service: &Service, event: &Event) -> Option<bool> {
+    let (stage, condition) = (service.stage(), service.condition());
+    match event {
+        Event::Maintain(_) => {
+            (stage != Some(Stage::Beginning)).then_some(stage == Some(Stage::Disarmed))
+        }
+        Event::Resume => (stage != Some(Stage::Ending)).then_some(stage.is_none()),
+        Event::Stop(_) => (condition != "stopping").then_some(condition == "stopped"),
+        Event::Start => match condition {
+            _ if stage == Some(Stage::Ending) => None,
+            "starting" | "moving" => None,
+            "down" if !service.successors().is_empty() => None,
+            "failing" if !service.state.failed.contains_key(service.active()?) => None,
+            _ => Some(service.is_running()),
+        },
+        _ => Some(true),
     }
 }
 

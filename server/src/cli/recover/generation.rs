@@ -52,7 +52,9 @@ impl NewGeneration {
         let replaced = present
             .chain(earlier)
             .filter(|old| seen.insert(old.address.clone()));
-        let short = state.leases().filter(|(_, lease)| lease.ttl_ms <= delay_ms);
+        let short = state.leases().filter(|(id, lease)| {
+            lease.ttl_ms <= delay_ms && !crate::services::outlasts_cluster(state, *id)
+        });
         let short = short.map(|(lease, _)| Expiry {
             lease,
             granted_at: None,

@@ -2,7 +2,7 @@
 
 use holdfast_proto::{LeaseId, Value, limits};
 
-use super::{Move, Phase, Service, ServiceState};
+use super::{Maintenance, Move, Phase, Service, ServiceState, Stage};
 use crate::{
     format,
     record::{Violation, require},
@@ -21,8 +21,20 @@ pub enum Event {
     },
     /// Agents leave the service as it is, for this reason, which may be empty.
     Pause(String),
-    /// Ends a pause, and lets nodes that have failed try again.
+    /// Like a pause, and asks the holder to disarm its guard.
+    Maintain(String),
+    /// Ends a pause or a stop, and lets nodes that have failed try again. In a maintenance, asks the holder to arm its guard.
     Resume,
+    /// Asks the holder to stop the service, for this reason, which may be empty. No node takes over.
+    Stop(String),
+    /// Like [`Self::Resume`], unless a node holds the service and is meant to.
+    Start,
+    /// Before this event, ends a pause, and declares a node in maintenance switched off. Its lease must still expire.
+    Forced(Box<Self>),
+    /// The node in maintenance reports that the service has ended while its agent did not hold it.
+    Vacate,
+    /// An agent writes back a maintenance that the cluster [has lost](Service::has_lost).
+    Recall(Maintenance),
     /// An agent becomes the holder.
     TakeOver {
         /// Its node.
@@ -49,6 +61,10 @@ pub enum Step {
     Stable,
     /// The target of the move cannot take over any more.
     Staying,
+    /// Its guard is disarmed.
+    Disarmed,
+    /// Its guard is armed. Only valid for the state that has asked for it.
+    Armed,
     /// It is stopped, with all its processes.
     Released(Release),
 }
@@ -62,6 +78,8 @@ pub enum Release {
     Failure(String),
     /// Its lease was not renewed in time.
     Deadline,
+    /// An operator has stopped it.
+    Stop,
     /// The machine shuts down.
     Shutdown,
 }
@@ -82,28 +100,7 @@ impl Service {
     pub fn change(&self, event: &Event) -> Result<Option<Change>, Violation> {
         let (name, mut state) = (&self.name, self.state.clone());
         self.require_existence()?;
-        let note = match event {
-            Event::Move { to, reason } => self.request_move(&mut state, to.as_deref(), reason)?,
-            Event::Pause(reason) => {
-                require(self.condition() != "moving", || {
-                    format!("{name} is moving; pause it when that has ended")
-                })?;
-                (state.is_paused, state.moving) = (true, None);
-                with_reason("paused".to_owned(), reason)
-            }
-            Event::Resume => {
-                state.is_paused = false;
-                state.failed.clear();
-                "resumed".to_owned()
-            }
-            Event::TakeOver { node, .. } => self.take_over(&mut state, node)?,
-            Event::Holder(token, step) => {
-                let holder = self.holder.as_ref().filter(|holder| holder.token == *token);
-                let holder =
-                    holder.ok_or_else(|| Violation(format!("{name} has another holder")))?;
-                self.step(&mut state, &holder.node, step)
-            }
-        };
+        let note = self.transition(&mut state, event)?;
         if state == self.state && !matches!(event, Event::TakeOver { .. }) {
             return Ok(None);
         }
@@ -118,7 +115,9 @@ impl Service {
             Event::TakeOver { node, lease } => {
                 transaction.then(Operation::put_under(&holder, node.as_str(), Some(*lease)))
             }
-            Event::Holder(_, Step::Released(_)) => transaction.then(Operation::delete(&holder)),
+            Event::Holder(_, Step::Released(_)) | Event::Vacate => {
+                transaction.then(Operation::delete(&holder))
+            }
             _ => transaction,
         };
         let note = note[..note.floor_char_boundary(limits::NOTE_BYTES)].to_owned();
@@ -129,6 +128,80 @@ impl Service {
         }))
     }
 
+    /// Applies an event to `state`, and returns its note.
+    fn transition(&self, state: &mut ServiceState, event: &Event) -> Result<String, Violation> {
+        let name = &self.name;
+        Ok(match event {
+            Event::Move { to, reason } => self.request_move(state, to.as_deref(), reason)?,
+            Event::Pause(reason) => {
+                self.pause(state)?;
+                with_reason("paused".to_owned(), reason)
+            }
+            Event::Maintain(reason) => {
+                self.pause(state)?;
+                self.begin_maintenance(state)?;
+                with_reason("maintenance requested".to_owned(), reason)
+            }
+            Event::Start if self.is_occupied() && !state.is_stopped => String::new(),
+            Event::Resume | Event::Start => resume(state).to_owned(),
+            Event::Stop(reason) => {
+                require(
+                    self.active_readiness().is_none_or(|agent| agent.can_stop),
+                    || {
+                        format!(
+                            "an older agent runs {name}, and cannot stop it; upgrade the agents first"
+                        )
+                    },
+                )?;
+                (state.is_stopped, state.is_paused, state.moving) = (true, true, None);
+                with_reason("stop requested".to_owned(), reason)
+            }
+            Event::Forced(event) => {
+                let declared = state
+                    .maintenance
+                    .as_ref()
+                    .map(|it| format!("{} declared switched off; ", it.node));
+                state.end_maintenance();
+                state.is_paused = state.is_stopped;
+                let note = Some(self.transition(state, event)?).filter(|note| !note.is_empty());
+                declared.unwrap_or_default() + note.as_deref().unwrap_or("resumed")
+            }
+            Event::Vacate => {
+                let maintenance = self.state.maintenance.as_ref();
+                let maintenance = maintenance
+                    .ok_or_else(|| Violation(format!("{name} is not in maintenance")))?;
+                state.end_maintenance();
+                (state.phase, state.problem, state.is_planned) = (Phase::Stopped, None, false);
+                state.reason = format!("it ended on {} during maintenance", maintenance.node);
+                state.reason.clone()
+            }
+            Event::Recall(lost) => {
+                self.recall(state, lost);
+                format!(
+                    "the restored cluster had lost the maintenance on {}",
+                    lost.node
+                )
+            }
+            Event::TakeOver { node, .. } => self.take_over(state, node)?,
+            Event::Holder(token, step) => {
+                let holder = self.holder.as_ref().filter(|holder| holder.token == *token);
+                let holder =
+                    holder.ok_or_else(|| Violation(format!("{name} has another holder")))?;
+                self.step(state, &holder.node, step)
+            }
+        })
+    }
+
+    fn pause(&self, state: &mut ServiceState) -> Result<(), Violation> {
+        require(self.condition() != "moving", || {
+            format!("{} is moving; pause it when that has ended", self.name)
+        })?;
+        (state.is_paused, state.moving) = (true, None);
+        // A resume that still waits for the holder would end this pause.
+        state.advance(Stage::Ending, Stage::Beginning);
+        Ok(())
+    }
+
     fn request_move(
         &self,
         state: &mut ServiceState,
@@ -136,6 +209,12 @@ impl Service {
         reason: &str,
     ) -> Result<String, Violation> {
         let name = &self.name;
+        if let Some(maintenance) = &state.maintenance {
+            return Err(Violation(maintenance.refusal(self)));
+        }
+        require(!state.is_stopped, || {
+            format!("{name} is stopped; run `kvctl service start {name}` first")
+        })?;
         require(!state.is_paused, || {
             format!("{name} is paused; `kvctl service resume {name}` ends that")
         })?;
@@ -240,7 +319,16 @@ impl Service {
                 let to = moving.map(|moving| moving.to).unwrap_or_default();
                 format!("stays on {node}: {to} is no longer ready")
             }
+            Step::Disarmed => {
+                state.advance(Stage::Beginning, Stage::Disarmed);
+                format!("in maintenance on {node}")
+            }
+            Step::Armed => {
+                state.end_maintenance();
+                format!("maintenance has ended on {node}")
+            }
             Step::Released(release) => {
+                state.end_maintenance();
                 (state.phase, state.problem) = (Phase::Stopped, None);
                 (state.reason, state.is_planned) = match release {
                     Release::Move => ("for a move".to_owned(), true),
@@ -248,6 +336,7 @@ impl Service {
                         (format!("it failed on {node}: {}", shorten(why)), false)
                     }
                     Release::Deadline => (format!("{node} did not renew its lease in time"), false),
+                    Release::Stop => ("on request".to_owned(), true),
                     Release::Shutdown => (format!("{node} shuts down"), true),
                 };
                 if let Release::Failure(why) = release {
@@ -262,6 +351,20 @@ impl Service {
                 format!("stopped on {node}: {}", state.reason)
             }
         }
+    }
+}
+
+fn resume(state: &mut ServiceState) -> &'static str {
+    let was_stopped = std::mem::take(&mut state.is_stopped);
+    state.failed.clear();
+    state.is_paused = state.maintenance.is_some();
+    match &mut state.maintenance {
+        Some(maintenance) => {
+            maintenance.stage = Stage::Ending;
+            "end of maintenance requested"
+        }
+        None if was_stopped => "start requested",
+        None => "resumed",
     }
 }
 

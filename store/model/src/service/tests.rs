@@ -6,7 +6,11 @@ fn service() -> Service {
     for node in ["a", "b", "c"] {
         let agent = Agent {
             lease: lease(),
-            readiness: Readiness::default(),
+            readiness: Readiness {
+                can_stop: true,
+                can_disarm: true,
+                ..Readiness::default()
+            },
         };
         service.nodes.insert(node.to_owned(), Some(agent));
     }
@@ -32,7 +36,7 @@ impl Service {
                     since: self.changed_at,
                 });
             }
-            Event::Holder(_, Step::Released(_)) => self.holder = None,
+            Event::Holder(_, Step::Released(_)) | Event::Vacate => self.holder = None,
             _ => {}
         }
         check(&before, self).unwrap();
@@ -139,4 +143,65 @@ fn requests_that_cannot_work_are_refused_and_repeated_ones_change_nothing() {
     service.apply(&Event::Pause(String::new()));
     assert!(refusal(&service, move_to("b")).contains("is paused"));
     assert!(refusal(&service, Event::Holder(99, Step::Running)).contains("another holder"));
+}
+
+fn in_maintenance() -> Service {
+    let mut service = service();
+    service.first_takes_over();
+    service.report(Step::Running);
+    service.apply(&Event::Maintain(String::new()));
+    service.report(Step::Disarmed);
+    service
+}
+
+#[test]
+fn the_last_request_decides_what_follows_a_maintenance() {
+    let (pause, stop) = (
+        || Event::Pause(String::new()),
+        || Event::Stop(String::new()),
+    );
+    for (requests, condition) in [
+        (vec![], "paused"),
+        (vec![Event::Resume], "down"),
+        (vec![Event::Resume, pause()], "paused"),
+        (vec![Event::Resume, stop()], "stopped"),
+        (vec![stop(), Event::Start], "down"),
+    ] {
+        let mut service = in_maintenance();
+        for request in &requests {
+            service.apply(request);
+            assert!(service.change(request).unwrap().is_none(), "{requests:?}");
+        }
+        service.apply(&Event::Vacate);
+        assert_eq!(service.condition(), condition, "{requests:?}");
+    }
+}
+
+#[test]
+fn a_maintenance_without_a_holder_allows_no_takeover_or_deletion() {
+    let mut taken = in_maintenance();
+    let before = Service {
+        holder: None,
+        ..taken.clone()
+    };
+    taken.state.serial += 1;
+    taken.state_revision += 1;
+    for after in [taken, service()] {
+        assert!(
+            check(&before, &after)
+                .unwrap_err()
+                .0
+                .contains("is in maintenance")
+        );
+    }
+}
+
+#[test]
+fn a_lost_maintenance_is_recalled_once() {
+    let recall = Event::Recall(in_maintenance().state.maintenance.unwrap());
+    let mut restored = service();
+    restored.apply(&recall);
+    assert_eq!(restored.condition(), "maintenance");
+    restored.apply(&Event::Forced(Box::new(Event::Resume)));
+    assert!(restored.change(&recall).unwrap().is_none());
 }

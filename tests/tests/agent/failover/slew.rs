@@ -37,7 +37,7 @@ async fn command_of_kvctl(site: &Site) {
     command
         .args(["lock", "job", "--ttl", "20s", "--", "sh", "-c", script])
         .arg(&file);
-    let first = Process::spawn(&mut command, &file.with_extension("log")).unwrap();
+    let mut first = Process::spawn(&mut command, &file.with_extension("log")).unwrap();
     until("the command", || file.exists()).await;
     first.signal(Signal::STOP);
     let second = format!("lock job -- flock -n {} true", file.display());

@@ -82,10 +82,13 @@ const FUNCTIONS: &str = r#"
 "#;
 
 /// With the index of their machine. The guide has left the service on n2.
-const STEPS: [(usize, &str); 9] = [
+const STEPS: [(usize, &str); 12] = [
     (0, STANDBY_CANNOT_START_IT),
     (1, RESTARTS_OF_AGENT_AND_NODE_DO_NOT_INTERRUPT),
     (1, FAILURES_OF_THE_GUARD_END_THE_SERVICE),
+    (0, "kvctl service pause web --maintenance"),
+    (1, MAINTENANCE_OUTLASTS_THE_WATCHDOG),
+    (0, "kvctl service resume web; on n2"),
     (0, "kvctl service pause web"),
     (
         1,
@@ -133,6 +136,14 @@ const FAILURES_OF_THE_GUARD_END_THE_SERVICE: &str = r#"
         eventually on n2
         eventually systemctl is-active nginx
     done
+"#;
+
+const MAINTENANCE_OUTLASTS_THE_WATCHDOG: &str = r#"
+    nginx=$(pid_of nginx)
+    systemctl stop kvagent holdfast
+    for second in $(seq 12); do on n2; sleep 1; done
+    systemctl start holdfast kvagent
+    test "$(pid_of nginx)" = "$nginx"
 "#;
 
 const CHANGES_REACH_THE_SERVICE_AND_THE_STANDBYS: &str = r#"

@@ -1,7 +1,7 @@
 //! Services as text and JSON.
 
 use holdfast_client::{Client, Entry};
-use holdfast_model::service::{Service, ServiceName};
+use holdfast_model::service::{Service, ServiceName, Stage};
 use serde_json::{Value as Json, json};
 
 use crate::{convert::time, error::CommandError, session::Session};
@@ -69,6 +69,18 @@ pub(crate) fn summary(service: &Service) -> String {
         .as_ref()
         .map(|why| format!(": {why}"))
         .unwrap_or_default();
+    if let Some(maintenance) = &state.maintenance {
+        let pending = match maintenance.stage {
+            _ if state.is_stopped => ", whose agent has yet to stop it",
+            Stage::Beginning => ", whose agent has yet to confirm that",
+            Stage::Disarmed => "",
+            Stage::Ending => ", whose agent has yet to end that",
+        };
+        return format!(
+            "{name} is in maintenance on {}{pending}{problem}",
+            maintenance.node
+        );
+    }
     match (service.condition(), &service.holder, &state.moving) {
         ("moving", _, Some(moving)) => format!("{name} is moving to {}", moving.to),
         (condition, None, _) => format!("{name} is {condition}, on no node"),
@@ -156,6 +168,7 @@ pub(super) fn json(service: &Service) -> Json {
         "reason": service.state.reason,
         "problem": service.state.problem,
         "moving_to": service.state.moving.as_ref().map(|moving| &moving.to),
+        "maintenance": service.stage(),
         "candidates": Vec::from_iter(candidates(service).into_iter().map(candidate)),
     })
 }

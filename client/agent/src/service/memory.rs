@@ -1,0 +1,92 @@
+//! What an agent remembers of a service after a restart or a reboot.
+
+use std::{
+    convert::Infallible,
+    fs::File,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use holdfast_client::guarded_fs;
+use holdfast_model::service::{Maintenance, ServiceName};
+use serde::{Deserialize, Serialize};
+use tokio::{sync::watch, task::spawn_blocking, time::sleep};
+
+use super::candidate::{Complaint, RETRY_DELAY};
+use crate::modes;
+
+/// [`Notes`] with their file. It is written in the background, so a slow or full disk delays no takeover.
+pub(super) struct Memory {
+    file: PathBuf,
+    notes: watch::Sender<Notes>,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Notes {
+    /// The fencing token of the last tenure.
+    pub(super) token: u64,
+    /// The socket of its guard.
+    pub(super) guard: PathBuf,
+    /// How long the service last took to become healthy here.
+    pub(super) start_time: Option<Duration>,
+    /// A maintenance on any node whose end this agent has not seen.
+    pub(super) maintenance: Option<Maintenance>,
+}
+
+impl Memory {
+    /// Without a readable file, nothing is remembered.
+    pub(super) fn load(state: &Path, service: &ServiceName) -> Self {
+        let file = state.join(format!("guards/{service}.notes"));
+        let text = guarded_fs::read(&file).unwrap_or_default();
+        let notes = watch::Sender::new(serde_json::from_slice(&text).unwrap_or_default());
+        Self { file, notes }
+    }
+
+    pub(super) fn notes(&self) -> Notes {
+        self.notes.borrow().clone()
+    }
+
+    pub(super) fn update(&self, change: impl FnOnce(&mut Notes)) {
+        self.notes.send_if_modified(|notes| {
+            let before = notes.clone();
+            change(notes);
+            *notes != before
+        });
+    }
+
+    /// Writes the notes now, and after each change.
+    pub(super) async fn persist(&self) -> Infallible {
+        let (mut changes, mut complaint) = (self.notes.subscribe(), Complaint::default());
+        loop {
+            let (file, notes) = (self.file.clone(), changes.borrow_and_update().clone());
+            if let Ok(Err(error)) = spawn_blocking(move || write(&file, &notes)).await {
+                complaint.log(
+                    "could not save the notes about the service",
+                    error.to_string(),
+                );
+                sleep(RETRY_DELAY).await;
+            } else {
+                // The sender lives as long as `self`.
+                let _ = changes.changed().await;
+            }
+        }
+    }
+}
+
+fn write(path: &Path, notes: &Notes) -> io::Result<()> {
+    let (folder, new) = (
+        path.parent().unwrap_or(path),
+        path.with_extension("notes-new"),
+    );
+    modes::create_private_folder(folder)?;
+    let mut file = guarded_fs::open_to_write(
+        &new,
+        File::options().write(true).create(true).truncate(true),
+    )?;
+    file.write_all(&serde_json::to_vec(notes)?)?;
+    file.sync_all()?;
+    guarded_fs::rename(new, path)?;
+    File::open(folder)?.sync_all()
+}
