@@ -89,6 +89,9 @@ pub mod guarded_fs;
 pub mod identity;
 mod kv;
 mod options;
+#[cfg(unix)]
+#[doc(hidden)]
+pub mod process_group;
 mod reason;
 #[doc(hidden)]
 pub mod services;

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use holdfast_client::process_group::ProcessGroup;
 use serde::Deserialize;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
@@ -85,18 +86,18 @@ impl Commands {
         // The environment of the node may contain its passphrase.
         let inherited = ["PATH", "HOME", "LANG"].into_iter();
         let inherited = inherited.filter_map(|name| Some((name, std::env::var_os(name)?)));
-        let mut child = Command::new(program)
+        let mut command = Command::new(program);
+        command
             .args(arguments)
             .env_clear()
             .envs(inherited)
             .env(variable.0, variable.1)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
-            .stderr(Stdio::inherit())
-            .kill_on_drop(true)
-            .spawn()
+            .stderr(Stdio::inherit());
+        let mut group = ProcessGroup::spawn(&mut command)
             .map_err(|error| format!("could not start {program} of the {noun} {name}: {error}"))?;
-        let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
+        let (stdin, stdout) = (group.leader.stdin.take(), group.leader.stdout.take());
         let conversation = async {
             if let Some(mut stdin) = stdin {
                 // A command that does not read its input is judged by its answer.
@@ -106,7 +107,7 @@ impl Commands {
             if let Some(stdout) = stdout {
                 stdout.take(MAX_ANSWER).read_to_end(&mut answer).await?;
             }
-            Ok::<_, std::io::Error>((answer, child.wait().await?))
+            Ok::<_, std::io::Error>((answer, group.wait().await?))
         };
         match timeout(Duration::from_secs(timeout_seconds), conversation).await {
             Ok(Ok((answer, status))) if status.success() => Ok(answer),
@@ -114,9 +115,12 @@ impl Commands {
                 "{program} of the {noun} {name} failed ({status}); its messages are in the log of the node"
             )),
             Ok(Err(error)) => Err(format!("{program} of the {noun} {name} failed: {error}")),
-            Err(_) => Err(format!(
-                "{program} of the {noun} {name} did not end within {timeout_seconds} s"
-            )),
+            Err(_) => {
+                group.end().await;
+                Err(format!(
+                    "{program} of the {noun} {name} did not end within {timeout_seconds} s"
+                ))
+            }
         }
     }
 
@@ -144,3 +148,28 @@ fn default_timeout_seconds() -> u64 {
 
 /// A chain has a few kilobytes.
 const MAX_ANSWER: u64 = 1024 * 1024;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_timeout_ends_the_children_of_a_command() {
+        let folder = tempfile::tempdir().unwrap();
+        let commands = Commands::backups(folder.path());
+        // The child holds the lock, and ignores SIGTERM.
+        let definition = r#"away = { timeout_seconds = 2, exec = ["sh", "-c", "trap '' TERM; flock $LOCK sleep 60 & wait"] }"#;
+        std::fs::write(folder.path().join(commands.file), definition).unwrap();
+        let lock = folder.path().join("lock");
+        let ran = commands
+            .run("away", ("LOCK", lock.to_str().unwrap()), "")
+            .await;
+        assert!(ran.unwrap_err().contains("did not end within 2 s"));
+        let lock = std::fs::File::open(lock).unwrap();
+        let released = tokio::task::spawn_blocking(move || lock.lock().unwrap());
+        timeout(Duration::from_secs(20), released)
+            .await
+            .unwrap()
+            .unwrap();
+    }
+}

@@ -37,11 +37,11 @@ pub(super) async fn run(
     let inherited = rustix::io::dup(&lock).map_err(|error| error.to_string())?;
     let mut child = program::spawn(name, &mut command).map_err(|error| error.to_string())?;
     drop(inherited);
-    if let Some(mut input) = child.stdin.take() {
+    if let Some(mut input) = child.leader.stdin.take() {
         // It fits into the pipe. If the program has ended, its status decides.
         drop(input.write_all(secret.expose()).await);
     }
-    let errors = child.stderr.take().map(|mut errors| {
+    let errors = child.leader.stderr.take().map(|mut errors| {
         tokio::spawn(async move {
             let mut text = Zeroizing::new(Vec::new());
             drop(

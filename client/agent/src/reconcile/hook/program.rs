@@ -6,8 +6,8 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process_group};
-use tokio::process::{Child, Command};
+use holdfast_client::process_group::ProcessGroup;
+use tokio::process::Command;
 
 use super::{HookContext, HookError};
 
@@ -31,10 +31,8 @@ pub(super) async fn run(
     wait(program, spawn(program, &mut command)?, limit).await
 }
 
-pub(crate) fn spawn(program: &str, command: &mut Command) -> Result<Child, HookError> {
-    // A group of its own allows killing all child processes.
-    let child = command.process_group(0).kill_on_drop(true).spawn();
-    child.map_err(|source| HookError::Start {
+pub(crate) fn spawn(program: &str, command: &mut Command) -> Result<ProcessGroup, HookError> {
+    ProcessGroup::spawn(command).map_err(|source| HookError::Start {
         program: program.to_owned(),
         source,
     })
@@ -42,23 +40,17 @@ pub(crate) fn spawn(program: &str, command: &mut Command) -> Result<Child, HookE
 
 pub(crate) async fn wait(
     program: &str,
-    mut child: Child,
+    mut group: ProcessGroup,
     limit: Duration,
 ) -> Result<(), HookError> {
-    let mut group = ProcessGroup::of(child.id());
-    match tokio::time::timeout(limit, child.wait()).await {
-        Ok(Ok(status)) => {
-            group.release();
-            check_status(program, status)
-        }
+    match tokio::time::timeout(limit, group.wait()).await {
+        Ok(Ok(status)) => check_status(program, status),
         Ok(Err(source)) => Err(HookError::Start {
             program: program.to_owned(),
             source,
         }),
         Err(_) => {
-            group.signal(Signal::TERM);
-            // The group is killed when `group` is dropped.
-            let _ = tokio::time::timeout(KILL_DELAY, child.wait()).await;
+            group.end().await;
             Err(HookError::TimedOut {
                 program: program.to_owned(),
                 limit,
@@ -79,33 +71,3 @@ fn check_status(program: &str, status: ExitStatus) -> Result<(), HookError> {
         status,
     })
 }
-
-/// The processes that the program has started. Killed when dropped, unless released.
-struct ProcessGroup(Option<Pid>);
-
-impl ProcessGroup {
-    fn of(leader: Option<u32>) -> Self {
-        Self(leader.and_then(|pid| Pid::from_raw(pid.cast_signed())))
-    }
-
-    fn signal(&self, signal: Signal) {
-        if let Some(group) = self.0 {
-            // Fails if no process is left.
-            let _ = kill_process_group(group, signal);
-        }
-    }
-
-    /// Keeps background processes running after the program has exited by itself.
-    fn release(&mut self) {
-        self.0 = None;
-    }
-}
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        self.signal(Signal::KILL);
-    }
-}
-
-/// Between SIGTERM and SIGKILL.
-const KILL_DELAY: Duration = Duration::from_secs(1);
