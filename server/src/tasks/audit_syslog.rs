@@ -1,6 +1,6 @@
 //! Forwards this node's audit records to syslog. While the receiver is away, they wait in the log.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use holdfast_proto::v1::AuditRecord;
 
@@ -17,9 +17,9 @@ pub(crate) async fn run(context: Arc<NodeContext>, receiver: Receiver) {
         let mut follower = Follower::start(context.audit.log(), "syslog").await;
         let mut connection = None;
         loop {
-            let records = follower.next().await;
+            let records = next(&mut follower, &mut connection).await;
             for record in &records {
-                // A connection that was idle may have ended long ago.
+                // The receiver may have restarted since the last record.
                 let mut was_open = connection.is_some();
                 while let Err(error) = send(&context, &receiver, &mut connection, record).await {
                     if !std::mem::take(&mut was_open) {
@@ -34,6 +34,16 @@ pub(crate) async fn run(context: Arc<NodeContext>, receiver: Receiver) {
         }
     };
     context.closing.run_until_cancelled(forwarding).await;
+}
+
+/// Waits for records, and closes an idle connection. A firewall would forget it, and the next write would succeed and be lost.
+async fn next(follower: &mut Follower, connection: &mut Option<Connection>) -> Vec<AuditRecord> {
+    let mut next = pin!(follower.next());
+    if let Ok(records) = tokio::time::timeout(IDLE_TIMEOUT, &mut next).await {
+        return records;
+    }
+    connection.take_if(|open| matches!(open, Connection::Tcp(_)));
+    next.await
 }
 
 async fn send(
@@ -62,4 +72,5 @@ async fn send(
 }
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(1);

@@ -454,3 +454,30 @@ async fn syslog_receives_the_records_that_it_has_missed() {
     };
     timeout(TIMEOUT, receiving).await.unwrap();
 }
+
+/// A firewall forgets an idle connection, so that a write to it succeeds and is lost.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn syslog_gets_a_new_connection_after_an_idle_time() {
+    let (mut cluster, admin, _) = start(1).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    cluster.stop(0).unwrap();
+    let settings = format!("syslog = 'tcp://{}'", listener.local_addr().unwrap());
+    fs::write(cluster.dir(0).join("audit.toml"), settings).unwrap();
+    cluster.run(0).unwrap();
+    let accept = async || BufReader::new(listener.accept().await.unwrap().0).lines();
+    let receiving = async {
+        let mut idle = accept().await;
+        while idle.next_line().await.unwrap().is_some() {}
+        admin.ok("secret get app/s --reason after-pause").await;
+        let mut new = accept().await;
+        while !new
+            .next_line()
+            .await
+            .unwrap()
+            .unwrap()
+            .contains("after-pause")
+        {}
+    };
+    timeout(TIMEOUT, receiving).await.unwrap();
+}
