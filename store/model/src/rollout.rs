@@ -41,7 +41,7 @@ pub struct Rollout {
     /// Why it was reverted; empty: it was not.
     #[serde(default)]
     pub reason: String,
-    /// When the latest step began, in cluster time (ms).
+    /// When the latest step began or its instances were asked to report again, in cluster time (ms).
     #[serde(default)]
     pub step_began_ms: u64,
     /// Since when all instances of the latest step work with the new values, in cluster time (ms); 0: not yet.

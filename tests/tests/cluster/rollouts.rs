@@ -251,3 +251,34 @@ async fn an_operator_pauses_and_reverts_a_rollout_with_kvctl() {
     again.fails(1, &["there is no active rollout for shop"]);
     service.assert_consistent();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: waits twice until an instance is silent"]
+async fn the_last_report_of_an_ended_instance_decides_nothing() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    write(&client, 1).await;
+    let mut service = Service::start(&client).await;
+    wait::until("all reports", TIMEOUT, || async {
+        (client.fleet().list("shop/").await.ok()?.entries.len() == INSTANCES).then_some(())
+    })
+    .await
+    .unwrap();
+    // It would be the first to be selected.
+    service.instances.remove(0);
+    client.rollouts().start(rollout(2)).await.unwrap();
+    let ended = until(&client, "the end", |one| !one.state.is_active()).await;
+    assert_eq!(ended.state, RolloutState::Finished, "{ended:?}");
+
+    // This one reports that it works, and then ends.
+    let slower = NewRollout {
+        steps: vec!["100%".parse().unwrap()],
+        wait: Duration::from_secs(10),
+        ..rollout(3)
+    };
+    client.rollouts().start(slower).await.unwrap();
+    until(&client, "the waiting time", |one| one.working_since_ms > 0).await;
+    service.instances.remove(0);
+    let ended = until(&client, "the end", |one| !one.state.is_active()).await;
+    assert_eq!(ended.state, RolloutState::Reverted, "{ended:?}");
+}

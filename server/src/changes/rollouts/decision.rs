@@ -1,4 +1,7 @@
 //! What happens next in a rollout. A pure function of the reports of the services.
+//!
+//! A report may be that of a process which has ended since. So before each step and before the end, every instance must report
+//! again or become silent.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +17,8 @@ pub(super) enum Decision {
     Begin(usize, Vec<String>),
     /// Those of the present step work with them, so its waiting time begins.
     Working,
+    /// The waiting time is over, so all instances have to show that they still run.
+    AskForReports,
     /// All instances use them.
     Finish,
     /// None uses them, for this reason.
@@ -26,6 +31,8 @@ pub(super) struct Instances {
     all: BTreeMap<String, Instance>,
     /// The number of new values that the keys of an instance's node or roles override.
     overridden: BTreeMap<String, usize>,
+    /// Whether one has not reported since the rollout last wrote under the prefix, and is not silent yet.
+    awaits_report: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +53,11 @@ impl Instances {
     pub(super) fn of(state: &State, rollout: &Rollout, now_ms: u64) -> Self {
         let selected = KeyRange::prefix(rollout.instances_key());
         let selected_at = state.last_change(&selected);
+        let written = rollout.staged_keys().chain([rollout.instances_key()]);
+        let asked_at = written
+            .filter_map(|key| Some(state.get(key.as_bytes())?.meta.at))
+            .max();
+        let mut awaits_report = false;
         let (mut instances, mut overridden) = (BTreeMap::new(), BTreeMap::new());
         for (key, stored) in state.fleet().reports(rollout.prefix.as_bytes()) {
             let mut items = stored.report.items().iter();
@@ -58,6 +70,7 @@ impl Instances {
                 true => Instance::Silent,
                 false => Instance::of(&stored.report, selected_at),
             };
+            awaits_report |= instance != Instance::Silent && Some(stored.received_at) < asked_at;
             let layers: Vec<String> = stored.report.layers().collect();
             let is_overridden = |key: &&String| {
                 layers
@@ -69,15 +82,12 @@ impl Instances {
                 rollout.keys.keys().filter(is_overridden).count(),
             );
             let known = instances.entry(key.instance.to_string());
-            let known = known.or_insert(Instance::Works);
-            // An agent reports each of its sets of files.
-            if *known == Instance::Works || matches!(instance, Instance::Fails(_)) {
-                *known = instance;
-            }
+            known.or_insert(Instance::Silent).add(instance);
         }
         Self {
             all: instances,
             overridden,
+            awaits_report,
         }
     }
 
@@ -88,6 +98,15 @@ impl Instances {
 }
 
 impl Instance {
+    /// An agent reports each of its sets of files. One that is silent beside others is no longer in its settings.
+    fn add(&mut self, set: Self) {
+        match (&*self, &set) {
+            (_, Self::Silent) => {}
+            (Self::Silent | Self::Works, _) | (_, Self::Fails(_)) => *self = set,
+            _ => {}
+        }
+    }
+
     fn of(report: &Report, selected_at: u64) -> Self {
         if report.state() == FleetState::Rejected && report.offered() >= selected_at {
             return Self::Fails(format!("rejected the new values: {}", report.detail()));
@@ -115,7 +134,10 @@ pub(super) fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Dec
         match instances.all.get(name) {
             Some(Instance::Works) => {}
             Some(Instance::Fails(why)) => return Decision::Revert(format!("{name} {why}")),
-            Some(Instance::Pending(_)) if waited_ms <= rollout.wait_ms.max(MIN_PATIENCE_MS) => {
+            // A command of `kvagent exec` leaves the fleet during a restart.
+            Some(Instance::Pending(_)) | None
+                if waited_ms <= rollout.wait_ms.max(MIN_PATIENCE_MS) =>
+            {
                 is_pending = true;
             }
             Some(Instance::Pending(why)) => {
@@ -147,7 +169,11 @@ pub(super) fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Dec
         _ if is_first => {}
         0 => return Decision::Working,
         since_ms if now_ms.saturating_sub(since_ms) < rollout.wait_ms => return Decision::Wait,
+        since_ms if rollout.step_began_ms <= since_ms => return Decision::AskForReports,
         _ => {}
+    }
+    if instances.awaits_report {
+        return Decision::Wait;
     }
     let running = instances.running().count();
     if running == 0 {
@@ -199,7 +225,7 @@ mod tests {
             "state": "running",
             "step": step,
             "instances": instances,
-            "step_began_ms": 10_000,
+            "step_began_ms": 11_000,
             "working_since_ms": 10_000,
             "keys": { "shop/a": 3 },
         });
@@ -271,7 +297,7 @@ mod tests {
         }
         let gone = instances(&[("b", Instance::Works)]);
         assert!(matches!(
-            next(&rollout(1, &["a"]), &gone, 10_001),
+            next(&rollout(1, &["a"]), &gone, 11_001 + MIN_PATIENCE_MS),
             Decision::Revert(_)
         ));
     }
@@ -284,10 +310,10 @@ mod tests {
         ]);
         let waiting = rollout(1, &["a"]);
         assert_eq!(
-            next(&waiting, &all, 10_000 + MIN_PATIENCE_MS),
+            next(&waiting, &all, 11_000 + MIN_PATIENCE_MS),
             Decision::Wait
         );
-        let late = next(&waiting, &all, 10_001 + MIN_PATIENCE_MS);
+        let late = next(&waiting, &all, 11_001 + MIN_PATIENCE_MS);
         assert!(matches!(late, Decision::Revert(_)));
     }
 
@@ -305,7 +331,28 @@ mod tests {
         assert_eq!(next(&begun, &works, 100_000), Decision::Working);
         begun.working_since_ms = 100_000;
         assert_eq!(next(&begun, &works, 100_999), Decision::Wait);
+        assert_eq!(next(&begun, &works, 101_000), Decision::AskForReports);
+        begun.step_began_ms = 101_000;
         assert_eq!(next(&begun, &works, 101_000), Decision::Finish);
+    }
+
+    #[test]
+    fn no_instance_is_selected_while_a_report_is_outdated() {
+        let mut all = instances(&[("a", Instance::Works), ("b", Instance::Works)]);
+        all.awaits_report = true;
+        assert_eq!(next(&rollout(0, &[]), &all, 11_000), Decision::Wait);
+        assert_eq!(next(&rollout(1, &["a"]), &all, 11_000), Decision::Wait);
+    }
+
+    #[test]
+    fn a_removed_set_does_not_make_its_agent_silent() {
+        for [mut one, other] in [
+            [Instance::Silent, Instance::Works],
+            [Instance::Works, Instance::Silent],
+        ] {
+            one.add(other);
+            assert_eq!(one, Instance::Works);
+        }
     }
 
     #[test]

@@ -103,6 +103,7 @@ async fn advance(
             next.working_since_ms = now_ms;
             (next.change(read_at), String::new())
         }
+        Decision::AskForReports => (rollout.ask_for_reports(read_at, now_ms), String::new()),
         Decision::Finish => match finish(context, state, rollout, record).await {
             // A schema or another key has changed since the start. The advice after the first problem is for clients.
             Err(status)

@@ -87,6 +87,17 @@ impl Rollout {
         Ok(change.then(Operation::put(&selected, Value::List(instances))))
     }
 
+    /// Writes the list of instances again. That is a revision under the prefix, which every running instance reports.
+    pub fn ask_for_reports(&self, read_at: Revision, now_ms: u64) -> Result<Transaction, KeyError> {
+        let selected = Key::new(self.instances_key())?;
+        let next = Self {
+            step_began_ms: now_ms,
+            ..self.clone()
+        };
+        let change = next.change(read_at)?;
+        Ok(change.then(Operation::put(&selected, Value::List(next.instances))))
+    }
+
     /// Replaces the previous values by the new ones, which `new_value` returns. Does not apply if someone has changed the
     /// previous ones meanwhile.
     pub fn finish(
