@@ -65,6 +65,8 @@ pub(crate) struct Inner {
     cluster_ca: Option<ClusterCa>,
     /// The agent's socket, for a client that connects through one.
     agent: Option<PathBuf>,
+    /// The name of the replica in this process, for its client.
+    replica: OnceLock<String>,
     refreshing: AtomicBool,
     earlier_mirrors: EarlierMirrors,
     /// Reload and renew the certificate, and resolve `srv:` endpoints until the client is dropped.
@@ -168,6 +170,18 @@ impl Client {
         )
     }
 
+    /// Names the embedded replica of this client, since several may run on one host.
+    #[doc(hidden)]
+    pub fn named_after(self, replica: &str) -> Self {
+        self.inner.replica.get_or_init(|| replica.to_owned());
+        self
+    }
+
+    /// [`crate::default_instance`], with the name of an embedded replica instead of the host's.
+    pub(crate) fn default_instance(&self, node: Option<&str>) -> String {
+        crate::default_instance(node.or(self.inner.replica.get().map(String::as_str)))
+    }
+
     /// Creates a client from existing channels, one for each node.
     pub fn from_channels(
         channels: Vec<Channel>,
@@ -201,6 +215,7 @@ impl Client {
             cache_key,
             cluster_ca,
             agent: None,
+            replica: OnceLock::new(),
             refreshing: AtomicBool::new(false),
             earlier_mirrors: EarlierMirrors::default(),
             tasks: OnceLock::new(),

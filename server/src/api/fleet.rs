@@ -3,7 +3,7 @@
 //! Reports of a thousand clients become a few log entries, because each node [batches](batch) them. They
 //! are outside the keyspace: they create no revision and wake no watch.
 //!
-//! A client may report on keys that it may read, and list reports on keys that it may list. It may delete
+//! A client may report on keys that it may read and on itself, and list reports on keys that it may list. It may delete
 //! reports on keys that it may delete, and its own. The certificate identifies the reporter.
 
 mod batch;
@@ -12,6 +12,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use holdfast_core::{Report, ReportKey, State};
+use holdfast_model::finding::AGENTS;
 use holdfast_proto::{
     KeyRange, Timestamp, limits,
     log::v1::{self as log, reply},
@@ -172,6 +173,7 @@ impl FleetService {
         let look = |state: &State| {
             let permit = caller.permit(state);
             let may = |report: &Result<Report, E>| match report {
+                Ok(report) if report.prefix() == AGENTS => Ok(()),
                 Ok(report) => permit.read(&KeyRange::prefix(report.prefix().clone())),
                 Err(_) => Ok(()),
             };
@@ -203,6 +205,7 @@ fn list(
     let reports = state.fleet().reports(prefix).map(|(key, reported)| {
         let mut entry = reported.to_wire(&key.identity);
         let why = refused.since_report(&key.identity, reported);
+        let why = why.or_else(|| refused.denial(key));
         if let Some((report, why)) = entry.report.as_mut().zip(why) {
             report.set_state(v1::FleetState::Applied);
             report.detail = why;

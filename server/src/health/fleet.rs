@@ -28,6 +28,8 @@ pub(super) fn findings(
         let is_escrow = key.prefix.starts_with(escrow::FOLDER.as_bytes());
         let problems = if let Some(why) = refused.since_report(&key.identity, stored) {
             vec![(REFUSED, why)]
+        } else if let Some(why) = refused.denial(key) {
+            vec![(TROUBLED, why)]
         } else if !stored.is_stale(now) {
             let due = due
                 .entry(&key.prefix)
@@ -139,7 +141,10 @@ fn problems(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
         .starts_with(CertificateName::PREFIX.as_bytes())
     {
         let first = problems.into_iter().take(1);
-        return first.map(|(_, why)| (NOT_SERVED, why)).collect();
+        problems = first.map(|(_, why)| (NOT_SERVED, why)).collect();
+    }
+    if report.state() == v1::FleetState::Applied && !report.detail.is_empty() {
+        problems.push((TROUBLED, format!("reports: {}", report.detail)));
     }
     problems
 }
@@ -191,6 +196,7 @@ fn certificate_of(prefix: &Bytes) -> Option<CertificateName> {
 const NOT_SERVED: &str = "certificate-not-served";
 const REJECTED: &str = "client-rejected";
 const REFUSED: &str = "client-refused";
+const TROUBLED: &str = "client-troubled";
 const SILENT: &str = "client-silent";
 const MAX_DELAY_MS: u64 = 3 * MINUTE_MS;
 const MAX_NAMED: usize = 3;

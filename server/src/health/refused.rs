@@ -5,8 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_core::{State, StoredReport, access::IdentityInfo};
-use holdfast_proto::{Timestamp, v1};
+use holdfast_core::{
+    ReportKey, State, StoredReport,
+    access::{Capabilities, Capability, IdentityInfo, Target},
+};
+use holdfast_model::finding::AGENTS;
+use holdfast_proto::{KeyRange, Timestamp, v1};
 
 use crate::context::refused::{CERTIFICATE, OLD_CA, REVOKED, expiry};
 
@@ -34,6 +38,19 @@ impl<'a> Refused<'a> {
             seen.or_else(|| self.of_state(self.state.access().identity(identity)?))?;
         (report.received_at.millis_since(since) <= IN_FLIGHT_MS)
             .then(|| format!("is refused: {why}"))
+    }
+
+    /// Says if the sender of a report has lost the right to read its subject. It then cannot report that itself.
+    pub(crate) fn denial(&self, key: &ReportKey) -> Option<String> {
+        let rights = self.state.access().rights(&key.identity);
+        if key.prefix == AGENTS {
+            let may_read = rights.has_any(Capabilities::of(&[Capability::Read]));
+            return (!may_read).then(|| "may not read any key".to_owned());
+        }
+        let range = KeyRange::prefix(key.prefix.clone());
+        let may = |capability| rights.allow(capability, Target::Range(&range));
+        let may_read = may(Capability::Read) && may(Capability::List);
+        (!may_read).then(|| "may not read this prefix any more".to_owned())
     }
 
     /// The refused clients that no report stands for.

@@ -346,6 +346,7 @@ impl Node {
     pub fn client(&self) -> Client {
         let cache_key = self.context.keys.node().map(NodeKey::cache_key);
         Client::of_replica(self.channel(), &self.context.cluster, cache_key)
+            .named_after(self.context.name.as_str())
     }
 
     /// A channel for the generated clients of `holdfast_proto::v1`, as [`Node::client`] uses it.

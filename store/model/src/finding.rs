@@ -36,6 +36,9 @@ impl fmt::Display for Severity {
     }
 }
 
+/// The subject of the reports of agents about themselves. It has no keys, and every client may report on it.
+pub const AGENTS: &str = "holdfast/agents/";
+
 /// The kinds of findings of this version.
 pub const IDS: &[&str] = &[
     "no-quorum",
@@ -86,6 +89,7 @@ pub const IDS: &[&str] = &[
     "client-silent",
     "client-stale",
     "client-rejected",
+    "client-troubled",
     "client-unhealthy",
     "hook-failed",
     "override-active",

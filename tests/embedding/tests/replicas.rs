@@ -214,3 +214,24 @@ async fn a_replica_that_restarts_alone_serves_its_configuration_and_certificate(
         .await
         .unwrap();
 }
+
+#[tokio::test]
+async fn replicas_on_one_host_have_their_own_reports() {
+    let folder = tempfile::tempdir().unwrap();
+    let one = first(folder.path()).await;
+    let other = next(folder.path(), "n2", &one.client()).await;
+    one.client().put("shop/greeting", "hello").await.unwrap();
+    let open = |node: &Node| {
+        node.client()
+            .config::<BTreeMap<String, String>>("shop/")
+            .open()
+    };
+    let _configs = (open(&one).await.unwrap(), open(&other).await.unwrap());
+    let fleet = one.client().fleet();
+    let both = async {
+        while fleet.list("shop/").await.unwrap().entries.len() < 2 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, both).await.unwrap();
+}

@@ -25,7 +25,6 @@ use crate::{
         cache::{Review, SavedState},
         mirror::{ChangeReceiver, MirrorSnapshot},
     },
-    default_instance,
 };
 
 /// Follows the keys of a certificate. Updates stop when it is dropped.
@@ -165,7 +164,9 @@ impl<T: Send + Sync + 'static> Live<T> {
             kept: kept.clone(),
             shared: Arc::clone(&shared),
             reporter: source.reports.then(|| {
-                let instance = source.instance.unwrap_or_else(|| default_instance(None));
+                let instance = source
+                    .instance
+                    .unwrap_or_else(|| source.client.default_instance(None));
                 VersionReporter::new(&source.client, &source.prefix, &instance)
             }),
         };
@@ -321,7 +322,7 @@ impl<T: Send + Sync> Follower<T> {
     async fn run(mut self) {
         loop {
             if let Some(reporter) = &self.reporter {
-                reporter.tell(&self.shared, &self.mirror);
+                reporter.tell(&self.shared, &self.mirror, self.kept.as_ref());
             }
             // A version that is not valid yet becomes valid without a change.
             let has_problem = self.shared.problem.lock().is_some();

@@ -11,7 +11,7 @@ use tokio::{task::JoinSet, time::Instant};
 use super::{KeyVersions, TransitError, TransitName, report};
 use crate::{
     Client, Entry, Mirror, MirrorOptions, MirrorReveal, RangeOptions, ReadError, Secret,
-    StartPolicy, default_instance,
+    StartPolicy,
 };
 
 /// The limit of a plaintext, and of associated data: 4 MiB.
@@ -53,7 +53,7 @@ impl TransitLoader {
             reason: reason.to_owned(),
             cache: None,
             start: StartPolicy::default(),
-            instance: Some(default_instance(None)),
+            instance: Some(client.default_instance(None)),
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Invariants: (1) A changed report is acknowledged after it is applied. (2) An unchanged report is not
 //! waited for; a lost one is repeated within a minute. (3) One that waits does not replace that of a process
-//! which has started since.
+//! which has started since, and does not bring back one that was deleted.
 
 use std::{
     sync::Arc,
@@ -52,11 +52,11 @@ impl PendingReport {
         }
     }
 
-    /// Whether another node has recorded the report of a third process while this one was waiting.
+    /// Whether another node has recorded the report of a third process while this one was waiting, or it was deleted.
     fn is_overtaken(&self, state: &State) -> bool {
         let stored = state.fleet().get(&self.report.key(self.identity.clone()));
-        let runs = self.repeats.zip(stored.map(|stored| stored.report.run()));
-        runs.is_some_and(|(repeated, stored)| stored != repeated && stored != self.report.run())
+        let stored = stored.map(|stored| stored.report.run());
+        self.repeats.is_some() && stored != self.repeats && stored != Some(self.report.run())
     }
 
     fn bytes(&self) -> usize {

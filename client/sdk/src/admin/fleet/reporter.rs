@@ -17,11 +17,11 @@ use tokio::{
 };
 
 use super::{
-    Report, Subject,
+    ForgetOptions, Report, Subject,
     queue::{Batch, ReportQueue},
 };
 use crate::{
-    Client, ReadError,
+    Capability, Client, ReadError, WriteError,
     error::Failure,
     transport::{
         call::Call,
@@ -110,6 +110,30 @@ impl Reporter {
     /// delete it, see [`crate::FleetClient::forget`].
     pub fn drop_subject(&self, subject: &Subject) {
         self.shared.queue.lock().drop_subject(subject);
+    }
+
+    /// Stops reporting about a subject, and deletes this instance's report on it. Returns `false` if no server has responded.
+    /// For the agent.
+    #[doc(hidden)]
+    pub async fn withdraw(&self, subject: &Subject) -> bool {
+        // A report that is on its way would come back.
+        self.sent(ROUND_TIMEOUT).await;
+        self.drop_subject(subject);
+        let client = &self.shared.client;
+        let Ok(own) = client.access().can("", Capability::AdminPolicy, None).await else {
+            return false;
+        };
+        let options = ForgetOptions {
+            identity: Some(own.identity),
+            instance: Some(self.instance()),
+            set: Some(subject.set_name().unwrap_or_default().to_owned()),
+            stale: false,
+        };
+        let forgotten = client
+            .fleet()
+            .forget(subject.prefix().to_vec(), options)
+            .await;
+        matches!(forgotten, Ok(_) | Err(WriteError::Denied { .. }))
     }
 
     /// Returns the status of the reporter.

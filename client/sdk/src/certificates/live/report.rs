@@ -4,7 +4,8 @@ use std::time::{Duration, SystemTime};
 
 use super::Shared;
 use crate::{
-    Client, Mirror, Origin, Report, ReportItem, Reporter, Subject, certificates::CertificateInfo,
+    Client, KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject,
+    certificates::CertificateInfo,
 };
 
 /// Reports on one certificate.
@@ -21,7 +22,7 @@ impl VersionReporter {
         }
     }
 
-    pub(super) fn tell<T>(&self, shared: &Shared<T>, mirror: &Mirror) {
+    pub(super) fn tell<T>(&self, shared: &Shared<T>, mirror: &Mirror, kept: Option<&KeptMirror>) {
         let processed = *shared.processed.borrow();
         let subject = self.subject.clone();
         let mut report = match shared.problem.lock().clone() {
@@ -30,7 +31,10 @@ impl VersionReporter {
                 Report::rejected(subject, 0, 0, mirror.problem().unwrap_or_default())
             }
             None => Report {
-                detail: mirror.problem().unwrap_or_default(),
+                detail: mirror
+                    .problem()
+                    .or_else(|| kept?.cache_status().problem)
+                    .unwrap_or_default(),
                 ..Report::applied(subject, processed.applied)
             },
             Some(why) => Report::rejected(subject, processed.applied, processed.seen, why),

@@ -33,7 +33,6 @@ use crate::{
         overrides::{Administrators, ClusterCa},
         schema::publish::publish,
     },
-    default_instance,
 };
 
 /// Settings of a [`Config`]. Created by [`Client::config`], or without a cluster by [`MemoryStore::config`].
@@ -266,8 +265,9 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             schema,
             ..
         } = self;
-        let instance = reports
-            .then(|| instance.unwrap_or_else(|| default_instance(place.selector.node.as_deref())));
+        let instance = reports.then(|| {
+            instance.unwrap_or_else(|| client.default_instance(place.selector.node.as_deref()))
+        });
         let loader = ConfigLoader {
             prefix,
             place: Place {
