@@ -70,15 +70,14 @@ impl Agent {
         Health::new(names, self.supervisor.statuses.subscribe())
     }
 
-    /// Keeps the sets up to date and reports their status until SIGTERM or SIGINT.
-    pub(crate) async fn run_until_stopped(self, sets: Vec<Arc<SetSettings>>) {
+    /// Keeps the sets up to date and reports their status until `end`.
+    pub(crate) async fn run_until(self, sets: Vec<Arc<SetSettings>>, end: impl Future) {
         let (stop, stopped) = watch::channel(false);
-        let notifier = Notifier::start(self.health(&sets));
+        let _notifier = Notifier::start(self.health(&sets));
         let place = self.supervisor.place.clone();
         let reporting = report_to_fleet(&self.client, place, self.supervisor.statuses.subscribe());
         let reconciling = tokio::spawn(self.supervisor.run(sets, stopped));
-        stop_signal().await;
-        notifier.stopping();
+        end.await;
         stop.send_replace(true);
         // Lets a running hook finish, within the time that systemd allows.
         if tokio::time::timeout(SHUTDOWN_TIMEOUT, reconciling)
@@ -115,18 +114,18 @@ pub(crate) fn connect(
     Ok(client)
 }
 
-/// Waits for SIGTERM or SIGINT.
-async fn stop_signal() {
-    let listen = |kind| signal(kind).ok();
-    let (Some(mut terminate), Some(mut interrupt)) = (
-        listen(SignalKind::terminate()),
-        listen(SignalKind::interrupt()),
-    ) else {
-        return std::future::pending().await;
-    };
-    tokio::select! {
-        _ = terminate.recv() => {}
-        _ = interrupt.recv() => {}
+/// Listens for SIGTERM and SIGINT from now on. The result waits for one, and tells systemd.
+pub(crate) fn stop_signal() -> impl Future<Output = ()> {
+    let signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
+    async {
+        let [Ok(mut terminate), Ok(mut interrupt)] = signals else {
+            return std::future::pending().await;
+        };
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+        Notifier::stopping();
     }
 }
 

@@ -21,8 +21,11 @@ pub struct Arguments {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run the agent with everything in its settings, until it receives SIGTERM or SIGINT
+    /// Run the agent with everything in its settings, until it receives SIGTERM or SIGINT; SIGHUP reloads them
     Run(Run),
+    /// For ExecReload= of the unit: make its agent apply new settings, and fail if it keeps the old ones
+    #[command(hide = true)]
+    Reload,
     /// Install sets of files, without the socket and the HTTP port
     Render(Render),
     /// Run a command with keys as environment variables
@@ -137,6 +140,10 @@ pub(crate) struct Check {
     /// Also build the files from the cluster's current values, and report keys that they cannot contain
     #[arg(long)]
     pub(crate) online: bool,
+
+    /// Unit of systemd in whose sandbox the agent will run [default: kvagent.service, if it uses this file]
+    #[arg(long, value_name = "UNIT")]
+    pub(crate) unit: Option<String>,
 }
 
 /// Default path of the settings file.

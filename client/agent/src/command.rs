@@ -19,11 +19,12 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> 
         Command::Run(run) => warn_if_shared(&run.config),
         Command::Render(render) => warn_if_shared(&render.config),
         Command::Check(check) => warn_if_shared(&check.config),
-        Command::Exec(_) => {}
+        Command::Exec(_) | Command::Reload => {}
     }
     match arguments.command {
         Command::Run(run) => run::run(&run).await,
         Command::Render(render) => render::run(&render).await,
+        Command::Reload => crate::reload::request().await,
         Command::Exec(exec) => exec::run(exec).await,
         Command::Check(check) => check::run(&check).await,
     }

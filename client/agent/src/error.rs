@@ -7,7 +7,8 @@ use holdfast_client::{ConnectError, ContextError, ReadError};
 use crate::{settings::SettingsError, socket::SocketError};
 
 /// Why a command failed. The message states what happened and what to do next.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
 pub(crate) struct CommandError {
     exit: Exit,
     message: String,

@@ -26,7 +26,7 @@
 //! contents from them; `install` writes sets to disk; `reconcile` keeps each set up to date and runs its hook;
 //! `monitor` reports the status to the cluster, systemd and monitoring systems; `exec` runs a command with keys
 //! as environment variables; `enroll` gets the agent's identity; `escrow` deposits secrets of this machine;
-//! `service` runs a service on one node of several.
+//! `service` runs a service on one node of several; `preflight` finds what would keep settings from working; `reload` applies new ones.
 //!
 //! Templates cannot run commands or read the time: a file must depend on the keys only.
 
@@ -43,7 +43,9 @@ mod install;
 mod logging;
 mod modes;
 mod monitor;
+mod preflight;
 mod reconcile;
+mod reload;
 mod render;
 mod service;
 mod settings;
@@ -54,6 +56,15 @@ mod vault;
 use std::process::ExitCode;
 
 pub use self::{arguments::Arguments, service::run_if_guard};
+
+/// Creates a runtime for [`run`].
+pub fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
+    tokio::runtime::Builder::new_multi_thread()
+        // The agent is idle most of the time.
+        .worker_threads(2)
+        .enable_all()
+        .build()
+}
 
 /// Runs the command, prints its error if it fails, and returns the exit code.
 pub async fn run(arguments: Arguments) -> ExitCode {

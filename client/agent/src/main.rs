@@ -13,12 +13,7 @@ fn main() -> ExitCode {
     }
     let arguments = kvagent::Arguments::parse();
     holdfast_client::forbid_core_dumps();
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        // The agent is idle most of the time.
-        .worker_threads(2)
-        .enable_all()
-        .build();
-    match runtime {
+    match kvagent::runtime() {
         Ok(runtime) => {
             let code = runtime.block_on(kvagent::run(arguments));
             runtime.shutdown_background();

@@ -4,6 +4,8 @@
 mod fleet;
 mod health;
 mod http;
+mod own_report;
+mod removed;
 mod status;
 mod systemd;
 mod usage;
@@ -14,6 +16,8 @@ pub(crate) use self::{
     fleet::{report_to_fleet, rollout_item},
     health::Health,
     http::HttpServer,
+    own_report::OwnReport,
+    removed::withdraw_removed,
     status::{
         CertificateStatus, FileStatus, HookStatus, Progress, ServiceHealth, SetStatus, Sets,
         Statuses,

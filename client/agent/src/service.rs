@@ -34,7 +34,7 @@ use tokio::{sync::watch, task::JoinSet};
 use tracing::Instrument as _;
 
 pub use self::guard::run_if_guard;
-pub(crate) use self::{address::FloatingAddress, readiness::check};
+pub(crate) use self::{address::FloatingAddress, readiness::check, unit::systemctl};
 use self::{candidate::Candidate, launcher::Launcher, memory::Memory};
 use crate::{agent::Agent, settings::Settings};
 

@@ -45,6 +45,7 @@ mod hook;
 mod http;
 mod mode;
 mod node;
+mod parse;
 mod probe;
 mod service;
 mod set;
@@ -115,6 +116,12 @@ pub(crate) struct Settings {
     pub(crate) socket: Option<SocketSettings>,
     /// The port for clients of Vault; disabled by default.
     pub(crate) vault: Option<VaultSettings>,
+    /// The absolute path of the file.
+    #[serde(skip)]
+    pub(crate) file: PathBuf,
+    /// Its content when it was read.
+    #[serde(skip)]
+    text: String,
 }
 
 /// Why the settings cannot be loaded.
@@ -125,12 +132,6 @@ pub(crate) enum SettingsError {
     Unreadable { path: PathBuf, source: io::Error },
     #[error("the settings {} are not valid: {why}", path.display())]
     Malformed { path: PathBuf, why: String },
-    #[error("the settings {} are not valid: {field}: {why}", path.display())]
-    Field {
-        path: PathBuf,
-        field: String,
-        why: String,
-    },
 }
 
 /// A field with an invalid value.
@@ -166,28 +167,56 @@ impl Settings {
             || self.vault.is_some()
     }
 
+    /// The tokens for Vault's API.
+    pub(crate) fn tokens(&self) -> impl Iterator<Item = &TokenSettings> {
+        self.vault.iter().flat_map(|vault| &vault.allow)
+    }
+
     /// Reads and validates the settings, and makes paths absolute.
     pub(crate) fn load(path: &Path) -> Result<Self, SettingsError> {
+        let (settings, error) = Self::load_valid_part(path)?;
+        error.map_or(Ok(settings), Err)
+    }
+
+    /// Like [`Self::load`], but leaves out invalid tables, and returns all their errors as one.
+    pub(crate) fn load_valid_part(
+        path: &Path,
+    ) -> Result<(Self, Option<SettingsError>), SettingsError> {
         let unreadable = |source| SettingsError::Unreadable {
             path: path.to_owned(),
             source,
         };
         let text = guarded_fs::read_to_string(path).map_err(unreadable)?;
-        let mut settings: Self =
-            toml::from_str(&text).map_err(|error| SettingsError::Malformed {
-                path: path.to_owned(),
-                why: error.to_string(),
-            })?;
-        let absolute = std::path::absolute(path).map_err(unreadable)?;
-        let folder = absolute.parent().unwrap_or(Path::new("/"));
-        settings.rebase(folder);
-        let checked = settings.check();
-        checked.map_err(|invalid| SettingsError::Field {
-            path: path.to_owned(),
-            field: invalid.field,
-            why: invalid.why,
-        })?;
-        Ok(settings)
+        Self::from_text(&std::path::absolute(path).map_err(unreadable)?, text)
+    }
+
+    /// The settings as they were loaded, whatever the file contains now.
+    pub(crate) fn duplicate(&self) -> Result<Self, SettingsError> {
+        let (copy, _) = Self::from_text(&self.file, self.text.clone())?;
+        Ok(Self {
+            node: self.node.clone(),
+            ..copy
+        })
+    }
+
+    fn from_text(
+        file: &Path,
+        text: String,
+    ) -> Result<(Self, Option<SettingsError>), SettingsError> {
+        let malformed = |why| SettingsError::Malformed {
+            path: file.to_owned(),
+            why,
+        };
+        let (mut settings, mut errors) =
+            parse::parse(&text).map_err(|error| malformed(error.to_string()))?;
+        (settings.file, settings.text) = (file.to_owned(), text);
+        settings.rebase(file.parent().unwrap_or(Path::new("/")));
+        let invalid = settings.check(errors.is_empty());
+        errors.extend(invalid.iter().map(|it| format!("{}: {}", it.field, it.why)));
+        Ok((
+            settings,
+            (!errors.is_empty()).then(|| malformed(errors.join("\n"))),
+        ))
     }
 
     /// Makes paths absolute; they are relative to the folder of the settings.
@@ -215,45 +244,55 @@ impl Settings {
         }
     }
 
-    /// Checks everything, and turns the certificates into sets.
-    fn check(&mut self) -> Result<(), InvalidField> {
-        node::check_name("node", &self.node)?;
+    /// Checks everything, removes what cannot be examined further, and turns the certificates into sets.
+    fn check(&mut self, is_complete: bool) -> Vec<InvalidField> {
+        let mut errors = Vec::new();
+        errors.extend(node::check_name("node", &self.node).err());
         for role in &self.roles {
-            node::check_name("roles", role)?;
+            errors.extend(node::check_name("roles", role).err());
         }
-        if let Some(socket) = &self.socket {
-            socket.check().map_err(|invalid| invalid.within("socket"))?;
-        }
-        if let Some(vault) = &self.vault {
-            vault.check().map_err(|invalid| invalid.within("vault"))?;
-        }
-        if let Some(http) = &self.http {
-            http.check().map_err(|invalid| invalid.within("http"))?;
-        }
-        for (place, escrow) in self.escrow.iter().enumerate() {
-            escrow
-                .check()
-                .map_err(|invalid| invalid.within(&escrow.table()))?;
-            if self.escrow[..place]
-                .iter()
-                .any(|other| other.name == escrow.name)
-            {
-                return Err(InvalidField::new(
-                    escrow.table(),
-                    "two secrets have this name; rename one",
-                ));
+        let mut fails = |table: &str, checked: Result<(), InvalidField>| {
+            checked
+                .map_err(|invalid| errors.push(invalid.within(table)))
+                .is_err()
+        };
+        self.socket
+            .take_if(|socket| fails("socket", socket.check()));
+        self.vault.take_if(|vault| fails("vault", vault.check()));
+        self.http.take_if(|http| fails("http", http.check()));
+        self.escrow
+            .retain(|escrow| !fails(&escrow.table(), escrow.check()));
+        for set in &self.sets {
+            for checked in set.checks() {
+                fails(&set.table(), checked);
             }
         }
-        for set in &self.sets {
-            set.check()
-                .map_err(|invalid| invalid.within(&set.table()))?;
-        }
+        let mut has_all_sets = is_complete;
         for certificate in std::mem::take(&mut self.certificates) {
-            let table = certificate.table();
-            certificate
-                .check()
-                .map_err(|invalid| invalid.within(&table))?;
-            self.sets.push(certificate.into_set());
+            match fails(&certificate.table(), certificate.check()) {
+                true => has_all_sets = false,
+                false => self.sets.push(certificate.into_set()),
+            }
+        }
+        for mut service in std::mem::take(&mut self.services) {
+            if !has_all_sets {
+                service.needs.clear();
+            }
+            let checked = service.check(&self.node, &self.sets, &self.services);
+            if !fails(&service.table(), checked) {
+                self.services.push(service);
+            }
+        }
+        errors.extend(self.duplicates());
+        errors
+    }
+
+    /// Names and paths that two tables have.
+    fn duplicates(&self) -> Vec<InvalidField> {
+        let (mut errors, mut secrets) = (Vec::new(), BTreeSet::new());
+        for escrow in self.escrow.iter().filter(|it| !secrets.insert(&it.name)) {
+            let why = "two secrets have this name; rename one";
+            errors.push(InvalidField::new(escrow.table(), why));
         }
         let mut names = BTreeSet::new();
         let mut paths = BTreeSet::new();
@@ -266,7 +305,7 @@ impl Settings {
                         "this certificate is installed twice; give one of them another name with as = \"NAME\""
                     }
                 };
-                return Err(InvalidField::new(table, why));
+                errors.push(InvalidField::new(&table, why));
             }
             for path in set.paths() {
                 if !paths.insert(path.clone()) {
@@ -274,15 +313,11 @@ impl Settings {
                         "{} is also used by another set or certificate; change one",
                         path.display()
                     );
-                    return Err(InvalidField::new(table, why));
+                    errors.push(InvalidField::new(&table, why));
                 }
             }
         }
-        for (place, service) in self.services.iter().enumerate() {
-            let checked = service.check(&self.node, &self.sets, &self.services[..place]);
-            checked.map_err(|invalid| invalid.within(&service.table()))?;
-        }
-        Ok(())
+        errors
     }
 }
 

@@ -41,6 +41,7 @@ use tonic::transport::Server;
 pub(crate) use self::{
     access::Grants,
     gateway::{Gateway, Query, Snapshot},
+    listener::check_unused,
 };
 use self::{
     listener::Listener, mirrors::PreloadedMirrors, reachability::Reachability,

@@ -50,6 +50,7 @@ use crate::{
 
 /// The API while it is served. Dropping it stops it.
 pub(crate) struct Vault {
+    api: Arc<Api>,
     _tasks: JoinSet<()>,
     /// Keeps the cache of the mirrors open.
     _mirrors: Arc<MirrorPool>,
@@ -94,12 +95,18 @@ impl Vault {
             keys: Keys::open(agent, &settings.allow, &mut tasks),
             tokens,
         });
-        tasks.spawn(listener::serve(listener, api));
+        tasks.spawn(listener::serve(listener, Arc::clone(&api)));
         tracing::info!(%address, "serving clients of Vault");
         Ok(Self {
+            api,
             _tasks: tasks,
             _mirrors: Arc::clone(&supervisor.mirrors),
         })
+    }
+
+    /// The named keys that it cannot open.
+    pub(crate) fn problems(&self) -> Vec<String> {
+        self.api.keys.problems()
     }
 }
 

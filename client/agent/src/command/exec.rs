@@ -68,11 +68,13 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
     let (state, state_updates) = watch::channel::<EnvironmentState>(first);
     let (verdicts, received) = mpsc::unbounded_channel();
     let watching = tokio::spawn(watcher.run(state, received));
+    let mirrors = Arc::new(mirrors);
     let reporter = FleetReporter {
         instance,
         prefixes: exec.prefixes,
         place,
         on_change: exec.on_change,
+        mirrors: Arc::clone(&mirrors),
     };
     let reporting = reporter.start(&client, state_updates.clone(), running_updates);
     let runner = CommandRunner {
@@ -85,7 +87,7 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
     // A short command may end before the cache is written, without which it cannot start offline.
     let _ = tokio::time::timeout(CACHE_TIMEOUT, mirrors.until_persisted()).await;
     let _ = tokio::time::timeout(CACHE_TIMEOUT, watching).await;
-    reporting.abort();
+    reporting.end(ended.as_ref().ok().copied()).await;
     ended.map(ExitCode::from)
 }
 

@@ -30,7 +30,7 @@ pub(crate) async fn run(render: &Render) -> Result<ExitCode, CommandError> {
         return show_diffs(&agent, &settings, &sets).await;
     }
     if !render.once {
-        agent.run_until_stopped(sets).await;
+        agent.run_until(sets, crate::agent::stop_signal()).await;
         return Ok(ExitCode::SUCCESS);
     }
     let mut first_error = None;

@@ -5,17 +5,35 @@ use std::{process::ExitCode, sync::Arc};
 use tokio::task::JoinSet;
 
 use crate::{
-    agent::Agent, arguments::Run, error::CommandError, escrow::Escrow, monitor::HttpServer,
-    service::Services, settings::Settings, socket::Socket, vault::Vault,
+    agent::Agent,
+    arguments::Run,
+    error::CommandError,
+    escrow::Escrow,
+    monitor::{HttpServer, OwnReport, withdraw_removed},
+    preflight,
+    reload::{self, Control},
+    service::Services,
+    settings::Settings,
+    socket::Socket,
+    vault::Vault,
 };
 
 pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
-    let mut settings = Settings::load(&run.config)?;
+    let settings = Settings::load(&run.config)?;
     crate::enroll::if_pending(&settings, true).await?;
+    reload::supervise(settings, serve).await?;
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Runs with one version of the settings. Fails only before it has started.
+async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandError> {
     let agent = match settings.follows_cluster() {
         true => Agent::new(&settings, false)?,
         false => Agent::polling(&settings)?,
     };
+    let _claims = preflight::claim_addresses(&settings);
+    let own_report = OwnReport::new(&agent, &settings);
+    let withdrawing = withdraw_removed(&agent.client, &settings);
     let sets = std::mem::take(&mut settings.sets);
     let sets: Vec<_> = sets.into_iter().map(Arc::new).collect();
     // Before the sets, whose hooks depend on where the services run.
@@ -27,7 +45,7 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
         }
         None => None,
     };
-    let _vault = match settings.vault.take() {
+    let vault = match settings.vault.take() {
         Some(vault) => Some(Vault::open(vault, &agent).await?),
         None => None,
     };
@@ -45,11 +63,19 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
     for secret in std::mem::take(&mut settings.escrow) {
         escrow.spawn(Escrow::new(&agent.client, secret, &settings).run());
     }
-    agent.run_until_stopped(sets).await;
+    tokio::spawn(withdrawing);
+    let problems = || {
+        let of_vault = vault.iter().flat_map(Vault::problems);
+        of_vault.chain(control.problem()).collect()
+    };
+    tokio::select! {
+        () = agent.run_until(sets, control.running()) => {}
+        never = own_report.run(problems) => match never {},
+    }
     escrow.shutdown().await;
     services.stop().await;
     if let Some(socket) = socket {
         socket.close();
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }

@@ -1,12 +1,17 @@
 //! Reports the revision of the command's variables to the cluster, where `kvctl fleet` shows it.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use holdfast_client::{Client, Place, Report, Subject};
-use tokio::{sync::watch, task::JoinHandle};
+use holdfast_client::{Client, Place, Report, Reporter, Subject};
+use rustix::process::Signal;
+use tokio::{
+    sync::watch,
+    task::JoinHandle,
+    time::{Instant, sleep, sleep_until, timeout},
+};
 
 use super::{OnChange, runner::RunningEnvironment, watcher::EnvironmentState};
-use crate::monitor::rollout_item;
+use crate::{monitor::rollout_item, values::MirrorPool};
 
 /// The identity of the reports.
 pub(crate) struct FleetReporter {
@@ -14,38 +19,57 @@ pub(crate) struct FleetReporter {
     pub(crate) prefixes: Vec<String>,
     pub(crate) place: Place,
     pub(crate) on_change: OnChange,
+    pub(crate) mirrors: Arc<MirrorPool>,
+}
+
+/// The reports about a running command.
+pub(crate) struct Reporting {
+    task: JoinHandle<()>,
+    reporter: Reporter,
+    subjects: Vec<Subject>,
+    on_change: OnChange,
+    first_at: Instant,
 }
 
 impl FleetReporter {
-    /// Reports every change, until the task is aborted. Commands that end within a few seconds are not reported:
-    /// they are not services, and would be listed as stale.
+    /// Reports every change. Commands that end within a few seconds are not reported.
     pub(crate) fn start(
         self,
         client: &Client,
         mut state: watch::Receiver<EnvironmentState>,
         mut running: watch::Receiver<RunningEnvironment>,
-    ) -> JoinHandle<()> {
-        let client = client.clone();
-        tokio::spawn(async move {
-            tokio::time::sleep(FIRST_REPORT_DELAY).await;
-            let reporter = client.reporter(&self.instance);
+    ) -> Reporting {
+        let reporter = client.reporter(&self.instance);
+        let subjects = self.prefixes.iter().map(Subject::config).collect();
+        let (on_change, first_at) = (self.on_change, Instant::now() + FIRST_REPORT_DELAY);
+        let sender = reporter.clone();
+        let task = tokio::spawn(async move {
+            sleep_until(first_at).await;
             loop {
                 let (current_state, current_run) = (
                     state.borrow_and_update().clone(),
                     running.borrow_and_update().clone(),
                 );
                 for prefix in &self.prefixes {
-                    reporter.tell(self.report(prefix, &current_state, &current_run));
+                    sender.tell(self.report(prefix, &current_state, &current_run));
                 }
                 let changed = tokio::select! {
                     changed = state.changed() => changed,
                     changed = running.changed() => changed,
+                    () = sleep(CACHE_INTERVAL) => Ok(()),
                 };
                 if changed.is_err() {
                     return;
                 }
             }
-        })
+        });
+        Reporting {
+            task,
+            reporter,
+            subjects,
+            on_change,
+            first_at,
+        }
     }
 
     fn report(
@@ -74,9 +98,32 @@ impl FleetReporter {
         report.offline = state.is_offline;
         report.node = self.place.node_name().map(str::to_owned);
         report.roles = self.place.roles().to_vec();
-        report.items = vec![rollout_item()];
+        if report.detail.is_empty() {
+            report.detail = self.mirrors.problems(&[]).join("; ");
+        }
+        // Any other command would never use the new values, and so revert a good change.
+        if self.on_change == OnChange::Restart {
+            report.items = vec![rollout_item()];
+        }
         report
     }
 }
 
+impl Reporting {
+    /// Leaves the fleet. A command that follows changes is a service: if it has failed, it stays and becomes a finding.
+    pub(crate) async fn end(self, code: Option<u8>) {
+        self.task.abort();
+        let orderly = [0, 128 + Signal::TERM.as_raw(), 128 + Signal::INT.as_raw()];
+        let is_orderly = code.is_some_and(|code| orderly.contains(&code.into()));
+        if Instant::now() < self.first_at || !(is_orderly || self.on_change == OnChange::Nothing) {
+            return;
+        }
+        let leaving = self.subjects.iter().map(|it| self.reporter.withdraw(it));
+        // Without a server, the reports become stale.
+        let _ = timeout(LEAVE_TIMEOUT, futures::future::join_all(leaving)).await;
+    }
+}
+
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(3);
+const CACHE_INTERVAL: Duration = Duration::from_secs(5);
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);

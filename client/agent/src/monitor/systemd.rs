@@ -25,7 +25,7 @@ impl Notifier {
     }
 
     /// Reports that the agent is stopping.
-    pub(crate) fn stopping(&self) {
+    pub(crate) fn stopping() {
         notify(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
     }
 }

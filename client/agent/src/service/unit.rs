@@ -190,7 +190,7 @@ pub(super) async fn is_shutting_down() -> bool {
     state.is_ok_and(|state| state.trim() == "stopping")
 }
 
-async fn systemctl(arguments: &[&str]) -> Result<String, String> {
+pub(crate) async fn systemctl(arguments: &[&str]) -> Result<String, String> {
     let mut command = Command::new("systemctl");
     command
         .arg("--no-ask-password")

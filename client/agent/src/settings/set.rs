@@ -103,7 +103,7 @@ impl SetSettings {
     }
 
     /// The paths that belong to this set only.
-    pub(super) fn paths(&self) -> Vec<PathBuf> {
+    pub(crate) fn paths(&self) -> Vec<PathBuf> {
         match &self.folder {
             Some(folder) => vec![folder.clone()],
             None => self.files.iter().map(|file| file.path.clone()).collect(),
@@ -117,7 +117,30 @@ impl SetSettings {
         self.files.iter_mut().for_each(|file| file.rebase(folder));
     }
 
-    pub(super) fn check(&self) -> Result<(), InvalidField> {
+    /// The result for each of its parts.
+    pub(super) fn checks(&self) -> Vec<Result<(), InvalidField>> {
+        let mut checks = vec![self.check_target(), self.check_content()];
+        for file in &self.files {
+            let table = format!("file[{}]", file.path.display());
+            let checked = file.check(self.single, &self.prefixes);
+            checks.push(checked.map_err(|invalid| invalid.within(&table)));
+            checks.push(self.check_path(&file.path, &table));
+        }
+        for (table, checked) in [
+            ("guard", Some(self.guard.check())),
+            ("check", self.check.as_ref().map(CheckSettings::check)),
+            (
+                "health",
+                self.health.as_ref().map(|it| it.check().map(drop)),
+            ),
+            ("hook", self.hook.as_ref().map(HookSettings::check)),
+        ] {
+            checks.extend(checked.map(|it| it.map_err(|invalid| invalid.within(table))));
+        }
+        checks
+    }
+
+    fn check_target(&self) -> Result<(), InvalidField> {
         if self.folder.is_some() == self.single {
             return Err(InvalidField::new(
                 "folder",
@@ -128,6 +151,14 @@ impl SetSettings {
             let why = "programs notice when a single file is replaced; remove it";
             return Err(InvalidField::new("watched", why));
         }
+        if self.check.is_some() && self.single {
+            let why = "single files have no folder to check; use folder instead of single";
+            return Err(InvalidField::new("check", why));
+        }
+        Ok(())
+    }
+
+    fn check_content(&self) -> Result<(), InvalidField> {
         if self.prefixes.is_empty() {
             return Err(InvalidField::new("prefixes", "specify at least one prefix"));
         }
@@ -147,29 +178,7 @@ impl SetSettings {
                 "the set has no files; add one with [[set.file]]",
             ));
         }
-        for file in &self.files {
-            let table = format!("file[{}]", file.path.display());
-            file.check(self.single, &self.prefixes)
-                .map_err(|invalid| invalid.within(&table))?;
-            self.check_path(&file.path, &table)?;
-        }
-        self.guard
-            .check()
-            .map_err(|invalid| invalid.within("guard"))?;
-        if let Some(check) = &self.check {
-            check.check().map_err(|invalid| invalid.within("check"))?;
-            if self.single {
-                let why = "single files have no folder to check; use folder instead of single";
-                return Err(InvalidField::new("check", why));
-            }
-        }
-        if let Some(health) = &self.health {
-            health.check().map_err(|invalid| invalid.within("health"))?;
-        }
-        match &self.hook {
-            Some(hook) => hook.check().map_err(|invalid| invalid.within("hook")),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     /// Fails if another file has the same path, or needs it as a folder.

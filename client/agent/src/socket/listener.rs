@@ -161,7 +161,7 @@ async fn authenticate(
 }
 
 /// Fails if another process is listening, or if the path is not a socket.
-fn check_unused(path: &Path) -> Result<(), SocketError> {
+pub(crate) fn check_unused(path: &Path) -> Result<(), SocketError> {
     let owned = || path.to_owned();
     match fs::symlink_metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

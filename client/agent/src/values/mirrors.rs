@@ -3,6 +3,8 @@
 //! The cache is encrypted and lets the agent start while all servers are down. Mirrors with and without secrets
 //! have separate folders in the agent's state: `cache/revealed` and `cache/plain`. Last good states are in `cache/good`.
 
+mod problems;
+
 use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
@@ -26,6 +28,8 @@ pub(crate) struct MirrorPool {
     /// Folder of the cache; `None` keeps mirrors in memory only.
     state: Option<PathBuf>,
     mirrors: Mutex<BTreeMap<MirrorKey, Arc<OnceCell<PooledMirror>>>>,
+    /// Why the last attempt to open a prefix has failed.
+    failures: Mutex<BTreeMap<String, String>>,
 }
 
 /// Identifies a mirror.
@@ -65,6 +69,7 @@ impl MirrorPool {
             client: client.skipping_refused_secrets(),
             state: None,
             mirrors: Mutex::default(),
+            failures: Mutex::default(),
         }
     }
 
@@ -106,8 +111,9 @@ impl MirrorPool {
             reveals,
         };
         let cell = Arc::clone(self.mirrors.lock().entry(key.clone()).or_default());
-        let opened = cell.get_or_try_init(|| self.open(&key, wait)).await?;
-        Ok(opened.mirror().clone())
+        let opened = cell.get_or_try_init(|| self.open(&key, wait)).await;
+        self.note_attempt(prefix, opened.as_ref().err());
+        Ok(opened?.mirror().clone())
     }
 
     /// Loads the last good state of a set or a command.

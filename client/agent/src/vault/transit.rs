@@ -56,6 +56,18 @@ impl Keys {
         Self(keys)
     }
 
+    /// Those that are missing or denied. An open key reports by itself.
+    pub(super) fn problems(&self) -> Vec<String> {
+        let problems = self
+            .0
+            .iter()
+            .filter_map(|(name, opened)| match &*opened.borrow() {
+                Some(Err((_, why))) => Some(format!("cannot use the named key {name}: {why}")),
+                _ => None,
+            });
+        problems.collect()
+    }
+
     async fn get(&self, name: &TransitName) -> Result<TransitKey, Failure> {
         let mut opened = self.0.get(name).ok_or_else(Failure::not_found)?.clone();
         // After the agent's start, the first attempt may still run.

@@ -1,0 +1,145 @@
+//! Whether the agent could read and write the paths in its settings.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use holdfast_client::Context;
+use rustix::fs::{Access, access};
+
+use super::Sandbox;
+use crate::settings::{
+    Action, HealthCheck, HealthSettings, HookSettings, PasswordSource, SetSettings, Settings,
+};
+
+pub(super) fn problems(settings: &Settings, sandbox: Option<&Sandbox>) -> Vec<String> {
+    let mut problems = Vec::new();
+    for (field, folder) in written(settings) {
+        let problem = sandbox.and_then(|sandbox| sandbox.obstacle(&folder, true));
+        let problem = problem.or_else(|| write_problem(&folder));
+        problems.extend(problem.map(|why| format!("{field}: {why}")));
+    }
+    for (field, path) in read(settings) {
+        let problem = sandbox.and_then(|sandbox| sandbox.obstacle(&path, false));
+        problems.extend(problem.map(|why| format!("{field}: {why}")));
+    }
+    problems.dedup();
+    problems
+}
+
+fn write_problem(folder: &Path) -> Option<String> {
+    let existing = folder.ancestors().find(|path| path.exists())?;
+    if !existing.is_dir() {
+        return Some(format!(
+            "{} is not a folder; move it away",
+            existing.display()
+        ));
+    }
+    let error = io::Error::from(access(existing, Access::WRITE_OK).err()?);
+    let solution = match error.kind() {
+        io::ErrorKind::ReadOnlyFilesystem => {
+            "under systemd, add it to ReadWritePaths= and restart the agent"
+        }
+        _ => "change its permissions, or check as the agent's user",
+    };
+    Some(format!(
+        "cannot write to {}: {error}; {solution}",
+        folder.display()
+    ))
+}
+
+/// The folders in which the agent creates files, with the fields that name them.
+fn written(settings: &Settings) -> Vec<(String, PathBuf)> {
+    let parent = |path: &Path| path.parent().unwrap_or(path).to_owned();
+    let mut folders = vec![("state".to_owned(), settings.state.clone())];
+    for set in &settings.sets {
+        for path in set.paths() {
+            let folder = if set.is_in_folder() {
+                path
+            } else {
+                parent(&path)
+            };
+            folders.push((set.table(), folder));
+        }
+    }
+    let socket = settings.socket.iter().map(|it| ("socket.path", &it.path));
+    let tokens = settings
+        .tokens()
+        .map(|it| ("vault.allow.token_file", &it.token_file));
+    let enrolled = settings
+        .context
+        .iter()
+        .filter(|_| settings.enroll.is_some());
+    let files = socket
+        .chain(tokens)
+        .chain(enrolled.map(|path| ("context", path)));
+    let missing = files.filter(|(_, path)| !path.is_file());
+    folders.extend(missing.map(|(field, path)| (field.to_owned(), parent(path))));
+    folders
+}
+
+/// The files that the agent reads or runs. The program of a service runs outside the sandbox.
+fn read(settings: &Settings) -> Vec<(String, PathBuf)> {
+    let mut files = vec![("--config".to_owned(), settings.file.clone())];
+    let mut add = |field: &str, paths: Vec<PathBuf>| {
+        let absolute = paths.into_iter().filter(|path| path.is_absolute());
+        files.extend(absolute.map(|path| (field.to_owned(), path)));
+    };
+    let context = settings
+        .context
+        .clone()
+        .or_else(|| Context::discover().ok()?.file);
+    match (context.filter(|path| path.exists()), &settings.enroll) {
+        (None, Some(enroll)) => add("enroll.token_file", vec![enroll.token_file.clone()]),
+        (context, _) => add("context", Vec::from_iter(context)),
+    }
+    let tokens = settings.tokens().map(|it| it.token_file.clone());
+    add(
+        "vault.allow.token_file",
+        tokens.filter(|path| path.is_file()).collect(),
+    );
+    for set in &settings.sets {
+        add(&set.table(), read_by_set(set));
+    }
+    for service in &settings.services {
+        add(
+            &service.table(),
+            programs(service.hook.as_ref(), service.health.as_ref()),
+        );
+    }
+    for escrow in &settings.escrow {
+        add(&escrow.table(), Vec::from_iter(program(&escrow.exec)));
+    }
+    files
+}
+
+fn read_by_set(set: &SetSettings) -> Vec<PathBuf> {
+    let mut paths = programs(set.hook.as_ref(), set.health.as_ref());
+    paths.extend(set.check.as_ref().and_then(|check| program(&check.exec)));
+    paths.extend(set.files.iter().filter_map(|file| file.template.clone()));
+    if let Some(certificate) = &set.certificate {
+        paths.extend(certificate.probe.as_ref().and_then(|it| it.ca_file.clone()));
+        if let Some(PasswordSource::File(path)) = &certificate.password {
+            paths.push(path.clone());
+        }
+    }
+    paths
+}
+
+fn programs(hook: Option<&HookSettings>, health: Option<&HealthSettings>) -> Vec<PathBuf> {
+    let of_hook = match hook.map(HookSettings::action) {
+        Some(Action::Exec(exec)) => program(exec),
+        Some(Action::Signal(signal)) => Some(signal.pid_file.clone()),
+        _ => None,
+    };
+    let of_health = match health.map(HealthSettings::check) {
+        Some(Ok(HealthCheck::Exec(exec))) => program(&exec),
+        _ => None,
+    };
+    of_hook.into_iter().chain(of_health).collect()
+}
+
+fn program(exec: &[String]) -> Option<PathBuf> {
+    exec.first().map(PathBuf::from)
+}
