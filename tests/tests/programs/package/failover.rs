@@ -11,7 +11,12 @@ use crate::docs::page::{Page, blocks};
 #[ignore = "nightly: needs root, debhelper, mmdebstrap and systemd-nspawn"]
 async fn the_guide_leads_to_a_service_that_survives_its_node() {
     let namespaces = Namespaces::create(3).unwrap();
-    let mut machines = Machine::boot_in(&namespaces, 3, "nginx-light curl iproute2 procps").await;
+    let mut machines = Machine::boot_in(
+        &namespaces,
+        3,
+        "nginx-light curl iproute2 procps needrestart",
+    )
+    .await;
     let package = pack(&machines[0].home(), &["--only", "deb"])
         .await
         .remove(0);
@@ -82,9 +87,11 @@ const FUNCTIONS: &str = r#"
 "#;
 
 /// With the index of their machine. The guide has left the service on n2.
-const STEPS: [(usize, &str); 12] = [
+const STEPS: [(usize, &str); 14] = [
     (0, STANDBY_CANNOT_START_IT),
+    (0, A_STATE_THAT_IS_SLOW_TO_LOAD),
     (1, RESTARTS_OF_AGENT_AND_NODE_DO_NOT_INTERRUPT),
+    (1, A_RELOAD_DOES_NOT_INTERRUPT),
     (1, FAILURES_OF_THE_GUARD_END_THE_SERVICE),
     (0, "kvctl service pause web --maintenance"),
     (1, MAINTENANCE_OUTLASTS_THE_WATCHDOG),
@@ -116,14 +123,49 @@ const STANDBY_CANNOT_START_IT: &str = r#"
     eventually ready n1
 "#;
 
+/// 200 MB.
+const A_STATE_THAT_IS_SLOW_TO_LOAD: &str = r#"
+    head -c 750000 /dev/urandom | base64 -w 0 >ballast
+    for number in $(seq 200); do kvctl put ballast/$number --file ballast; done >/dev/null 2>&1
+    kvctl status --wait healthy --timeout 2m
+"#;
+
 const RESTARTS_OF_AGENT_AND_NODE_DO_NOT_INTERRUPT: &str = r#"
     kvagent check
     nginx=$(pid_of nginx)
     grep HOLDFAST_FENCING_TOKEN= /run/kvagent/guards/nginx.env
+    node=$(pid_of holdfast)
     dpkg -i holdfast_*.deb
+    test "$(pid_of holdfast)" != "$node"
+    # However fast this machine loads, the agent has not waited for the node.
+    time_of() { systemctl show --value --property "$2TimestampMonotonic" "$1"; }
+    test "$(time_of kvagent ActiveEnter)" -lt "$(time_of holdfast ActiveExit)"
+    needrestart -l -r a 2>&1 | grep -A 9 deferred | grep $guard
     kill -KILL "$(pid_of kvagent)"
     adopted() { test "$(journalctl -u kvagent | grep -c is_adopted=true)" = 2; }
     eventually adopted
+    on n2
+    test "$(pid_of nginx)" = "$nginx"
+"#;
+
+const A_RELOAD_DOES_NOT_INTERRUPT: &str = r#"
+    nginx=$(pid_of nginx) settings=/etc/holdfast/kvagent.toml
+    cp $settings before.toml
+    add_set() {
+        cp before.toml $settings
+        printf '[[set]]\nname = "more"\nfolder = "%s"\nprefixes = ["web/"]\nsecrets = true\nfile = [{ path = "all", format = "json" }]\n' "$1" >>$settings
+    }
+    add_set /home/more
+    (! kvagent check) 2>&1 | grep 'ProtectHome= hides /home/more'
+    add_set /etc/more
+    (! kvagent check) 2>&1 | grep 'ReadWritePaths=/etc/more'
+    fails systemctl reload kvagent
+    eventually sh -c 'journalctl -u kvagent | grep "cannot write to /etc/more"'
+    add_set /var/lib/kvagent/more
+    systemctl reload kvagent
+    eventually grep greeting /var/lib/kvagent/more/current/all
+    cp before.toml $settings
+    systemctl reload kvagent
     on n2
     test "$(pid_of nginx)" = "$nginx"
 "#;
