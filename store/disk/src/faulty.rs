@@ -18,6 +18,8 @@ pub(crate) enum Fault {
     None = 0,
     Reads = 1,
     Writes = 2,
+    /// Writes wait until the fault ends.
+    Stall = 3,
 }
 
 /// Sets the fault of an engine that is in use.
@@ -47,6 +49,9 @@ pub(crate) struct FaultyHistory {
 impl HistoryEngine for FaultyHistory {
     fn insert(&mut self, rows: &[Arc<HistoryRow>]) -> Result<(), EngineError> {
         self.switch.check(Fault::Writes)?;
+        while self.switch.check(Fault::Stall).is_err() {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
         self.rows.insert(rows)
     }
 

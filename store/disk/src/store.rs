@@ -131,6 +131,7 @@ impl Store {
         let mut retired = Vec::new();
         let mut forgotten = Vec::new();
         let mut applied = self.0.state.write();
+        let held = held_bytes(&applied.state);
         let mut batch = batch.peekable();
         while let Some((context, bytes)) = batch.next() {
             let reply = match Command::decode(bytes) {
@@ -159,7 +160,9 @@ impl Store {
             }
         }
         // Before the lock is released, so that readers find every value in the state or in the history.
-        self.0.history.insert(retired);
+        self.0
+            .history
+            .insert(retired, held - held_bytes(&applied.state));
         self.0.history.remove(forgotten);
         replies
     }
@@ -299,6 +302,12 @@ impl Store {
             HistoryStatus::Failed { .. } => folder.distrust(),
         }
     }
+}
+
+/// The memory for current values, and for replaced ones that the version history has not taken over yet.
+fn held_bytes(state: &State) -> isize {
+    let usage = state.usage();
+    (usage.state_bytes - usage.history_bytes + usage.recent_bytes) as isize
 }
 
 impl std::fmt::Debug for Store {

@@ -2,7 +2,8 @@
 //!
 //! Rows are readable from the queue until they are stored. They are written in large batches, which cost
 //! the engine little more than a single row; a crash loses none, since log and snapshot hold them too.
-//! The queue is bounded: beyond [`QUEUE_BYTES`] the next batch is applied only when the disk has caught up. Nobody waits
+//! Memory is bounded: when state and queue together have grown by [`QUEUE_BYTES`] more than the disk has taken, the next batch
+//! waits. A deletion only moves values from the state to the queue, so it delays nothing, whatever its size. Nobody waits
 //! with a lock on the state, so reads go on.
 //!
 //! At every start the rows of the newest snapshot are checked, and missing ones restored. An engine that
@@ -27,7 +28,7 @@ use super::{
     memory::MemoryHistory,
 };
 
-/// Most bytes of rows that are not stored yet.
+/// Most bytes of additional memory for rows that are not stored yet.
 const QUEUE_BYTES: usize = 32 * 1024 * 1024;
 /// The same while a failed engine is renewed, which can take as long as reading the whole log.
 const RENEWAL_QUEUE_BYTES: usize = 256 * 1024 * 1024;
@@ -81,6 +82,8 @@ struct Queue {
     rows: HashMap<VersionId, Arc<HistoryRow>>,
     /// Size of `rows`.
     bytes: usize,
+    /// The part of `bytes` that the state has not freed in return.
+    growth: usize,
     /// The part of `rows` that the thread has not taken yet.
     to_insert: Vec<Arc<HistoryRow>>,
     /// Size of `to_insert`.
@@ -99,7 +102,7 @@ impl Queue {
             true => RENEWAL_QUEUE_BYTES,
             false => QUEUE_BYTES,
         };
-        self.bytes <= limit || self.is_closed
+        self.growth <= limit || self.is_closed
     }
 }
 
@@ -146,11 +149,8 @@ impl HistoryWriter {
         }
     }
 
-    /// Takes over values that are no longer kept in memory.
-    pub(crate) fn insert(&self, retired: Vec<RetiredValue>) {
-        if retired.is_empty() {
-            return;
-        }
+    /// Takes over values that are no longer kept in memory. `freed`: by how many bytes the state has shrunk meanwhile.
+    pub(crate) fn insert(&self, retired: Vec<RetiredValue>, freed: isize) {
         let mut queue = self.shared.queue.lock();
         let before = queue.to_insert_bytes;
         for retired in retired {
@@ -160,6 +160,8 @@ impl HistoryWriter {
             queue.rows.insert(row.id.clone(), Arc::clone(&row));
             queue.to_insert.push(row);
         }
+        let growth = queue.growth + (queue.to_insert_bytes - before);
+        queue.growth = growth.saturating_add_signed(-freed).min(queue.bytes);
         let is_full = before < BATCH_BYTES && queue.to_insert_bytes >= BATCH_BYTES;
         drop(queue);
         if is_full {
@@ -312,6 +314,7 @@ impl Shared {
         let mut queue = self.queue.lock();
         for row in rows {
             queue.bytes = queue.bytes.saturating_sub(size(row));
+            queue.growth = queue.growth.saturating_sub(size(row));
             // The same version may have been queued again: keep the newer row.
             if queue
                 .rows

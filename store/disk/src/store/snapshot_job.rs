@@ -94,7 +94,11 @@ impl SnapshotJob {
                     // must be in the history, too.
                     let value = entry.value.clone();
                     let retired = RetiredValue { id, value, digest };
-                    self.store.0.history.insert(vec![retired.clone()]);
+                    // Not counted as growth, because a snapshot must not delay commands.
+                    self.store
+                        .0
+                        .history
+                        .insert(vec![retired.clone()], retired.value.size().cast_signed());
                     HistoryRow::from(retired)
                 }
                 None => match self.store.0.history.row(&id, digest) {

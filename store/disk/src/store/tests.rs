@@ -23,6 +23,7 @@ use crate::{
     testing::eventually,
 };
 
+mod backlog;
 mod damage;
 mod rebuild;
 mod state_hashes;

@@ -9,7 +9,7 @@ use std::{
 
 use holdfast_core::VersionId;
 
-use super::{Job, Rebuild, RenewEngine, Shared};
+use super::{BATCH_BYTES, Job, Rebuild, RenewEngine, Shared, size};
 use crate::history::{
     EngineError, HistoryEngine, HistoryRow, HistoryStatus, memory::MemoryHistory,
 };
@@ -114,27 +114,29 @@ impl WriterThread {
     /// Gives the engine what is queued. A failed engine gets nothing: the rebuild restores it.
     fn write(&mut self) {
         let (rows, ids) = self.shared.take();
-        if self.failure().is_none()
-            && let Err(error) = self.store(&rows, &ids)
-        {
-            self.shared.fail(&error.0);
+        let mut rows = rows.into_iter();
+        // Each batch frees its memory, and makes room for the commands that wait.
+        while let Some(batch) = next_batch(&mut rows) {
+            self.unless_failed(|engine| engine.insert(&batch));
+            self.shared.stored(&batch);
         }
-        for batch in rows.chunks(BATCH_ROWS) {
-            self.shared.stored(batch);
+        if !ids.is_empty() {
+            self.unless_failed(|engine| engine.remove(&ids));
         }
         if matches!(*self.shared.status.read(), HistoryStatus::Rebuilding { .. }) {
             self.removed.extend(ids);
         }
     }
 
-    fn store(&mut self, rows: &[Arc<HistoryRow>], ids: &[VersionId]) -> Result<(), EngineError> {
-        for batch in rows.chunks(BATCH_ROWS) {
-            self.engine.insert(batch)?;
+    fn unless_failed(
+        &mut self,
+        call: impl FnOnce(&mut dyn HistoryEngine) -> Result<(), EngineError>,
+    ) {
+        if self.failure().is_none()
+            && let Err(error) = call(&mut *self.engine)
+        {
+            self.shared.fail(&error.0);
         }
-        if ids.is_empty() {
-            return Ok(());
-        }
-        self.engine.remove(ids)
     }
 
     /// Inserts the rows of a rebuild that the engine does not hold, and handles jobs in between.
@@ -238,4 +240,16 @@ impl WriterThread {
             tracing::debug!("the previous history engine panicked when it was dropped");
         }
     }
+}
+
+fn next_batch(rows: &mut impl Iterator<Item = Arc<HistoryRow>>) -> Option<Vec<Arc<HistoryRow>>> {
+    let (mut batch, mut bytes) = (Vec::new(), 0);
+    while batch.len() < BATCH_ROWS
+        && bytes < BATCH_BYTES
+        && let Some(row) = rows.next()
+    {
+        bytes += size(&row);
+        batch.push(row);
+    }
+    (!batch.is_empty()).then_some(batch)
 }
