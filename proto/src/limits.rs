@@ -20,6 +20,10 @@ pub const REQUEST_BYTES: usize = 4 * 1024 * 1024;
 pub const MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum size of the state: keys, current values and metadata of older versions, in bytes.
 pub const STATE_BYTES: u64 = 1024 * 1024 * 1024;
+/// How far locks may exceed [`STATE_BYTES`], in bytes. Services and certificates may exceed it twice as far.
+pub const STATE_RESERVE_BYTES: u64 = 16 * 1024 * 1024;
+/// Maximum number of keys that one request deletes, and of the keys of one lease.
+pub const DELETED_KEYS: usize = 100_000;
 /// Maximum number of leases.
 pub const LEASES: usize = 100_000;
 /// Minimum and maximum time to live of a lease, in ms.

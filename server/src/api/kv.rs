@@ -214,10 +214,31 @@ impl Kv for KvService {
         let deadline = deadline::of(request.metadata());
         let author = Caller::of(&request).author().to_string();
         let request = request.into_inner();
-        let body = Body::Compact(log::Compact {
-            revision: request.revision,
-            only_for_etcd: false,
-        });
+        let compact = |revision| {
+            Body::Compact(log::Compact {
+                revision,
+                only_for_etcd: false,
+            })
+        };
+        // In steps, so that other writes are applied in between.
+        loop {
+            self.context.barrier(deadline).await?;
+            let Some(step) = self
+                .context
+                .read(|state| state.compaction_step(request.revision))
+            else {
+                break;
+            };
+            let done =
+                self.context
+                    .propose_own(author.clone(), String::new(), compact(step), deadline);
+            match done.await {
+                // A repeat of this request may have been faster.
+                Err(status) if !Reason::Compacted.is_of(&status) => return Err(status),
+                _ => {}
+            }
+        }
+        let body = compact(request.revision);
         let reply = self.write(request.request, author, body, deadline).await?;
         Ok(Response::new(v1::CompactResponse {
             header: self.context.header(reply.revision),

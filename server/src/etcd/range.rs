@@ -67,14 +67,21 @@ impl EtcdApi {
         state: State,
         request: &RangeRequest,
     ) -> Result<RangeResponse, Status> {
-        match older_revision(request, &state) {
-            None => at(&self.context, &state, request, state.revision()),
-            Some(revision) => {
-                let (context, request) = (Arc::clone(&self.context), request.clone());
-                on_blocking_thread(move || at(&context, &state, &request, revision.get())).await
-            }
-        }
+        let revision = match older_revision(request, &state) {
+            Some(revision) => revision.get(),
+            None if is_large(request, &state) => state.revision(),
+            None => return at(&self.context, &state, request, state.revision()),
+        };
+        let (context, request) = (Arc::clone(&self.context), request.clone());
+        on_blocking_thread(move || at(&context, &state, &request, revision)).await
     }
+}
+
+/// Returns whether a read would keep its thread from other requests for long.
+fn is_large(request: &RangeRequest, state: &State) -> bool {
+    const ROWS: usize = 2_000;
+    let range = convert::range(&request.key, &request.range_end);
+    most_rows(request) > ROWS && state.range(&range).nth(ROWS).is_some()
 }
 
 /// Returns the older revision that is requested, if any.

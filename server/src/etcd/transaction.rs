@@ -22,6 +22,7 @@ use super::{EtcdApi, check, error, header::of_part, permit};
 use crate::{
     access::{Caller, Permit},
     admission::{Actor, Change},
+    api::kv::on_blocking_thread,
 };
 
 pub(super) use self::plan::put;
@@ -71,9 +72,20 @@ impl EtcdApi {
 
     /// Answers a read-only transaction from one snapshot of the state.
     async fn read_only(&self, state: State, request: TxnRequest) -> Result<TxnResponse, Status> {
-        let mut compares = request.compare.into_iter().map(plan::compare);
-        let succeeded = compares
-            .all(|compare| Compare::try_from(compare).is_ok_and(|compare| state.holds(&compare)));
+        let has_ranges = request.compare.iter().any(|one| !one.range_end.is_empty());
+        let (mut compares, view) = (
+            request.compare.into_iter().map(plan::compare),
+            state.clone(),
+        );
+        let mut decide = move || {
+            Ok(compares.all(|compare| {
+                Compare::try_from(compare).is_ok_and(|compare| view.holds(&compare))
+            }))
+        };
+        let succeeded = match has_ranges {
+            true => on_blocking_thread(decide).await?,
+            false => decide()?,
+        };
         let steps = if succeeded {
             request.success
         } else {
@@ -86,6 +98,10 @@ impl EtcdApi {
                 continue;
             };
             let mut answer = self.range_of(state.clone(), &range).await?;
+            if !range.range_end.is_empty() {
+                // Even a short page counts all keys of its range.
+                tokio::task::yield_now().await;
+            }
             answer.header = of_part(revision);
             responses.push(ResponseOp {
                 response: Some(Response::ResponseRange(answer)),

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_proto::log::v1 as log;
+use holdfast_proto::{LeaseId, limits, log::v1 as log};
 
 use crate::{
     admission::Body,
@@ -93,30 +93,13 @@ impl LeaderTasks {
         if due.is_empty() {
             return;
         }
+        let parts = in_parts(due, |(id, _)| {
+            state.lease(*id).map_or(0, |lease| lease.keys.len())
+        });
         let context = self.context.clone();
         tokio::spawn(async move {
-            let leases: Vec<u64> = due.iter().map(|(lease, _)| lease.get()).collect();
-            tracing::info!(?leases, "leases expired");
-            // The leases cannot be renewed until a proposal is applied or the term ends.
-            while context.renewals.term() == Some(term) && !context.closing.is_cancelled() {
-                let body = Body::LeaseExpire(log::LeaseExpire {
-                    term,
-                    leases: leases.clone(),
-                    granted_at_ms: due.iter().map(|(_, grant)| grant.at.as_millis()).collect(),
-                });
-                let deadline = Instant::now() + PROPOSAL_TIMEOUT;
-                match context
-                    .propose_own(context.author(), String::new(), body, deadline)
-                    .await
-                {
-                    Ok(_) => context.renewals.settled(term, &due),
-                    Err(status) => {
-                        tracing::debug!(%status, "could not record the expiry of leases yet");
-                        tokio::time::sleep(POLL_INTERVAL).await;
-                        continue;
-                    }
-                }
-                return;
+            for part in parts {
+                expire(&context, term, &part).await;
             }
         });
     }
@@ -145,6 +128,45 @@ impl LeaderTasks {
     }
 }
 
+/// Groups leases so that no command deletes too many keys. Those with few keys, such as locks, come first.
+fn in_parts<T>(mut leases: Vec<T>, keys: impl Fn(&T) -> usize) -> Vec<Vec<T>> {
+    leases.sort_by_key(&keys);
+    let (mut parts, mut deleted) = (Vec::<Vec<T>>::new(), 0);
+    for lease in leases {
+        deleted += keys(&lease);
+        match parts.last_mut() {
+            Some(part) if deleted <= limits::DELETED_KEYS => part.push(lease),
+            _ => {
+                deleted = keys(&lease);
+                parts.push(vec![lease]);
+            }
+        }
+    }
+    parts
+}
+
+async fn expire(context: &NodeContext, term: u64, due: &[(LeaseId, Grant)]) {
+    let leases: Vec<u64> = due.iter().map(|(lease, _)| lease.get()).collect();
+    tracing::info!(?leases, "leases expired");
+    // The leases cannot be renewed until a proposal is applied or the term ends.
+    while context.renewals.term() == Some(term) && !context.closing.is_cancelled() {
+        let body = Body::LeaseExpire(log::LeaseExpire {
+            term,
+            leases: leases.clone(),
+            granted_at_ms: due.iter().map(|(_, grant)| grant.at.as_millis()).collect(),
+        });
+        let deadline = Instant::now() + PROPOSAL_TIMEOUT;
+        match context
+            .propose_own(context.author(), String::new(), body, deadline)
+            .await
+        {
+            Ok(_) => return context.renewals.settled(term, due),
+            Err(status) => tracing::debug!(%status, "could not record the expiry of leases yet"),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// A longer time between two ticks means that the process was paused.
 const MAX_TICK_GAP: Duration = Duration::from_secs(1);
@@ -152,3 +174,12 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// These writes also show that an idle cluster could commit.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_EXPIRIES: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn large_leases_expire_in_separate_commands_after_small_ones() {
+        let parts = super::in_parts(vec![100_000, 1, 60_000, 0, 60_000], |keys| *keys);
+        assert_eq!(parts, [vec![0, 1, 60_000], vec![60_000], vec![100_000]]);
+    }
+}

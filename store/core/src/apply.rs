@@ -20,7 +20,7 @@ use crate::{
     retention,
     session::Verdict,
     token::Token,
-    transaction,
+    transaction, work,
 };
 
 /// Position of a command in the log, and the time of its proposal.
@@ -144,6 +144,7 @@ fn perform(
         Some(guard) => guard.check(state)?,
         None => Spared::default(),
     };
+    work::check(state, &command.body, &spared)?;
     let (now, limits) = (state.clock.now, state.limits.at_version(state.version));
     let stamp = Stamp {
         revision: Revision::after(Revision::new(state.revision)),

@@ -14,7 +14,7 @@ use crate::{
     keyspace::{history_bytes, present_bytes},
     recent::{Change, ChangeEvent, ChangeEvents},
     reply::{Reason, Refusal},
-    retention,
+    reserve, retention,
 };
 
 /// Metadata that all writes of one command share.
@@ -56,7 +56,11 @@ pub(crate) fn check_capacity(state: &State, staged: &Staged) -> Result<(), Refus
             added += present_bytes(key, entry);
         }
     }
-    if has_puts && added > freed && used + (added - freed) > state.limits.state_bytes {
+    if has_puts
+        && added > freed
+        && used + (added - freed) > state.limits.state_bytes
+        && !reserve::has_room(state, staged)
+    {
         let most = state.limits.state_bytes;
         let message = format!(
             "the store holds {used} of {most} bytes and has no room for this; delete keys, or keep \

@@ -259,6 +259,11 @@ impl Keyspace {
         self.replaced.get_min()
     }
 
+    /// For each older version, the revision that replaced it, in ascending order.
+    pub(crate) fn replacements(&self) -> impl Iterator<Item = u64> {
+        self.replaced.iter().map(|(by, _)| *by)
+    }
+
     /// Whether the version of a key that revision `by` replaced is still in its history.
     pub(crate) fn is_known_at(&self, by: Revision, key: &Key) -> bool {
         self.replaced.contains(&(by.get(), key.clone()))

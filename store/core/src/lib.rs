@@ -58,6 +58,7 @@ pub mod range;
 pub mod recent;
 mod recover;
 pub mod reply;
+mod reserve;
 pub mod restore;
 pub mod retention;
 pub mod row;
@@ -68,6 +69,7 @@ mod transaction;
 pub mod usage;
 mod version;
 mod wire;
+mod work;
 
 pub use apply::{Context, Outcome, apply};
 pub use audit::{Anchor, AnchorHash};

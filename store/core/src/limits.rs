@@ -7,6 +7,10 @@ use holdfast_proto::limits;
 pub struct Limits {
     /// Keys, current values and metadata of older versions, in bytes.
     pub state_bytes: u64,
+    /// Room beyond `state_bytes` for takeovers and renewals, in bytes.
+    pub reserve_bytes: Option<u64>,
+    /// Keys that one command may delete, which also limits its other work.
+    pub deleted_keys: Option<usize>,
     /// Metadata of older versions, in bytes. Part of `state_bytes`.
     pub history_bytes: u64,
     /// Revisions kept in memory for watches.
@@ -36,7 +40,7 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// The limits at a cluster version: members before version 2 have lower ones.
+    /// The limits at a cluster version: members before version 3 have other ones.
     pub(crate) fn at_version(self, version: u32) -> Self {
         match version {
             0 | 1 => Self {
@@ -44,6 +48,11 @@ impl Limits {
                 fleet_bytes: self.fleet_bytes.min(8 * 1024 * 1024),
                 grants: self.grants.min(4_096),
                 identities: self.identities.min(16_384),
+                ..self.at_version(2)
+            },
+            2 => Self {
+                reserve_bytes: None,
+                deleted_keys: None,
                 ..self
             },
             _ => self,
@@ -55,6 +64,8 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             state_bytes: limits::STATE_BYTES,
+            reserve_bytes: Some(limits::STATE_RESERVE_BYTES),
+            deleted_keys: Some(limits::DELETED_KEYS),
             history_bytes: limits::HISTORY_BYTES,
             recent_revisions: limits::RECENT_REVISIONS,
             recent_bytes: limits::RECENT_BYTES,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use holdfast_proto::{Key, Revision, Timestamp};
+use holdfast_proto::{Key, KeyRange, Revision, Timestamp};
 use imbl::Vector;
 use smallvec::SmallVec;
 
@@ -117,7 +117,11 @@ impl RecentChanges {
             return found;
         }
         for change in self.changes.skip(skip).iter() {
-            bytes += change.bytes();
+            // Every watcher does this, so it must not visit all events of a large change.
+            bytes += match change.events.len() * EVENT_OVERHEAD {
+                at_least if at_least > max_bytes => at_least,
+                _ => change.bytes(),
+            };
             if bytes > max_bytes && !found.is_empty() {
                 break;
             }
@@ -135,6 +139,13 @@ impl Change {
             .binary_search_by(|event| event.key.cmp(key))
             .ok()?;
         Some(&self.events[index])
+    }
+
+    /// The events of a range.
+    pub fn events_in(&self, range: &KeyRange) -> &[ChangeEvent] {
+        let is_before = |event: &ChangeEvent| event.key.as_bytes() < &range.start()[..];
+        let rest = &self.events[self.events.partition_point(is_before)..];
+        &rest[..rest.partition_point(|event| range.contains(event.key.as_bytes()))]
     }
 
     /// Approximate size of the new values and their keys, in bytes.

@@ -27,6 +27,7 @@ use crate::{
         DeleteResult, OperationResult, PutResult, RangeResult, Reason, Refusal, TransactionResult,
         entries_bytes,
     },
+    work,
 };
 
 /// Maximum size of a reply, in bytes. It must fit into a gRPC message.
@@ -178,6 +179,9 @@ fn put_entry(
                 .leases
                 .check(id)
                 .map_err(|_| lease::missing(id).about(&key))?;
+            if current.is_none_or(|entry| entry.meta.lease != Some(id)) {
+                work::check_lease(state, id)?;
+            }
             Some(id)
         }
     };

@@ -72,33 +72,29 @@ impl Batch {
 
 /// Adds the effects of a recent change on `range`.
 pub(super) fn push_recent(batch: &mut Batch, change: &Change, range: &KeyRange, previous: bool) {
-    let events = change
-        .events
-        .iter()
-        .filter(|event| range.contains(event.key.as_bytes()))
-        .map(|event| {
-            let before = event.before.as_ref().filter(|_| previous);
-            let previous = before.map(|entry| entry.to_wire(&event.key, true));
-            match &event.now {
-                Some(entry) => v1::Event {
-                    r#type: Type::Put.into(),
-                    entry: Some(entry.to_wire(&event.key, true)),
-                    previous,
-                },
-                None => v1::Event {
-                    r#type: Type::Delete.into(),
-                    entry: Some(v1::Entry {
-                        key: event.key.to_bytes(),
-                        modified: change.revision.get(),
-                        author: change.author.to_string(),
-                        at_ms: change.at.as_millis(),
-                        note: change.note.to_string(),
-                        ..v1::Entry::default()
-                    }),
-                    previous,
-                },
-            }
-        });
+    let events = change.events_in(range).iter().map(|event| {
+        let before = event.before.as_ref().filter(|_| previous);
+        let previous = before.map(|entry| entry.to_wire(&event.key, true));
+        match &event.now {
+            Some(entry) => v1::Event {
+                r#type: Type::Put.into(),
+                entry: Some(entry.to_wire(&event.key, true)),
+                previous,
+            },
+            None => v1::Event {
+                r#type: Type::Delete.into(),
+                entry: Some(v1::Entry {
+                    key: event.key.to_bytes(),
+                    modified: change.revision.get(),
+                    author: change.author.to_string(),
+                    at_ms: change.at.as_millis(),
+                    note: change.note.to_string(),
+                    ..v1::Entry::default()
+                }),
+                previous,
+            },
+        }
+    });
     batch.push(change.revision.get(), events);
 }
 

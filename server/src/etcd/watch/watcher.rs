@@ -47,13 +47,13 @@ impl Watcher {
             return;
         }
         let previous = self.previous && revision > compacted;
-        for event in &change.events {
+        for event in change.events_in(&self.range) {
             let wanted = if event.now.is_some() {
                 self.puts
             } else {
                 self.deletes
             };
-            if !wanted || !self.range.contains(event.key.as_bytes()) {
+            if !wanted {
                 continue;
             }
             let before = event.before.as_ref();

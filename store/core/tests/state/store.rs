@@ -27,6 +27,12 @@ impl Store {
         }
     }
 
+    /// For a store without members.
+    pub(crate) fn raise_to(&mut self, version: u32) {
+        let members = Vec::new();
+        self.done(Body::ClusterVersion { version, members });
+    }
+
     pub(crate) fn apply(&mut self, command: Command) -> Outcome {
         let at = Timestamp::from_millis(self.now);
         apply(
