@@ -133,6 +133,9 @@ pub struct LogSummary {
     pub forked: bool,
     #[prost(message, repeated, tag = "5")]
     pub acknowledged: ::prost::alloc::vec::Vec<Acknowledged>,
+    /// the sender accepts no entries
+    #[prost(bool, tag = "6")]
+    pub disk_full: bool,
 }
 /// The last committed entry that is known to have been on a member's disk.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -125,6 +125,7 @@ impl Watcher {
         create: v1::WatchCreate,
         inbound: Streaming<v1::WatchRequest>,
     ) -> Result<Self, Status> {
+        context.outage.check_following()?;
         let range = convert::range(create.range)?;
         let deadline = Instant::now() + BARRIER_TIMEOUT;
         if create.snapshot || create.from == 0 {
@@ -252,6 +253,7 @@ impl Watcher {
             confirmed = confirmed(&mut self.mark) => Woken::Confirmed(confirmed),
             () = self.context.closing.cancelled() => Woken::Changed,
             _ = self.context.fence.raised() => Woken::Changed,
+            status = self.context.outage.left_behind() => return Err(status),
         };
         match woken {
             Woken::Changed => {}

@@ -258,6 +258,7 @@ impl NodeContext {
                 changed = revisions.changed() => changed.map_err(|_| stopped())?,
                 () = self.closing.cancelled() => return Err(status::closing()),
                 why = self.fence.raised() => return Err(Reason::Fenced.status(why.to_string())),
+                status = self.outage.left_behind() => return Err(status),
                 () = deadline::passed(deadline) => return Err(deadline::too_late()),
             }
         }

@@ -2,14 +2,20 @@
 
 use std::time::Duration;
 
+use holdfast_raft::BarrierError;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::{sync::watch, time::Instant};
+use tonic::Status;
+
+use crate::status;
 
 /// Updated by [`crate::tasks::quorum`].
 #[derive(Default)]
 pub(crate) struct Outage {
     pub(crate) reads: Probe,
     pub(crate) writes: Probe,
+    /// The cluster goes on without this node, whose disk is full.
+    is_left_behind: watch::Sender<bool>,
 }
 
 /// The start of the first attempt after the last success. An attempt that hangs counts like one that failed.
@@ -17,6 +23,25 @@ pub(crate) struct Outage {
 pub(crate) struct Probe(Mutex<Option<Instant>>);
 
 impl Outage {
+    pub(crate) fn set_left_behind(&self, now: bool) {
+        self.is_left_behind
+            .send_if_modified(|known| std::mem::replace(known, now) != now);
+    }
+
+    /// Fails while a full disk keeps this node from receiving changes.
+    pub(crate) fn check_following(&self) -> Result<(), Status> {
+        match *self.is_left_behind.borrow() {
+            true => Err(status::not_confirmed(&BarrierError::DiskFull)),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns when [`Self::check_following`] fails. Clients that wait for a change must then use another node.
+    pub(crate) async fn left_behind(&self) -> Status {
+        drop(self.is_left_behind.subscribe().wait_for(|is| *is).await);
+        status::not_confirmed(&BarrierError::DiskFull)
+    }
+
     /// Describes an outage that is longer than a failover.
     pub(crate) fn problem(&self) -> Option<String> {
         let (what, time) = match (self.reads.failing(), self.writes.failing()) {

@@ -8,6 +8,7 @@ use std::{
 };
 
 use holdfast_proto::log::v1::Tick;
+use holdfast_raft::BarrierError;
 use tokio::time::sleep;
 
 use crate::{admission::Body, context::NodeContext};
@@ -22,7 +23,11 @@ async fn probe_reads(context: &NodeContext) {
     loop {
         context.outage.reads.attempt();
         let deadline = Instant::now() + TIMEOUT;
-        let has_quorum = context.replica.barrier(deadline.into()).await.is_ok();
+        let passed = context.replica.barrier(deadline.into()).await;
+        context
+            .outage
+            .set_left_behind(matches!(passed, Err(BarrierError::DiskFull)));
+        let has_quorum = passed.is_ok();
         if has_quorum {
             context.outage.reads.succeeded();
         }

@@ -15,6 +15,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use holdfast_disk::Log;
 use holdfast_proto::{Backoff, NodeId, peer::v1 as wire};
 use openraft::{LinearizerOption, ReadPolicy, errors::ForwardReason};
 use tokio::{
@@ -25,6 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
 use crate::{
+    disk_space::shortage,
     errors::BarrierError,
     leadership::replaced,
     options::{PeerNode, Purpose},
@@ -124,6 +126,7 @@ impl Barrier {
         leadership: &watch::Receiver<Leadership>,
         failure: &watch::Receiver<Option<String>>,
         progress: &Progress,
+        log: &Log,
         deadline: Instant,
     ) -> Result<(), BarrierError> {
         let began = Instant::now();
@@ -149,6 +152,13 @@ impl Barrier {
             };
             if let Ok(index) = index {
                 let mut applied = progress.applied();
+                let is_behind = index_of(&applied.borrow()) < Some(index);
+                if is_behind
+                    && log.state().last.is_none_or(|last| last.index < index)
+                    && shortage(log).is_some()
+                {
+                    return Err(BarrierError::DiskFull);
+                }
                 let caught_up = applied.wait_for(|last| index_of(last) >= Some(index));
                 if let Ok(Ok(_)) = timeout_at(deadline, caught_up).await {
                     return Ok(());

@@ -77,6 +77,11 @@ pub enum ProposeError {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BarrierError {
+    /// The cluster has committed entries that this node cannot store.
+    #[error(
+        "this node is not up to date because its disk is full; free some space, or use another node"
+    )]
+    DiskFull,
     /// No leader confirmed in time that it still leads.
     #[error("no leader with a quorum answered within {waited:.1?}")]
     NoQuorum {

@@ -8,11 +8,11 @@ use std::{sync::Arc, time::Duration};
 
 use holdfast_disk::{Log, Store};
 use openraft::async_runtime::watch::WatchReceiver as _;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::{
-    barrier::is_quorum, membership::successor, peer::log_check::LogCheck, status::ReplicaStatus,
-    types::Raft,
+    barrier::is_quorum, disk_space::shortage, membership::successor, peer::log_check::LogCheck,
+    status::ReplicaStatus, types::Raft,
 };
 
 /// A node does not lead or vote while a write to its log has lasted this long.
@@ -31,9 +31,11 @@ impl Heartbeats {
     pub(crate) async fn run(self) {
         let mut server = self.raft.server_metrics();
         let mut has_resigned = false;
+        let mut full_since = None;
         loop {
             while !server.borrow_and_update().state.is_leader() {
                 has_resigned = false;
+                full_since = None;
                 if server.changed().await.is_err() {
                     return;
                 }
@@ -43,13 +45,14 @@ impl Heartbeats {
             }
             let metrics = self.raft.metrics();
             self.log_check.loss.observe(&metrics.borrow_watched());
-            has_resigned = has_resigned || self.resign().await;
+            full_since = shortage(&self.log).map(|_| full_since.unwrap_or_else(Instant::now));
+            has_resigned = has_resigned || self.resign(full_since).await;
             sleep(self.interval).await;
         }
     }
 
     /// Transfers the leadership if necessary and possible. Returns whether it did.
-    async fn resign(&self) -> bool {
+    async fn resign(&self, full_since: Option<Instant>) -> bool {
         let membership = self
             .raft
             .server_metrics()
@@ -60,16 +63,26 @@ impl Heartbeats {
         let excluded = voters
             .voter_ids()
             .filter(|id| self.log_check.is_unreachable_for(*id));
+        let mut needs_space_after = None;
         let why = if self.log.pending_sync() >= DISK_TIMEOUT {
             "its disk does not respond"
         } else if self.log_check.last() < self.log_check.loss.required() {
             "its log has lost entries"
         } else if is_quorum(voters, &excluded.collect::<Vec<_>>()) {
             "most voters cannot connect to it"
+        } else if full_since.is_some() {
+            needs_space_after = full_since;
+            "its disk is full"
         } else {
             return false;
         };
-        let status = ReplicaStatus::of(&self.raft.metrics().borrow_watched());
+        let mut status = ReplicaStatus::of(&self.raft.metrics().borrow_watched());
+        if let Some(time) = needs_space_after {
+            let disks = &self.log_check.disks;
+            status
+                .peers
+                .retain(|peer| disks.had_space_after(peer.id.0, time));
+        }
         // If the other disks hang as well, an election would not help.
         let responsive = status.peers.iter().filter(|peer| peer.is_responsive());
         let responsive: Vec<u64> = responsive.map(|peer| peer.id.0).collect();

@@ -20,12 +20,13 @@ use tokio::{
 
 use crate::{
     clock::Clock,
+    disk_space::{PeerDisks, shortage},
     errors::ProposeError,
     forward::ForwardQueue,
     proposal_batcher::ProposalBatcher,
     record::{Record, is_repeatable},
     status::Leadership,
-    types::{ClientWriteError, WriteResult, term_of},
+    types::{ClientWriteError, Raft, WriteResult, term_of},
 };
 
 /// A command that was applied.
@@ -59,22 +60,15 @@ const ENVELOPE_BYTES: usize = 64 * 1024;
 /// Proposes to consensus on this node.
 #[derive(Clone)]
 pub(crate) struct Local {
-    batcher: ProposalBatcher,
-    log: Log,
-    clock: Arc<Clock>,
-    store: Store,
+    pub(crate) batcher: ProposalBatcher,
+    pub(crate) log: Log,
+    pub(crate) clock: Arc<Clock>,
+    pub(crate) store: Store,
+    pub(crate) raft: Raft,
+    pub(crate) disks: Arc<PeerDisks>,
 }
 
 impl Local {
-    pub(crate) fn new(batcher: ProposalBatcher, log: Log, clock: Arc<Clock>, store: Store) -> Self {
-        Self {
-            batcher,
-            log,
-            clock,
-            store,
-        }
-    }
-
     /// The time for the next command, see [`Clock`].
     pub(crate) fn now_ms(&self) -> u64 {
         let cluster_ms = || self.store.read(|state| state.clock().as_millis());
@@ -100,6 +94,10 @@ impl Local {
         let record = Record::new(self.now_ms(), command);
         let admission = match self.log.admit(record.bytes()) {
             Ok(admission) => admission,
+            // This node is about to hand over, so the proposer waits for the next leader.
+            Err(_) if shortage(&self.log).is_some() && self.disks.quorum_has_space(&self.raft) => {
+                return answer(Outcome::NotLeader(None));
+            }
             Err(full) => return answer(Outcome::Refused(full.to_string())),
         };
         self.batcher.add(record, move |result| {

@@ -189,7 +189,14 @@ impl Replica {
         tasks.spawn(batching);
         let proposer = Proposer {
             id: options.id,
-            local: Local::new(batcher, log.clone(), options.clock, store.clone()),
+            local: Local {
+                batcher,
+                log: log.clone(),
+                clock: options.clock,
+                store: store.clone(),
+                raft: raft.clone(),
+                disks: log_check.disks.clone(),
+            },
             forward,
             leadership: leadership.subscribe(),
             failure: failure.subscribe(),
@@ -267,6 +274,7 @@ impl Replica {
                 &inner.proposer.leadership,
                 &inner.proposer.failure,
                 &inner.progress,
+                &inner.log,
                 deadline,
             )
             .await
@@ -353,7 +361,7 @@ impl Replica {
 
     /// Why the disk has no space for writes, if it has none.
     pub fn disk_problem(&self) -> Option<String> {
-        self.0.log.admit(0).err().map(|why| why.to_string())
+        disk_space::shortage(&self.0.log).map(|why| why.to_string())
     }
 
     /// The log index of the newest committed change of the members.

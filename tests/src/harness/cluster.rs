@@ -21,7 +21,9 @@ use super::{
     Fabric, Folder, Process, Syncs, binaries,
     netns::Namespaces,
     outage::{self, OutageCheck, Verdict},
-    ports, wait,
+    ports,
+    small_disk::SmallDisk,
+    wait,
 };
 use crate::etcd::Endpoints;
 
@@ -38,6 +40,8 @@ pub struct ClusterOptions {
     pub slow_syncs: bool,
     /// Whether [`Cluster::set_clock`] works.
     pub wrong_clocks: bool,
+    /// Gives each node a [disk](Cluster::disk) of so many MiB. Needs root.
+    pub disk_mebibytes: Option<u32>,
     /// Whether the first fault starts the check that [outages](outage) are reported.
     pub checks_outages: bool,
     /// Whether each node serves the etcd API.
@@ -85,6 +89,7 @@ impl Default for ClusterOptions {
             network: Network::Loopback,
             slow_syncs: false,
             wrong_clocks: false,
+            disk_mebibytes: None,
             checks_outages: true,
             etcd: false,
             settings: Vec::new(),
@@ -120,6 +125,7 @@ struct Node {
     /// Where it serves the etcd API: the listening and the advertised address.
     etcd: [String; 2],
     process: Option<Process>,
+    disk: Option<SmallDisk>,
 }
 
 impl Cluster {
@@ -393,7 +399,9 @@ impl Cluster {
             fabric.serve(place, etcd_outer, etcd_inner)?;
         }
         let dir = self.folder.join(&name);
+        let size = self.options.disk_mebibytes;
         let node = Node {
+            disk: size.map(|size| SmallDisk::mount_at(dir.clone(), size)),
             name,
             dir,
             listen,

@@ -2,37 +2,44 @@
 
 use std::{
     fs::{self, File},
-    io::Write as _,
+    io::{ErrorKind, Write as _},
     path::{Path, PathBuf},
     process::{Command, Stdio},
 };
 
 /// A file system in memory. It is unmounted when dropped.
 pub struct SmallDisk {
-    folder: tempfile::TempDir,
+    path: PathBuf,
 }
 
 impl SmallDisk {
     /// Needs root.
     pub fn mount(mebibytes: u32) -> Self {
         let folder = tempfile::tempdir().expect("a folder to mount it at");
+        Self::mount_at(folder.keep(), mebibytes)
+    }
+
+    /// Like [`Self::mount`], at a folder that exists only as long as the disk.
+    pub fn mount_at(path: PathBuf, mebibytes: u32) -> Self {
+        fs::create_dir_all(&path).expect("a folder to mount it at");
+        let disk = Self { path };
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o"])
-            .arg(format!("size={mebibytes}m"))
+            .arg(format!("size={mebibytes}m,mode=700"))
             .arg("holdfast-test")
-            .arg(folder.path())
+            .arg(disk.path())
             .stderr(Stdio::null())
             .status();
         assert!(
             mounted.expect("mount runs").success(),
             "mounting a disk needs root"
         );
-        Self { folder }
+        disk
     }
 
     /// Where it is mounted.
     pub fn path(&self) -> &Path {
-        self.folder.path()
+        &self.path
     }
 
     /// Fills it until only `free` bytes are left. Delete the returned file to have the space again.
@@ -40,7 +47,10 @@ impl SmallDisk {
         let path = self.path().join("filler");
         let mut file = File::create(&path)?;
         while self.free()? > free {
-            file.write_all(&[1; 64 * 1024])?;
+            match file.write_all(&[1; 64 * 1024]) {
+                Err(error) if error.kind() == ErrorKind::StorageFull => break,
+                written => written?,
+            }
         }
         Ok(path)
     }
@@ -56,5 +66,6 @@ impl Drop for SmallDisk {
         drop(fs::remove_file(self.path().join("filler")));
         // Lazily: a child that another test is just starting may still share a file of it.
         drop(Command::new("umount").arg("-l").arg(self.path()).status());
+        drop(fs::remove_dir(self.path()));
     }
 }

@@ -141,6 +141,7 @@ impl Watches {
             _ = self.timer.tick() => self.send_due_progress(),
             () = self.api.context.closing.cancelled() => {}
             _ = self.api.context.fence.raised() => {}
+            _ = self.api.context.outage.left_behind() => return Err(error::stopped()),
             () = leader_lost(&mut self.leader) => return Err(error::no_leader()),
         }
         Ok(())

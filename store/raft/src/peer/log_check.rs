@@ -18,6 +18,7 @@ use tokio::{
 };
 
 use crate::{
+    disk_space::{PeerDisks, shortage},
     options::PeerNode,
     peer::{
         channels::{ANSWER_TIMEOUT, Channels},
@@ -32,6 +33,7 @@ use crate::{
 pub(crate) struct LogCheck {
     pub(crate) loss: Arc<LogLossDetector>,
     pub(crate) forks: Forks,
+    pub(crate) disks: Arc<PeerDisks>,
     id: u64,
     log: Log,
     applied: watch::Receiver<Option<LogId>>,
@@ -50,6 +52,7 @@ impl LogCheck {
         Self {
             loss: Arc::new(loss),
             forks: Forks::default(),
+            disks: Arc::default(),
             id,
             log,
             applied,
@@ -125,11 +128,13 @@ impl LogCheck {
             applied_at_ms: applied.and_then(|mark| mark.at_ms),
             forked: self.forks.is_seen_here(peer),
             acknowledged: acknowledged.collect(),
+            disk_full: shortage(&self.log).is_some(),
         }
     }
 
     /// Compares this node's log with the summary of a peer.
     pub(crate) async fn compare(&self, theirs: wire::LogSummary) {
+        self.disks.record(theirs.from, theirs.disk_full);
         let differs = theirs.applied.is_some_and(|id| {
             self.contradicts(Mark {
                 id: log_id_from_wire(&id),

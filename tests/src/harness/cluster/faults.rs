@@ -14,6 +14,14 @@ use crate::harness::{
 };
 
 impl Cluster {
+    /// The disk of a node, to fill it up.
+    pub fn disk(&self, node: usize) -> &super::SmallDisk {
+        self.nodes[node]
+            .disk
+            .as_ref()
+            .expect("the cluster was started with `disk_mebibytes`")
+    }
+
     /// The disks of a cluster with [`slow_syncs`](super::ClusterOptions::slow_syncs).
     pub fn syncs(&self) -> &Syncs {
         self.check_outages();
