@@ -25,29 +25,12 @@ pub(crate) struct Agent {
 impl Agent {
     /// Does not connect yet.
     pub(crate) fn new(settings: &Settings, is_dry_run: bool) -> Result<Self, CommandError> {
-        Self::with_options(settings, is_dry_run, ClientOptions::default())
-    }
-
-    /// For an agent without watches or leases.
-    pub(crate) fn polling(settings: &Settings) -> Result<Self, CommandError> {
-        let options = ClientOptions {
-            keep_alive: POLLING_KEEP_ALIVE,
-            ..ClientOptions::default()
-        };
-        Self::with_options(settings, false, options)
-    }
-
-    fn with_options(
-        settings: &Settings,
-        is_dry_run: bool,
-        options: ClientOptions,
-    ) -> Result<Self, CommandError> {
         crate::logging::start();
         let client = connect(
             settings.context.as_deref(),
             Some(&settings.state),
             is_dry_run,
-            options,
+            ClientOptions::default(),
         )?;
         let place = settings
             .roles
@@ -129,8 +112,5 @@ pub(crate) fn stop_signal() -> impl Future<Output = ()> {
     }
 }
 
-/// When thousands of machines call at once, a node answers pings late. If they then reconnected, their handshakes would keep it
-/// overloaded. Only watches and leases need to notice a lost node sooner.
-const POLLING_KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// How long a running hook may delay the shutdown.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);

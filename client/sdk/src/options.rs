@@ -32,10 +32,10 @@ pub struct ClientOptions {
     /// (less a random part) before one call probes it. The delay grows with the size of the request, and to twice
     /// the time that recent responses took.
     pub hedge_after: Duration,
-    /// Limit for connecting, including TLS. Default 2.5 s.
+    /// How long a call waits for a connection, including TLS. A slower handshake goes on for later calls. Default 2.5 s.
     pub connect_timeout: Duration,
-    /// Interval of HTTP/2 pings while a call or a watch receives nothing, and the limit for their responses. Default
-    /// 3 s.
+    /// Interval of HTTP/2 pings while a call or a watch receives nothing. A call that waits for a lock leaves a node
+    /// that is silent for two intervals. The connection stays open for at least 30 s. Default 3 s.
     pub keep_alive: Duration,
     /// Maximum number of connections to each node; the next one opens when the others are busy.
     /// Default 2: one alone limits throughput at about 64 concurrent calls. Each costs a TLS

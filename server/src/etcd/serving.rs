@@ -66,7 +66,7 @@ pub(crate) fn serve(
         .layer(gateway)
         .layer(AuthLayer::new(api.clone(), kv, in_flight))
         .http2_keepalive_interval(Some(KEEP_ALIVE))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE))
+        .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .max_concurrent_streams(Some(STREAMS_PER_CONNECTION))
         .add_service(WatchServer::new(WatchService(api.clone())))
         .add_service(LeaseServer::new(LeaseService(api.clone())))
@@ -84,4 +84,6 @@ pub(crate) fn serve(
 }
 
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// A busy node reads the answers late, and would get busier if those clients had to reconnect.
+const PING_TIMEOUT: Duration = Duration::from_secs(30);
 const STREAMS_PER_CONNECTION: u32 = 16_384;

@@ -474,6 +474,8 @@ async fn bind(address: &str) -> Result<(TcpListener, SocketAddr), StartError> {
         source,
     };
     let listener = TcpListener::bind(address).await.map_err(unbound)?;
+    // When a node fails, all its clients arrive at once. The kernel lowers this backlog to `net.core.somaxconn`.
+    rustix::net::listen(&listener, i32::MAX).map_err(|error| unbound(error.into()))?;
     let address = listener.local_addr().map_err(unbound)?;
     Ok((listener, address))
 }

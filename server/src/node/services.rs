@@ -46,7 +46,8 @@ impl Serving {
         let router = Server::builder()
             .layer(Observe::new(context.clone(), in_flight))
             .http2_keepalive_interval(Some(KEEP_ALIVE))
-            .http2_keepalive_timeout(Some(KEEP_ALIVE))
+            .http2_keepalive_timeout(Some(PING_TIMEOUT))
+            .http2_max_pending_accept_reset_streams(Some(CANCELLED_STREAMS))
             .max_concurrent_streams(Some(STREAMS_PER_CONNECTION))
             .add_service(
                 KvServer::new(KvService::new(context.clone()))
@@ -126,4 +127,8 @@ const SERVICES: [&str; 8] = [
 const WITNESS_SERVICES: [&str; 1] = [""];
 
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// A busy node reads the answers late, and would get busier if those clients had to reconnect.
+const PING_TIMEOUT: Duration = Duration::from_secs(30);
+/// Calls that a client has cancelled, as after a hedge, before this node read them. More end the connection.
+const CANCELLED_STREAMS: usize = 512;
 const STREAMS_PER_CONNECTION: u32 = 4_096;

@@ -27,10 +27,7 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
 
 /// Runs with one version of the settings. Fails only before it has started.
 async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandError> {
-    let agent = match settings.follows_cluster() {
-        true => Agent::new(&settings, false)?,
-        false => Agent::polling(&settings)?,
-    };
+    let agent = Agent::new(&settings, false)?;
     let _claims = preflight::claim_addresses(&settings);
     let own_report = OwnReport::new(&agent, &settings);
     let withdrawing = withdraw_removed(&agent.client, &settings);

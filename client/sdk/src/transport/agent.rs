@@ -8,14 +8,18 @@ use std::{path::Path, sync::Arc};
 
 use tonic::transport::Endpoint;
 
-use crate::{ConnectError, options::ClientOptions, transport::connection_pool::ConnectionPool};
+use crate::{
+    ConnectError,
+    options::ClientOptions,
+    transport::{connection_pool::ConnectionPool, silence::SILENCE_TIMEOUT},
+};
 
 /// Creates channels to the agent behind `socket`. They connect on first use.
 pub(crate) fn dial(socket: &Path, options: &ClientOptions) -> Result<ConnectionPool, ConnectError> {
     let socket: Arc<Path> = Arc::from(socket);
     let endpoint = Endpoint::from_static("http://agent")
         .http2_keep_alive_interval(options.keep_alive)
-        .keep_alive_timeout(options.keep_alive)
+        .keep_alive_timeout(options.keep_alive.max(SILENCE_TIMEOUT))
         .keep_alive_while_idle(true);
     let timeout = options.connect_timeout;
     let channel = move || unix::channel(&endpoint, Arc::clone(&socket), timeout);
@@ -23,7 +27,7 @@ pub(crate) fn dial(socket: &Path, options: &ClientOptions) -> Result<ConnectionP
     let first = channel()?;
     Ok(ConnectionPool::new(
         options.connections_per_endpoint,
-        move || channel().unwrap_or_else(|_| first.clone()),
+        move |_| channel().unwrap_or_else(|_| first.clone()),
     ))
 }
 

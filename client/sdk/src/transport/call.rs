@@ -19,6 +19,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::future::Either;
 use tonic::{Response, Status};
 
 use crate::{
@@ -172,7 +173,7 @@ impl Client {
                         node,
                         started_at: now,
                     };
-                    let running = run_attempt(info.clone(), timeout, sending);
+                    let running = run_attempt(info.clone(), timeout, call.hedge, sending);
                     if in_flight[0].is_none() {
                         first.set(Some(running));
                         in_flight[0] = Some(info);
@@ -288,6 +289,13 @@ impl Client {
                     last: describe(&status),
                 });
             }
+            // The audit log of this node is full, and another node may have space.
+            FailureClass::Final
+                if Reason::of(&status) == Reason::NotRecorded
+                    && (progress.failures as usize) < nodes.len() =>
+            {
+                nodes.record_unreachable(node, started_at);
+            }
             FailureClass::Final => {
                 nodes.record_response(node, needs);
                 return Err(Failure::Refused(status));
@@ -331,8 +339,13 @@ impl Client {
 async fn run_attempt<T>(
     info: AttemptInfo,
     timeout: Duration,
+    is_hedged: bool,
     sending: impl Future<Output = Result<Response<T>, Status>>,
 ) -> AttemptResult<T> {
+    let sending = match is_hedged {
+        true => Either::Left(sending),
+        false => Either::Right(Box::pin(info.node.unless_silent(sending))),
+    };
     // The transport enforces the same limit from the request header, but not while it still
     // connects.
     let result = tokio::time::timeout(timeout + CANCEL_GRACE, sending)

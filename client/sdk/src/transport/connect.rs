@@ -1,7 +1,6 @@
 //! Connections to servers: TCP, TLS, and a tonic channel that reconnects on its own.
 
 use std::{
-    future::Future,
     io,
     pin::Pin,
     sync::{
@@ -19,20 +18,22 @@ use rustls_pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
+    sync::Mutex,
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
-use tonic::transport::Endpoint;
-use tower::Service;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::{
     ConnectError,
     options::ClientOptions,
     transport::{
         coalescing_writer::CoalescingWriter,
-        connection_pool::ConnectionPool,
+        connection_pool::{ConnectionPool, Usage},
         credentials::Credentials,
         generation::{Generation, NodeGeneration, OUTDATED},
+        redial::{DialBackoff, Redial, too_slow},
         renewal::Renewal,
+        silence::{ConnectionSilence, NodeSilence, SILENCE_TIMEOUT},
     },
 };
 
@@ -52,7 +53,7 @@ impl Dialer {
             renewal: Arc::new(Renewal::new(credentials)),
             generation: Arc::default(),
             connect_timeout: options.connect_timeout,
-            keep_alive: options.keep_alive,
+            keep_alive: options.keep_alive.min(NEVER),
             max_connections: options.connections_per_endpoint.max(1),
         }
     }
@@ -66,7 +67,10 @@ impl Dialer {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))
             .map_err(|_| malformed())?
             .http2_keep_alive_interval(self.keep_alive)
-            .keep_alive_timeout(self.keep_alive);
+            // `ConnectionSilence` decides instead.
+            .keep_alive_timeout(NEVER);
+        let limit = 2 * self.keep_alive;
+        let silence = NodeSilence::new(limit);
         let alert = TlsAlert::default();
         let generation = Arc::new(NodeGeneration::new(Arc::clone(&self.generation)));
         let connector = Connector {
@@ -76,14 +80,21 @@ impl Dialer {
             name: server_name(address).ok_or_else(malformed)?,
             credentials: Arc::clone(&self.renewal.credentials),
             timeout: self.connect_timeout,
+            backoff: DialBackoff::default(),
+            silence: silence.clone(),
         };
-        let channel = move || endpoint.connect_with_connector_lazy(connector.clone());
+        let channel = move |usage| match usage {
+            Usage::Shared => connector.channel(&endpoint, limit.max(SILENCE_TIMEOUT)),
+            // Its only stream has no other way to leave the node.
+            Usage::Isolated => connector.channel(&endpoint, limit),
+        };
         let pool = ConnectionPool::new(self.max_connections, channel)
             .renewed_by(self.renewal.credentials.changes());
         Ok(NodeConnections {
             pool,
             alert,
             generation: Some(generation),
+            silence: Some(silence),
         })
     }
 }
@@ -93,6 +104,7 @@ pub(crate) struct NodeConnections {
     pub(crate) pool: ConnectionPool,
     pub(crate) alert: TlsAlert,
     pub(crate) generation: Option<Arc<NodeGeneration>>,
+    pub(crate) silence: Option<NodeSilence>,
 }
 
 /// For channels that someone else has made.
@@ -102,6 +114,7 @@ impl From<ConnectionPool> for NodeConnections {
             pool,
             alert: TlsAlert::default(),
             generation: None,
+            silence: None,
         }
     }
 }
@@ -136,49 +149,52 @@ struct Connector {
     name: ServerName<'static>,
     credentials: Arc<Credentials>,
     timeout: Duration,
-}
-
-impl Service<Uri> for Connector {
-    type Response = TokioIo<Connection>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, io::Error>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut TaskContext<'_>) -> Poll<Result<(), io::Error>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn call(&mut self, _: Uri) -> Self::Future {
-        let this = self.clone();
-        Box::pin(async move {
-            let timeout = this.timeout;
-            tokio::time::timeout(timeout, this.connect())
-                .await
-                .map_err(|_| {
-                    let text = format!("no connection within {timeout:?}");
-                    io::Error::new(io::ErrorKind::TimedOut, text)
-                })?
-                .map(TokioIo::new)
-        })
-    }
+    backoff: DialBackoff,
+    silence: NodeSilence,
 }
 
 impl Connector {
-    async fn connect(self) -> io::Result<Connection> {
-        let stream = TcpStream::connect(&*self.address).await?;
+    /// A channel that connects on first use, and closes a connection that is silent for `limit`.
+    fn channel(&self, endpoint: &Endpoint, limit: Duration) -> Channel {
+        let this = self.clone();
+        let redial = Arc::new(Mutex::new(Redial::new(self.backoff.clone())));
+        endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+            let (this, redial) = (this.clone(), Arc::clone(&redial));
+            async move {
+                let dial = || this.clone().handshake();
+                let stream = redial.lock().await.connect(this.timeout, dial).await?;
+                io::Result::Ok(TokioIo::new(Connection {
+                    stream: CoalescingWriter::new(stream),
+                    silence: ConnectionSilence::new(this.silence, limit),
+                    alert: this.alert,
+                    opened_in: this.generation.latest(),
+                    generation: this.generation,
+                }))
+            }
+        }))
+    }
+
+    async fn handshake(self) -> io::Result<TlsStream<TcpStream>> {
+        let stream = tokio::time::timeout(self.timeout, TcpStream::connect(&*self.address));
+        let stream = stream.await.map_err(|_| too_slow(self.timeout))??;
         stream.set_nodelay(true)?;
+        // The kernel of a busy node still acknowledges data. If it does not, the path is broken, and a new connection
+        // works sooner after the repair than TCP's next retransmission.
+        #[cfg(target_os = "linux")]
+        if let Err(error) =
+            rustix::net::sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_TIMEOUT_MS)
+        {
+            tracing::debug!(%error, "a broken path is noticed only by its silence");
+        }
         let tls = TlsConnector::from(self.credentials.current());
-        Ok(Connection {
-            stream: CoalescingWriter::new(tls.connect(self.name, stream).await?),
-            alert: self.alert,
-            opened_in: self.generation.latest(),
-            generation: self.generation,
-        })
+        tls.connect(self.name, stream).await
     }
 }
 
-/// A connection that records a TLS alert about the client's certificate.
+/// A connection that records a TLS alert about the client's certificate, and ends after a long silence.
 struct Connection {
     stream: CoalescingWriter<TlsStream<TcpStream>>,
+    silence: ConnectionSilence,
     alert: TlsAlert,
     generation: Arc<NodeGeneration>,
     /// The latest generation that the client knew then.
@@ -196,6 +212,11 @@ impl AsyncRead for Connection {
             return Poll::Ready(Err(io::Error::other(OUTDATED)));
         }
         let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+        match read {
+            Poll::Pending => return self.silence.poll_exceeded(context).map(Err),
+            Poll::Ready(Ok(())) => self.silence.record_read(),
+            Poll::Ready(Err(_)) => {}
+        }
         if let Poll::Ready(Err(error)) = &read
             && let Some(inner) = error.get_ref()
             && let Some(rustls::Error::AlertReceived(alert)) = inner.downcast_ref()
@@ -229,6 +250,7 @@ impl AsyncWrite for Connection {
         context: &mut TaskContext<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.silence.record_write();
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -243,3 +265,7 @@ impl AsyncWrite for Connection {
         Pin::new(&mut self.stream).poll_shutdown(context)
     }
 }
+
+const NEVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+#[cfg(target_os = "linux")]
+const UNACKNOWLEDGED_TIMEOUT_MS: u32 = 5_000;

@@ -22,9 +22,16 @@ use tonic::transport::Channel;
 /// All connections to one node.
 pub(crate) struct ConnectionPool {
     shared: Box<[PooledConnection]>,
-    connect: Box<dyn Fn() -> Channel + Send + Sync>,
+    connect: Box<dyn Fn(Usage) -> Channel + Send + Sync>,
     /// Counts the changes of the client's credentials.
     changes: Arc<AtomicU64>,
+}
+
+/// What a connection is for.
+#[derive(Clone, Copy)]
+pub(crate) enum Usage {
+    Shared,
+    Isolated,
 }
 
 struct PooledConnection {
@@ -36,9 +43,12 @@ struct PooledConnection {
 
 impl ConnectionPool {
     /// Up to `count` connections for calls, at least one. `connect` creates a channel that connects on first use.
-    pub(crate) fn new(count: usize, connect: impl Fn() -> Channel + Send + Sync + 'static) -> Self {
+    pub(crate) fn new(
+        count: usize,
+        connect: impl Fn(Usage) -> Channel + Send + Sync + 'static,
+    ) -> Self {
         let connection = |_| PooledConnection {
-            channel: ArcSwap::from_pointee((0, connect())),
+            channel: ArcSwap::from_pointee((0, connect(Usage::Shared))),
             calls: AtomicUsize::new(0),
         };
         Self {
@@ -55,7 +65,7 @@ impl ConnectionPool {
 
     /// A new connection for one stream.
     pub(crate) fn isolated(&self) -> Channel {
-        (self.connect)()
+        (self.connect)(Usage::Isolated)
     }
 
     /// Chooses a connection for one call. Return it with [`ConnectionPool::release`].
@@ -86,7 +96,7 @@ impl ConnectionPool {
     pub(crate) fn channel(&self, index: usize) -> Channel {
         let (slot, changes) = (&self.shared[index].channel, self.changes.load(Acquire));
         if slot.load().0 != changes {
-            slot.store(Arc::new((changes, (self.connect)())));
+            slot.store(Arc::new((changes, (self.connect)(Usage::Shared))));
         }
         slot.load().1.clone()
     }
@@ -103,7 +113,7 @@ mod tests {
 
     #[tokio::test]
     async fn calls_use_the_first_connection_until_it_is_busy_then_the_least_busy() {
-        let channel = || Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
+        let channel = |_| Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
         let pool = ConnectionPool::new(2, channel);
         for _ in 0..100 {
             assert_eq!(pool.acquire(), 0);

@@ -33,6 +33,7 @@ use crate::{
         discovery::srv_name,
         generation::NodeGeneration,
         latency::Latency,
+        silence::NodeSilence,
     },
 };
 
@@ -41,6 +42,7 @@ pub(crate) struct Node {
     address: String,
     pub(crate) pool: ConnectionPool,
     alert: TlsAlert,
+    silence: Option<NodeSilence>,
     pub(crate) generation: Option<Arc<NodeGeneration>>,
     /// At another site than this client.
     distant: AtomicBool,
@@ -103,6 +105,7 @@ impl Node {
             address,
             pool: connections.pool,
             alert: connections.alert,
+            silence: connections.silence,
             generation: connections.generation,
             distant: AtomicBool::new(false),
             member: AtomicU64::new(0),
@@ -114,6 +117,21 @@ impl Node {
 
     pub(crate) fn address(&self) -> &str {
         &self.address
+    }
+
+    /// For a request that cannot be hedged: fails when the node answers not even pings. The connection stays open.
+    pub(crate) async fn unless_silent<T>(
+        &self,
+        request: impl Future<Output = Result<T, Status>>,
+    ) -> Result<T, Status> {
+        let Some(silence) = &self.silence else {
+            return request.await;
+        };
+        tokio::select! {
+            biased;
+            result = request => result,
+            limit = silence.exceeded() => Err(Status::unavailable(format!("no response within {limit:?}"))),
+        }
     }
 
     /// Classifies a failed attempt at this node.
@@ -191,7 +209,7 @@ impl Nodes {
             .into_iter()
             .enumerate()
             .map(|(index, channel)| {
-                let pool = ConnectionPool::new(1, move || channel.clone());
+                let pool = ConnectionPool::new(1, move |_| channel.clone());
                 Node::new(format!("channel-{index}"), pool.into())
             })
             .collect();

@@ -128,6 +128,8 @@ async fn accept(
             }
             drop(permit);
         });
+        // A burst waits in the kernel, so that heartbeats and renewals do not wait behind hundreds of handshakes.
+        tokio::task::yield_now().await;
     }
 }
 

@@ -18,14 +18,7 @@ struct Machine {
 }
 
 pub(crate) async fn run(token: &str, numbers: Range<usize>) -> anyhow::Result<()> {
-    let maximum = getrlimit(Resource::Nofile).maximum;
-    setrlimit(
-        Resource::Nofile,
-        Rlimit {
-            current: maximum,
-            maximum,
-        },
-    )?;
+    allow_many_files()?;
     let enrolment = Enrolment::new(token)?;
     let started = numbers.map(|number| Machine::start(enrolment.clone().with_name(name(number))));
     let machines: Vec<_> = stream::iter(started)
@@ -45,6 +38,19 @@ pub(crate) async fn run(token: &str, numbers: Range<usize>) -> anyhow::Result<()
     Ok(())
 }
 
+/// Returns how many files this process may have open now.
+pub(crate) fn allow_many_files() -> anyhow::Result<u64> {
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    setrlimit(
+        Resource::Nofile,
+        Rlimit {
+            current: maximum,
+            maximum,
+        },
+    )?;
+    Ok(maximum.unwrap_or(u64::MAX))
+}
+
 pub(crate) fn name(number: usize) -> String {
     format!("pc-{number:05}")
 }
@@ -58,10 +64,9 @@ impl Machine {
                 result => break result?,
             }
         };
-        // Those of an agent that has only `[[escrow]]`.
+        // Those of an agent.
         let options = ClientOptions {
             connections_per_endpoint: 1,
-            keep_alive: Duration::from_secs(15),
             ..ClientOptions::default()
         };
         let client = Client::lazy(&enrolled.context, options)?;

@@ -39,7 +39,7 @@ impl Client {
             let request = tonic::Request::new(messages);
             grpc.streaming(request, path.clone(), BytesCodec).await
         };
-        let opened = tokio::time::timeout(limit, opening)
+        let opened = tokio::time::timeout(limit, node.unless_silent(opening))
             .await
             .unwrap_or_else(|_| Err(Status::unavailable(format!("no response within {limit:?}"))));
         opened.map_err(|status| {
