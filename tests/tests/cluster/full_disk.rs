@@ -1,9 +1,12 @@
-//! A nearly full disk refuses what does not fit. It does not stop the node.
+//! A nearly full disk refuses what does not fit. It does not stop the node, and one full disk does not stop the cluster.
 
 use std::time::Duration;
 
-use holdfast_client::{Key, Operation, Transaction, WriteError};
-use holdfast_tests::harness::{Cluster, ClusterOptions, small_disk::SmallDisk, wait};
+use holdfast_client::{Key, LockOptions, Operation, Transaction, WriteError};
+use holdfast_tests::{
+    harness::{Cluster, ClusterOptions, failover::Site, small_disk::SmallDisk, wait},
+    recovery,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: needs root"]
@@ -38,3 +41,84 @@ async fn a_write_that_does_not_fit_is_refused_and_the_node_goes_on() {
     .await
     .unwrap();
 }
+
+fn with_small_disks() -> ClusterOptions {
+    ClusterOptions {
+        disk_mebibytes: Some(150),
+        ..ClusterOptions::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root"]
+async fn a_leader_with_a_full_disk_hands_over_and_no_request_fails() {
+    let mut site = Site::create(with_small_disks(), 2, "").await.unwrap();
+    site.start_all().await.unwrap();
+    let cluster = &site.cluster;
+    recovery::set_up(&site.operator.context, &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    let client = cluster.client().await.unwrap();
+    client.secrets().put("password", "hunter2").await.unwrap();
+    let held = client.lock("job", LockOptions::default()).await.unwrap();
+    let other = client.clone();
+    let waiting = tokio::spawn(async move { other.lock("job", LockOptions::default()).await });
+    wait::until("the second contender", TIMEOUT, || async {
+        let queue = client.range("job/", Default::default()).await.ok()?;
+        (queue.count == 2).then_some(())
+    })
+    .await
+    .unwrap();
+
+    let leader = cluster.leader(&client).await.unwrap();
+    let filler = cluster.disk(leader).fill(0).unwrap();
+    wait::until("another leader", TIMEOUT, || async {
+        client.put("key", "value").await.unwrap();
+        client.secrets().reveal("password").await.unwrap();
+        (cluster.leader(&client).await.ok()? != leader).then_some(())
+    })
+    .await
+    .unwrap();
+    for _ in 0..30 {
+        client.secrets().reveal("password").await.unwrap();
+    }
+    let refused = cluster
+        .client_of(leader)
+        .unwrap()
+        .with_timeout(Duration::from_secs(2))
+        .get("key")
+        .await
+        .unwrap_err();
+    assert!(refused.to_string().contains("disk is full"), "{refused}");
+    drop(held);
+    let granted = tokio::time::timeout(TIMEOUT, waiting).await;
+    drop(granted.unwrap().unwrap().unwrap());
+    assert_eq!(site.starts().unwrap().len(), 1);
+    site.operator.ok("service move web --to n2").await;
+    site.running_on(1).await.unwrap();
+    let status = site.operator.run("status -o json").await.stdout;
+    assert!(status.contains("disk-full"), "{status}");
+
+    std::fs::remove_file(filler).unwrap();
+    cluster.wait_until_caught_up(&client).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root"]
+async fn when_all_disks_fill_up_the_leader_stays_and_serves_reads() {
+    let disk = SmallDisk::mount(192);
+    let options = ClusterOptions {
+        parent: Some(disk.path().to_owned()),
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start_with(options).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let term = client.cluster().status().await.unwrap().term;
+    disk.fill(1 << 20).unwrap();
+    let refused = client.put("key", "x".repeat(100_000)).await.unwrap_err();
+    assert!(refused.to_string().contains("disk"), "{refused}");
+    client.get("key").await.unwrap();
+    assert_eq!(client.cluster().status().await.unwrap().term, term);
+}
+
+const TIMEOUT: Duration = Duration::from_secs(30);

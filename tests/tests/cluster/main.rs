@@ -27,6 +27,7 @@ mod full_disk;
 mod hanging_disks;
 #[cfg(debug_assertions)]
 mod injected_faults;
+mod large_requests;
 mod leak_scan;
 mod machines;
 mod membership;
@@ -36,6 +37,7 @@ mod older_data;
 mod operation;
 mod partitions;
 mod quorum;
+mod reconnects;
 mod recovery;
 mod reverted_node;
 mod rollouts;

@@ -13,12 +13,14 @@ mod fill;
 mod growth;
 mod machines;
 mod mirror;
+mod reconnects;
 mod refusals;
 mod report;
 mod schemas;
 mod secrets;
 mod services;
 mod simulation;
+mod stalls;
 mod throughput;
 mod vault;
 mod watching;
@@ -38,7 +40,7 @@ struct Arguments {
     /// Seconds of each throughput measurement.
     #[arg(long, default_value_t = 4)]
     seconds: u64,
-    /// Maximum number of keys in `growth`.
+    /// Maximum number of keys in `growth` and `stalls`.
     #[arg(long, default_value_t = 1_000_000)]
     keys: u64,
     /// Number of simulated machines in `machines`.
@@ -47,6 +49,9 @@ struct Arguments {
     /// Runs as a child process of `machines`.
     #[arg(long, hide = true, num_args = 3, value_names = ["TOKEN", "FROM", "TO"])]
     simulate: Vec<String>,
+    /// Number of watching clients in `reconnects`.
+    #[arg(long, default_value_t = 5_000)]
+    watchers: usize,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -73,6 +78,10 @@ enum Bench {
     Refusals,
     /// Enrolment, escrow and reports with many machines.
     Machines,
+    /// Many watching clients and a service when a node fails.
+    Reconnects,
+    /// How long the largest requests hold up other writes.
+    Stalls,
     /// A client's gap when a service moves, beside keepalived. Needs root, nginx and keepalived.
     Services,
     /// The agent's API for Vault's clients, beside Vault. Needs `vault`.
@@ -90,6 +99,7 @@ async fn main() -> anyhow::Result<()> {
         keys,
         machines,
         simulate,
+        watchers,
     } = Arguments::parse();
     if let [token, from, to] = &simulate[..] {
         return simulation::run(token, from.parse()?..to.parse()?).await;
@@ -138,6 +148,12 @@ async fn main() -> anyhow::Result<()> {
     }
     if wants(Bench::Machines) {
         machines::measure(machines).await?;
+    }
+    if wants(Bench::Reconnects) {
+        reconnects::measure(watchers).await?;
+    }
+    if wants(Bench::Stalls) {
+        stalls::measure(keys).await?;
     }
     if what.contains(&Bench::Services) {
         services::measure(rounds / 2).await?;
