@@ -79,8 +79,21 @@ impl Site {
         let options = ClusterOptions {
             nodes,
             witnesses,
-            network: Network::Namespaces,
             ..ClusterOptions::default()
+        };
+        Self::with_nginx_and(options, is_ipv6, "").await
+    }
+
+    /// The same with further options, and further settings after those of the service. nginx includes `site/current/*.conf`.
+    pub async fn with_nginx_and(
+        options: ClusterOptions,
+        is_ipv6: bool,
+        more: &str,
+    ) -> anyhow::Result<(Self, String)> {
+        let nodes = options.nodes;
+        let options = ClusterOptions {
+            network: Network::Namespaces,
+            ..options
         };
         let site = Self::create(options, nodes, "").await?;
         let (address, length, listen) = match is_ipv6 {
@@ -92,7 +105,7 @@ impl Site {
             false => (site.cluster.namespaces().address(FLOATING), 24, "80"),
         };
         let settings =
-            format!("address = '{address}/{length}'\n[service.health]\nurl = 'http://127.0.0.1/'");
+            format!("address = '{address}/{length}'\nhealth.url = 'http://127.0.0.1/'\n{more}");
         for (index, agent) in site.agents.iter().enumerate() {
             agent.write("nginx.conf", &nginx_settings(listen, &node_name(index)))?;
             site.configure(
@@ -267,7 +280,7 @@ pub fn nginx_settings(listen: &str, answer: &str) -> String {
         .map(|kind| format!("{kind}_temp_path temp;"));
     format!(
         "daemon off; pid nginx.pid; events {{}}\n\
-         http {{ access_log off; {} server {{ listen {listen}; return 200 {answer}; }} }}\n",
+         http {{ access_log off; include site/current/*.conf; {} server {{ listen {listen}; return 200 {answer}; }} }}\n",
         folders.join(" ")
     )
 }

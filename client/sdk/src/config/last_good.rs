@@ -28,6 +28,7 @@ pub struct LastGood {
     /// Whether the state has lost a secret since it was kept.
     is_reduced: bool,
     review_at: Instant,
+    /// The last failure that was logged. The cache beside it fails too, and that is reported.
     problem: Option<String>,
 }
 
@@ -74,11 +75,6 @@ impl LastGood {
     /// Whether there is a state, and it has lost nothing.
     pub fn is_intact(&self) -> bool {
         self.state.is_some() && !self.is_reduced
-    }
-
-    /// Why the state would not survive a restart.
-    pub fn problem(&self) -> Option<&str> {
-        self.problem.as_deref()
     }
 
     /// Replaces the state with one that has worked.

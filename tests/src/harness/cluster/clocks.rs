@@ -22,6 +22,12 @@ impl Cluster {
         (0..self.len()).try_for_each(|node| self.set_clock(node, ahead_seconds))
     }
 
+    /// From its next start on, all clocks of a node run at this multiple of their speed. Replaces its own environment.
+    pub fn slew_clock(&mut self, node: usize, rate: Option<f64>) -> anyhow::Result<()> {
+        self.nodes[node].environment = rate.map(clock::slewed).transpose()?.unwrap_or_default();
+        Ok(())
+    }
+
     /// The variables that give a process, such as an agent, the clock of a node.
     pub fn clock_environment(&self, node: usize) -> Vec<(&'static str, String)> {
         if !self.options.wrong_clocks {
