@@ -34,3 +34,10 @@ escrow_settings() {
     printf 'context = "%s"\nstate = "%s"\n' "$HOME/pc1/pc1.toml" "$HOME/machine"
     printf '[[escrow]]\nname = "disk"\nexec = ["/bin/sh", "-c", "cat > %s"]\n' "$HOME/deposited"
 }
+
+# signal_agents SIGNAL: only those that this script has started in the background.
+signal_agents() {
+    for pid in $(pgrep -P "$PPID" -x kvagent); do
+        [ "$(readlink "/proc/$pid/cwd")" != "$(pwd -P)" ] || kill -s "$1" "$pid"
+    done
+}
