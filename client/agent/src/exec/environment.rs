@@ -256,7 +256,7 @@ mod tests {
     fn comparison_of_variables_ignores_the_revision() {
         let one = build("app/", &[("app/a", text("1"))]).unwrap();
         let mut later = build("app/", &[("app/a", text("1"))]).unwrap();
-        later.revision += 5;
+        later.state = values("app/", &[]).to_state(one.revision() + 5);
         assert!(one.has_same_variables(&later));
         for other in [
             &[("app/a", text("2"))][..],

@@ -183,7 +183,7 @@ mod tests {
             let again = RejectedSet::new(rejected, "one", MAX_DELAY);
             assert_eq!((again.retry_at - Instant::now()).as_secs(), seconds);
             assert!(again.is_too_early("one") && !again.is_too_early("another"));
-            retry(true, Some(&again)).await;
+            sleep_until(retry_at(Some(&again))).await;
             assert!(!again.is_too_early("one"));
             rejected = Some(again);
         }
