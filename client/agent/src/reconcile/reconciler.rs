@@ -53,7 +53,7 @@ pub(crate) struct Reconciler {
     /// The values of the installed set, until they are kept as the last good state.
     pub(super) candidate: Option<Arc<Values>>,
     pub(super) trial: Trial,
-    /// The last revision of the holder that this node has asked for.
+    /// The last revision of the holder that this node has asked for since its last problem.
     pub(super) followed: u64,
     /// When the service got the installed files.
     pub(super) loaded_at: Instant,
@@ -363,6 +363,9 @@ impl Reconciler {
     }
 
     fn clear_problem(&mut self) {
+        if self.status.problem.is_some() {
+            self.followed = 0;
+        }
         self.rejected = None;
         self.status.problem = self.reverted.clone();
         self.status.waits_for = None;

@@ -111,13 +111,17 @@ impl Reconciler {
     /// Takes the state that has worked on another node. Returns whether there was a newer one.
     async fn follow_holder(&mut self, feed: &Feed) -> bool {
         let worked = self.usage().facts().worked;
-        if worked <= self.last_good.revision()
+        let own = self.last_good.revision();
+        // A state that has lost a secret is read again once the set works, since the right may be back.
+        let may_be_whole = !self.last_good.is_intact() && self.status.problem.is_none();
+        if worked == 0
+            || (worked <= own && !may_be_whole)
             || worked == self.followed
             || feed.problem().is_some()
         {
             return false;
         }
-        let state = match feed.state_at(&self.mirrors, worked).await {
+        let state = match feed.state_at(&self.mirrors, worked.max(own)).await {
             Ok(state) => Some(state),
             // The history no longer has it, but the installed values are the same except for deletions.
             Err(ReadError::Refused { .. })
