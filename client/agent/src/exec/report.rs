@@ -80,10 +80,13 @@ impl FleetReporter {
     ) -> Report {
         let subject = Subject::config(prefix);
         let latest = &state.environment;
+        let troubles = self.mirrors.problems(&[]).join("; ");
         let mut report = if let Some(why) = &state.problem {
             Report::rejected(subject, running.revision, state.offered, why)
-        } else if latest.has_same_variables(&running.environment) {
-            Report::applied(subject, running.revision)
+        } else if latest.has_same_variables(&running.environment) || !troubles.is_empty() {
+            let mut report = Report::applied(subject, running.revision);
+            report.detail = troubles;
+            report
         } else {
             let why = match self.on_change {
                 OnChange::Restart => "the command is being restarted",
@@ -98,9 +101,6 @@ impl FleetReporter {
         report.offline = state.is_offline;
         report.node = self.place.node_name().map(str::to_owned);
         report.roles = self.place.roles().to_vec();
-        if report.detail.is_empty() {
-            report.detail = self.mirrors.problems(&[]).join("; ");
-        }
         // Any other command would never use the new values, and so revert a good change.
         if self.on_change == OnChange::Restart {
             report.items = vec![rollout_item()];

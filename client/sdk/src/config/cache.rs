@@ -157,7 +157,7 @@ pub(crate) struct Cache {
     bound_to: Vec<u8>,
     newest: AtomicU64,
     /// `None` if the folder cannot be written.
-    _lock: Option<File>,
+    lock: Option<File>,
 }
 
 /// A cached state.
@@ -194,7 +194,7 @@ impl Cache {
             key: ArcSwap::from_pointee(key),
             has_client_key: false,
             newest: AtomicU64::new(0),
-            _lock: lock,
+            lock,
         })
     }
 

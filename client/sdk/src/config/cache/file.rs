@@ -102,6 +102,9 @@ impl Cache {
 
     /// Replaces the cache file, then its mark.
     pub(crate) fn save(&self, saved: &CachedState) -> Result<(), CacheError> {
+        if let (None, Some(folder)) = (&self.lock, self.path.parent()) {
+            create_folder(folder).map_err(|source| self.io("created", source))?;
+        }
         replace(&self.path, |file| self.write(file, saved))
             .map_err(|source| self.io("written", source))?;
         self.set_mark(saved.serial, saved.view.revision(), saved.confirmed_at)
