@@ -75,6 +75,9 @@ pub struct ServiceState {
     /// Programs of earlier releases drop it; a node then needs the newest revision.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub worked: BTreeMap<String, u64>,
+    /// For each set: the last revision with which it has failed, while it was healthy with the one before.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rejected: BTreeMap<String, u64>,
     /// Whether agents leave the service as it is.
     pub is_paused: bool,
     /// Whether an operator has stopped it. It is then also paused, which agents of earlier releases obey.

@@ -55,6 +55,7 @@ pub(crate) struct Installed {
 /// A set that did not work.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 pub(crate) struct FailedSet {
+    pub(crate) revision: u64,
     pub(crate) digest: String,
     pub(crate) why: String,
     /// Whether another attempt would leave the service running.

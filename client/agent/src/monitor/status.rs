@@ -29,6 +29,8 @@ pub(crate) struct Progress {
     pub(crate) busy_since: Option<Instant>,
     /// The revision of the last files that have worked on this node; 0: none.
     pub(crate) worked: u64,
+    /// The revision with which its service has failed, while that is healthy with the last good files; or 0.
+    pub(crate) rejected: u64,
     /// While it has a problem: whether it has a last good state that it may use.
     pub(crate) has_fallback: bool,
     pub(crate) usage: Arc<Usage>,

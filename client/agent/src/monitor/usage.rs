@@ -18,16 +18,20 @@ pub(crate) struct Usage {
 pub(crate) struct Facts {
     /// The revision with which it has last worked, on any node.
     pub(crate) worked: u64,
+    /// The revision that a holder has last fallen back from.
+    pub(crate) rejected: u64,
     /// The [digest](super::SetStatus::digest) of the set at its last start here.
     pub(crate) started_with: Option<String>,
     /// When its latest check began, if that has passed.
     pub(crate) passed_at: Option<Instant>,
+    /// Whether it was healthy after its last start, and fails its checks now.
+    pub(crate) has_degraded: bool,
 }
 
 /// What a set can do for a service that has failed, and is stopped.
 #[derive(Clone, Debug)]
 pub(crate) enum Remedy {
-    /// Install the last good files, if the service was started with others. With the cause of the failure.
+    /// Install the last good files, if the service has failed with others. With the cause of the failure.
     LastGood(String),
     /// Install the newest files again.
     Newest,

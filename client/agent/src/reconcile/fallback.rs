@@ -37,6 +37,7 @@ impl Reconciler {
             MAX_RETRY_DELAY,
         ));
         self.record.failed = Some(FailedSet {
+            revision: offered,
             digest,
             why: why.clone(),
             is_harmless,
@@ -46,6 +47,38 @@ impl Reconciler {
             return false;
         }
         self.report_problem(offered, why);
+        true
+    }
+
+    /// Lets a standby avoid the files with which the service has failed on its holder. Returns whether there are new ones.
+    pub(super) async fn follow_rejection(&mut self, feed: &Feed) -> bool {
+        let facts = self.usage().facts();
+        let revision = facts.rejected;
+        if revision <= facts.worked || revision == self.followed_rejection || !self.is_standby() {
+            return false;
+        }
+        self.followed_rejection = revision;
+        // If this fails, the node finds out by a start.
+        let Ok(state) = feed.state_at(&self.mirrors, revision).await else {
+            return false;
+        };
+        let built = self
+            .build(
+                &Arc::new(feed.values_of(&state)),
+                self.record.installed.clone(),
+            )
+            .await;
+        if let Ok(DesiredSet { digest, .. }) = built {
+            let why =
+                "the last good files were restored, because the service failed on the active node"
+                    .to_owned();
+            self.record.failed = Some(FailedSet {
+                revision,
+                digest,
+                why,
+                is_harmless: false,
+            });
+        }
         true
     }
 
@@ -62,7 +95,12 @@ impl Reconciler {
 
     /// Returns whether the stopped service gets other files.
     pub(super) async fn apply(&mut self, feed: &mut Feed, remedy: Remedy) -> bool {
-        let is_tried = self.usage().facts().started_with.as_ref() == Some(&self.status.digest);
+        let facts = self.usage().facts();
+        let has_reloaded =
+            self.reloads() && !self.is_hook_pending() && self.loaded_at.elapsed() >= MIN_TRIAL_TIME;
+        // A service that has merely ended gets another start with the same files.
+        let is_tried = facts.started_with.as_ref() == Some(&self.status.digest)
+            || (has_reloaded && facts.has_degraded);
         let has_changed = match remedy {
             Remedy::Newest => is_tried && self.return_to_newest(feed).await,
             Remedy::LastGood(why) => {
@@ -205,3 +243,5 @@ impl Reconciler {
 
 /// Limit of the delay between attempts with the same failed set. Each attempt runs the hook twice.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(600);
+/// Files that arrive later than this before a failure may be its correction.
+const MIN_TRIAL_TIME: Duration = Duration::from_secs(2);

@@ -55,6 +55,8 @@ pub(crate) struct Reconciler {
     pub(super) trial: Trial,
     /// The last revision of the holder that this node has asked for since its last problem.
     pub(super) followed: u64,
+    /// The last revision that has failed on the holder, and that this node has read.
+    pub(super) followed_rejection: u64,
     /// When the service got the installed files.
     pub(super) loaded_at: Instant,
     /// When to try the set again that the record names as failed.
@@ -101,6 +103,7 @@ impl Reconciler {
             candidate: None,
             trial: Trial::default(),
             followed: 0,
+            followed_rejection: 0,
             loaded_at: Instant::now(),
             retry: None,
             excused: None,

@@ -11,7 +11,7 @@ use super::Reconciler;
 use crate::{
     error::chain,
     monitor::{ServiceHealth, Usage},
-    settings::DurationSetting,
+    settings::{Action, DurationSetting, HookSettings},
     values::Feed,
 };
 
@@ -39,9 +39,17 @@ impl Reconciler {
         {
             self.keep_if_passing().await;
         }
+        let failed = self.record.failed.as_ref();
+        let proven = failed.filter(|failed| !failed.is_harmless && self.trial.is_passing());
+        self.publish_progress(|progress| {
+            progress.rejected = proven.map_or(0, |failed| failed.revision)
+        });
         let was_intact = self.last_good.is_intact();
         self.last_good.maintain(&feed.mirrors()).await;
-        if (was_intact && !self.last_good.is_intact()) || self.follow_holder(feed).await {
+        if (was_intact && !self.last_good.is_intact())
+            || self.follow_holder(feed).await
+            || self.follow_rejection(feed).await
+        {
             return true;
         }
         let timeout = self
@@ -161,11 +169,19 @@ impl Reconciler {
             _ => {}
         }
         let facts = self.usage().facts();
-        let has_read_files = self.settings.hook.is_some()
-            || self.settings.watched
-            || facts.started_with.as_ref() == Some(&self.status.digest);
+        let has_read_files =
+            self.reloads() || facts.started_with.as_ref() == Some(&self.status.digest);
         let has_passed = has_read_files && facts.passed_at.is_some_and(|at| at >= self.loaded_at);
         (!self.is_hook_pending() && (has_passed || !self.is_needed())).then_some(Ok(()))
+    }
+
+    /// Whether the running service is known to take new files. After a signal, it may silently keep the old ones.
+    pub(super) fn reloads(&self) -> bool {
+        let settings = &self.settings;
+        let is_verified = settings.check.is_some() || settings.certificate.is_some();
+        let is_taken =
+            |hook: &HookSettings| is_verified || !matches!(hook.action(), Action::Signal(_));
+        settings.watched || settings.hook.as_ref().is_some_and(is_taken)
     }
 
     /// Whether anything tells how the service does after the hook.

@@ -18,14 +18,24 @@ impl Candidate {
         let sets = self.statuses.subscribe().borrow().clone();
         for (name, usage) in self.usages() {
             let digest = sets.get(name).map(|set| set.digest.clone());
-            usage.record(|facts| (facts.started_with, facts.passed_at) = (digest, None));
+            usage.record(|facts| (facts.started_with, facts.has_degraded) = (digest, false));
         }
     }
 
-    /// `passed_at` is when the check began; `None`: it has failed, or the service has ended.
+    /// `passed_at` is when the check began; `None`: it has failed.
     pub(super) fn note_check(&self, passed_at: Option<Instant>) {
         for (_, usage) in self.usages() {
-            usage.record(|facts| facts.passed_at = passed_at.map(Instant::into_std));
+            usage.record(|facts| {
+                let was_healthy = facts.has_degraded || facts.passed_at.is_some();
+                facts.has_degraded = was_healthy && passed_at.is_none();
+                facts.passed_at = passed_at.map(Instant::into_std);
+            });
+        }
+    }
+
+    pub(super) fn note_end(&self) {
+        for (_, usage) in self.usages() {
+            usage.record(|facts| facts.passed_at = None);
         }
     }
 
@@ -45,7 +55,7 @@ impl Candidate {
 }
 
 impl Session<'_> {
-    /// Tells the sets which revisions have worked on the holder, and as the holder tells the cluster.
+    /// Tells the sets which revisions have worked and failed on the holder, and as the holder tells the cluster.
     pub(super) async fn share_revisions(&self) -> Infallible {
         let Candidate {
             client,
@@ -56,9 +66,12 @@ impl Session<'_> {
         let mut complaint = Complaint::default();
         loop {
             let event = self.until(Instant::now(), |view| {
-                let known = |name| view.service.state.worked.get(name).copied().unwrap_or(0);
+                let state = &view.service.state;
+                let known = |name| {
+                    [&state.worked, &state.rejected].map(|all| all.get(name).copied().unwrap_or(0))
+                };
                 for (name, usage) in self.candidate.usages() {
-                    usage.record(|facts| facts.worked = known(name));
+                    usage.record(|facts| [facts.worked, facts.rejected] = known(name));
                 }
                 let holder = view
                     .service
@@ -66,9 +79,12 @@ impl Session<'_> {
                     .as_ref()
                     .filter(|holder| holder.lease == self.lease)?;
                 settings.needs.iter().find_map(|name| {
-                    let own = statuses.progress(name).worked;
-                    (own > known(name))
-                        .then(|| Event::Holder(holder.token, Step::Worked(name.clone(), own)))
+                    let (own, [worked, rejected]) = (statuses.progress(name), known(name));
+                    let success =
+                        (own.worked > worked).then(|| Step::Worked(name.clone(), own.worked));
+                    let failure = (own.rejected > rejected)
+                        .then(|| Step::Rejected(name.clone(), own.rejected));
+                    Some(Event::Holder(holder.token, success.or(failure)?))
                 })
             });
             if let Err(error) = client.services().change(&settings.name, &event.await).await {

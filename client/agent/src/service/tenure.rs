@@ -91,11 +91,12 @@ impl<'a> Tenure<'a> {
     async fn run(&self, mut adopted: Option<(Guarded, Plan)>) -> Release {
         let settings = &self.candidate.settings;
         loop {
+            let earlier_failures = *self.failures.borrow();
             let outcome = match adopted.take() {
                 Some((guard, plan)) => self.supervise(guard, &plan, true).await,
                 None => self.launch().await,
             };
-            self.candidate.note_check(None);
+            self.candidate.note_end();
             let why = match outcome {
                 Outcome::Leave(release) => return release,
                 Outcome::Lost => return Release::Deadline,
@@ -103,7 +104,11 @@ impl<'a> Tenure<'a> {
                 Outcome::Failed(_) if self.candidate.is_shutting_down().await => {
                     return Release::Shutdown;
                 }
-                Outcome::Failed(why) if self.falls_back(&why).await => continue,
+                Outcome::Failed(why) if self.falls_back(&why).await => {
+                    self.failures
+                        .send_modify(|failures| *failures = earlier_failures.min(*failures));
+                    continue;
+                }
                 Outcome::Failed(why) => why,
             };
             self.failures

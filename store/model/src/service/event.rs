@@ -53,6 +53,8 @@ pub enum Step {
     Running,
     /// It has worked with this revision of a set.
     Worked(String, u64),
+    /// It has failed with this revision of a set, and is healthy with the last good one.
+    Rejected(String, u64),
     /// It has failed for this reason, and stays here.
     Failing(String),
     /// It has failed too often, and stays here only because there is no heir.
@@ -288,7 +290,11 @@ impl Service {
     fn step(&self, state: &mut ServiceState, node: &str, step: &Step) -> String {
         if !matches!(
             step,
-            Step::Worked(..) | Step::Stable | Step::Staying | Step::Released(_)
+            Step::Worked(..)
+                | Step::Rejected(..)
+                | Step::Stable
+                | Step::Staying
+                | Step::Released(_)
         ) {
             state.moving.take_if(|moving| moving.to == node);
         }
@@ -300,6 +306,12 @@ impl Service {
             Step::Worked(set, revision) => {
                 state.worked.insert(set.clone(), *revision);
                 format!("works on {node} with revision {revision} of {set}")
+            }
+            Step::Rejected(set, revision) => {
+                state.rejected.insert(set.clone(), *revision);
+                format!(
+                    "failed on {node} with revision {revision} of {set}, and uses the last good one"
+                )
             }
             Step::Failing(why) | Step::GivingUp(why) => {
                 (state.phase, state.problem) = (Phase::Failing, Some(shorten(why)));

@@ -78,3 +78,60 @@ async fn a_move_falls_back_from_a_value_with_which_the_service_does_not_start() 
     operator.ok("service move web --to n2").await;
     assert_eq!(site.agents[1].read("seen"), "better");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_service_that_becomes_unhealthy_stays_on_its_node_with_the_last_good_files() {
+    let mut site = site(1, 2, "").await;
+    let settings = format!(
+        "health.exec = ['grep', '-q', 'good', '@DIR@/seen']\n{SETTINGS}hook.exec = ['cp', '@DIR@/app/current/value', '@DIR@/seen']"
+    );
+    for node in 0..2 {
+        site.configure(node, &settings, SERVICE).unwrap();
+    }
+    site.operator.ok("put app/value good").await;
+    site.start_all().await.unwrap();
+    site.operator.ok("put app/value sick").await;
+    until("a second start", || site.starts().unwrap().len() == 2).await;
+    until("the good value", || site.agents[0].read("seen") == "good").await;
+    assert_eq!(site.settled().await.unwrap().node, 0);
+    until("the standby's fallback", || {
+        site.agents[1].read("app/current/value") == "good"
+    })
+    .await;
+    site.operator.ok("service move web --to n2").await;
+    assert_eq!(site.starts().unwrap().len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_signal_does_not_prove_that_files_work() {
+    let mut site = site(1, 2, "").await;
+    let (unchecked, _) = SETTINGS.split_once("check.exec").unwrap();
+    let health = "health = { interval = '100ms', exec = ['sh', '-c', 'kill -0 $(cat @DIR@/pid) && echo >>@DIR@/checks'] }";
+    let settings = format!(
+        "{health}\n{unchecked}hook.signal = {{ pid_file = '@DIR@/pid', signal = 'WINCH' }}"
+    );
+    for node in 0..2 {
+        site.configure(
+            node,
+            &settings,
+            &SERVICE.replace("exec", "echo $$ >pid && exec"),
+        )
+        .unwrap();
+    }
+    site.operator.ok("put app/value good").await;
+    site.start_all().await.unwrap();
+    // The second change ends the trial of the first.
+    for value in ["fatal", "fatal-too"] {
+        site.operator.ok(&format!("put app/value {value}")).await;
+        until("the files", || {
+            site.agents[0].read("app/current/value") == value
+        })
+        .await;
+        site.agents[0].write("checks", "").unwrap();
+        until("passed checks", || site.agents[0].read("checks").len() > 10).await;
+    }
+    site.operator.ok("service move web --to n2").await;
+    assert_eq!(site.agents[1].read("seen"), "good");
+}
