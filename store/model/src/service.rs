@@ -152,6 +152,8 @@ pub struct Readiness {
     pub preference: Option<usize>,
     /// Why its hook has failed.
     pub hook_failure: Option<String>,
+    /// A set whose files the running service refuses, and for which there are no others. It might not start again.
+    pub refused_set: Option<String>,
     /// Whether it obeys [`ServiceState::is_stopped`].
     #[serde(default)]
     pub can_stop: bool,

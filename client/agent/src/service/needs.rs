@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::candidate::{Candidate, Complaint, RETRY_DELAY, Session};
 use crate::{
     error::chain,
-    monitor::{Remedy, Usage},
+    monitor::{HookStatus, Remedy, Usage},
 };
 
 impl Candidate {
@@ -46,6 +46,16 @@ impl Candidate {
             async move { timeout(REMEDY_TIMEOUT, usage.request(remedy)).await }
         });
         join_all(Vec::from_iter(requests)).await.contains(&Ok(true))
+    }
+
+    /// A needed set whose hook keeps failing. After one failure, the last good files return if there are any.
+    pub(super) fn refused_set(&self) -> Option<String> {
+        let sets = self.statuses.subscribe();
+        let is_refused = |name: &&String| {
+            let hook = sets.borrow().get(*name).map(|set| set.hook.clone());
+            matches!(hook, Some(HookStatus::Failed { attempts, gave_up, .. }) if attempts > 1 || gave_up)
+        };
+        self.settings.needs.iter().find(is_refused).cloned()
     }
 
     fn usages(&self) -> impl Iterator<Item = (&String, Arc<Usage>)> {

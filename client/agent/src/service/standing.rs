@@ -90,6 +90,7 @@ impl Session<'_> {
                     problem: self.problem.borrow().clone(),
                     preference: settings.prefer.iter().position(|other| other == node),
                     hook_failure: activity.hook_failure,
+                    refused_set: self.candidate.refused_set(),
                     can_stop: true,
                     can_disarm: !activity.has_old_guard,
                     continues_without_quorum: settings.without_quorum == WithoutQuorum::Continue,

@@ -102,6 +102,9 @@ impl Service {
     pub fn change(&self, event: &Event) -> Result<Option<Change>, Violation> {
         let (name, mut state) = (&self.name, self.state.clone());
         self.require_existence()?;
+        if matches!(event, Event::Move { .. }) {
+            self.require_working_files()?;
+        }
         let note = self.transition(&mut state, event)?;
         if state == self.state && !matches!(event, Event::TakeOver { .. }) {
             return Ok(None);
@@ -192,6 +195,21 @@ impl Service {
                 self.step(state, &holder.node, step)
             }
         })
+    }
+
+    /// A move would stop a healthy service that may then start nowhere.
+    fn require_working_files(&self) -> Result<(), Violation> {
+        let agent = self
+            .active_readiness()
+            .filter(|_| self.condition() == "running");
+        match agent.and_then(|agent| agent.refused_set.as_ref()) {
+            None => Ok(()),
+            Some(set) => Err(Violation(format!(
+                "the hook of {set} fails, so {} may not start with these files on another node; `kvctl fleet` says why. \
+                 Correct that, or add --force",
+                self.name
+            ))),
+        }
     }
 
     fn pause(&self, state: &mut ServiceState) -> Result<(), Violation> {

@@ -135,3 +135,32 @@ async fn a_signal_does_not_prove_that_files_work() {
     site.operator.ok("service move web --to n2").await;
     assert_eq!(site.agents[1].read("seen"), "good");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_service_that_takes_none_of_its_files_moves_only_by_force() {
+    let mut site = site(1, 2, "").await;
+    for node in 0..2 {
+        site.configure(node, &format!("{SETTINGS}hook.exec = ['false']"), SERVICE)
+            .unwrap();
+    }
+    site.operator.ok("put app/value good").await;
+    site.start_all().await.unwrap();
+    let operator = &site.operator;
+    operator.ok("put app/value other").await;
+    let is_known = || async {
+        operator
+            .ok("get holdfast/services/web/agents/n1")
+            .await
+            .contains("\"app\"")
+            .then_some(())
+    };
+    wait::until("the holder's report", TIMEOUT, is_known)
+        .await
+        .unwrap();
+    operator
+        .run("service move web")
+        .await
+        .fails(1, &["the hook of app fails", "--force"]);
+    operator.ok("service move web --force").await;
+}
