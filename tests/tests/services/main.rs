@@ -42,6 +42,7 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+const ROOTS: &str = "certificates/service-ca/certificate";
 const RENEWALS: u64 = 50;
 const CALLERS: usize = 4;
 
@@ -179,8 +180,7 @@ async fn renewals_fail_no_handshake_and_the_service_restarts_without_servers() {
     let shares = recovery::set_up(&cluster.context_file(), &shares).await;
     shares.unwrap();
     let ca = CertificateAuthority::create("services", SystemTime::now()).unwrap();
-    let roots = "certificates/service-ca/certificate";
-    operator.put(roots, ca.certificate_pem()).await.unwrap();
+    operator.put(ROOTS, ca.certificate_pem()).await.unwrap();
     let only_read = ["read:certificates/web/", "read:certificates/service-ca/"];
     let context = service_context(&cluster, &only_read).await;
     let [port] = ports::free();
@@ -228,7 +228,11 @@ async fn renewals_fail_no_handshake_and_the_service_restarts_without_servers() {
     // Clients would refuse this one before it is valid.
     let valid_from = SystemTime::now() + Duration::from_secs(3);
     let last = RENEWALS + 1;
-    renew(&operator, &ca, last, valid_from + CLOCK_TOLERANCE).await;
+    // A certificate begins with its CA at the latest.
+    let later_ca = CertificateAuthority::create("later", valid_from + CLOCK_TOLERANCE).unwrap();
+    let both = ca.certificate_pem() + &later_ca.certificate_pem();
+    operator.put(ROOTS, both).await.unwrap();
+    renew(&operator, &later_ca, last, valid_from + CLOCK_TOLERANCE).await;
     load.sees(last).await;
     assert!(SystemTime::now() >= valid_from);
     load.ended.store(true, Relaxed);
