@@ -184,17 +184,19 @@ async fn a_destroyed_or_denied_secret_does_not_return() {
             true => format!("secret destroy app/password --revision {first} --yes"),
             false => "role set app --allow read:app/".to_owned(),
         };
-        let kept = |node: &Node| {
-            fs::metadata(node.agent.join("state/cache/good"))
-                .unwrap()
-                .modified()
-                .unwrap()
-        };
-        let before = kept(&node);
+        let files = fs::read_dir(node.agent.join("state/cache/good")).unwrap();
+        let file = files
+            .last()
+            .unwrap()
+            .unwrap()
+            .path()
+            .with_extension("cache");
+        let size = || fs::metadata(&file).unwrap().len();
+        let before = size();
         node.operator.ok(&withdrawal).await;
         node.until_logged("removing a destroyed or denied secret")
             .await;
-        until("the write", || kept(&node) > before).await;
+        until("the write", || size() < before).await;
         node.until_finding("client-rejected", "").await;
 
         let address = format!("127.0.0.1:{}", ports::free::<1>()[0]);
