@@ -24,6 +24,7 @@ mod change;
 mod proposal;
 pub(crate) mod records;
 pub(crate) mod review;
+mod steps;
 mod values;
 
 use std::{sync::Arc, time::Instant};
@@ -191,7 +192,10 @@ impl NodeContext {
         if let Err(failure) = self.admit(&write, deadline).await {
             return Box::pin(self.write_if_new(write, failure, deadline)).await;
         }
-        self.write_admitted(write, deadline).await
+        match write.change.divisible_range() {
+            Some(range) => Box::pin(self.delete_range(write, range, deadline)).await,
+            None => self.write_admitted(write, deadline).await,
+        }
     }
 
     /// A client that may not write a key may still be allowed to create it. Otherwise returns `failure`.

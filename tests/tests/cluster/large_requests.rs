@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use holdfast_client::{DeleteOptions, Key, KeyRange, Operation, Revision, Transaction};
+use holdfast_client::{DeleteOptions, Key, KeyRange, Operation, Transaction};
 use holdfast_proto::limits::DELETED_KEYS;
-use holdfast_tests::{harness::Cluster, operator::Operator};
+use holdfast_tests::harness::Cluster;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
@@ -23,16 +23,14 @@ async fn too_many_keys_are_deleted_and_compacted_in_steps() {
         client.transact(puts, "").await.unwrap();
     }
     client.put("other", "x").await.unwrap();
-    let deletion = client.delete_range(KeyRange::prefix("many/"), DeleteOptions::default());
-    let refused = deletion.await.unwrap_err().to_string();
+    let all = Transaction::new().then(Operation::delete_range(KeyRange::prefix("many/")));
+    let refused = client.transact(all, "").await.unwrap_err().to_string();
     assert!(refused.contains("smaller ranges"), "{refused}");
 
-    let deleted = Operator::of(&cluster)
-        .json("delete --prefix many/ --timeout 2m")
-        .await;
-    assert_eq!(deleted["deleted"], DELETED_KEYS + BATCH);
-    client.put("later", "x").await.unwrap();
-    let newest = Revision::new(deleted["revision"].as_u64().unwrap() + 1).unwrap();
+    let deletion = client.delete_range(KeyRange::prefix("many/"), DeleteOptions::default());
+    let deleted = deletion.await.unwrap();
+    assert_eq!(deleted.deleted, (DELETED_KEYS + BATCH) as u64);
+    let newest = client.put("later", "x").await.unwrap().revision;
     client.compact(newest).await.unwrap();
     assert!(client.get("other").await.unwrap().is_some());
 }

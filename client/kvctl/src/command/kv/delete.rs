@@ -1,8 +1,6 @@
 //! `delete`: deletes a key or all keys with a prefix.
 
-use holdfast_client::{
-    Client, DeleteOptions, Deleted, Key, KeyRange, RangeOptions, Reason, Revision, WriteError,
-};
+use holdfast_client::{Client, DeleteOptions, Key, KeyRange, RangeOptions, Revision};
 use serde_json::json;
 
 use crate::{
@@ -75,7 +73,7 @@ impl Delete {
         if self.dry_run {
             return show_keys(session, &for_dry_run(&client).await, range).await;
         }
-        let deleted = delete(session, &client, range, options).await?;
+        let deleted = client.delete_range(range, options).await?;
         if session.is_json() {
             return session.output.json(&json!({
                 "deleted": deleted.deleted,
@@ -92,50 +90,6 @@ impl Delete {
             None => "no matching key; nothing was deleted".to_owned(),
         });
         Ok(())
-    }
-}
-
-/// Deletes a range in one revision, or in several if it has too many keys for that.
-async fn delete(
-    session: &Session,
-    client: &Client,
-    range: KeyRange,
-    options: DeleteOptions,
-) -> Result<Deleted, CommandError> {
-    let (mut earlier, mut rest) = (0, range.clone());
-    loop {
-        let refusal = match client.delete_range(range.clone(), options.clone()).await {
-            Ok(mut last) => {
-                last.deleted += earlier;
-                return Ok(last);
-            }
-            Err(
-                error @ WriteError::Refused {
-                    reason: Reason::TooLarge,
-                    ..
-                },
-            ) => error,
-            Err(error) => return Err(error.into()),
-        };
-        let keys = RangeOptions {
-            keys_only: true,
-            limit: PART_KEYS,
-            ..RangeOptions::default()
-        };
-        let end = client
-            .range(rest, keys)
-            .await?
-            .next
-            .ok_or(refusal)?
-            .to_bytes();
-        rest = range.continue_from(end.clone());
-        // With a later start, the part could name records that the whole range leaves out.
-        let part = KeyRange::between(range.start().clone(), Some(end));
-        earlier += client.delete_range(part, options.clone()).await?.deleted;
-        session.output.info(format_args!(
-            "too many keys for one revision; {} deleted so far",
-            count(earlier, "key")
-        ));
     }
 }
 
@@ -177,5 +131,3 @@ fn parse_prefix(text: &str) -> Result<Prefix, String> {
         false => Ok(prefix),
     }
 }
-
-const PART_KEYS: u64 = 25_000;
