@@ -38,13 +38,13 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
             format!("could not install signal handlers: {error}"),
         )
     })?;
-    let mirrors = match &exec.state {
+    let mirrors = Arc::new(match &exec.state {
         // Separate from the cache of `kvagent run`, which may have the same prefixes.
         Some(state) => MirrorPool::new(client.clone(), &state.join("exec")),
         None => MirrorPool::in_memory(client.clone()),
-    };
+    });
     let opening = EnvironmentWatcher::open(
-        &mirrors,
+        Arc::clone(&mirrors),
         exec.prefixes.clone(),
         exec.allow_variables.clone(),
         exec.reveal,
@@ -68,7 +68,6 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
     let (state, state_updates) = watch::channel::<EnvironmentState>(first);
     let (verdicts, received) = mpsc::unbounded_channel();
     let watching = tokio::spawn(watcher.run(state, received));
-    let mirrors = Arc::new(mirrors);
     let reporter = FleetReporter {
         instance,
         prefixes: exec.prefixes,

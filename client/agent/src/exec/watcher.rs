@@ -22,7 +22,9 @@ use crate::{
 
 /// Rebuilds the variables when their keys change.
 pub(crate) struct EnvironmentWatcher {
+    mirrors: Arc<MirrorPool>,
     feed: Feed,
+    reveals: bool,
     prefixes: Vec<String>,
     allowed: Vec<String>,
     settle: Duration,
@@ -56,7 +58,7 @@ pub(crate) struct EnvironmentState {
 impl EnvironmentWatcher {
     /// Opens the prefixes and builds the first variables. Changes are applied after `settle` without further ones.
     pub(crate) async fn open(
-        mirrors: &MirrorPool,
+        mirrors: Arc<MirrorPool>,
         prefixes: Vec<String>,
         allowed: Vec<String>,
         reveals: bool,
@@ -64,12 +66,14 @@ impl EnvironmentWatcher {
         settle: Duration,
     ) -> Result<(Self, EnvironmentState), EnvironmentError> {
         let mut last_good = mirrors.last_good(&format!("{prefixes:?} {reveals}")).await;
-        let feed = Feed::open(mirrors, &prefixes, reveals, place).await;
+        let feed = Feed::open(&mirrors, &prefixes, reveals, place).await;
         if matches!(feed, Err(ReadError::Denied { .. })) {
             last_good.discard().await;
         }
         let mut this = Self {
+            mirrors,
             feed: feed?,
+            reveals,
             prefixes,
             allowed,
             settle,
@@ -83,13 +87,6 @@ impl EnvironmentWatcher {
             }
             Err(rejection) => rejection,
         };
-        let known = this.last_good.revision();
-        if !this.feed.is_offline()
-            && let Some(state) = mirrors.kept_elsewhere(&this.prefixes, reveals, known).await
-            && this.build(&this.feed.values_of(&state)).is_ok()
-        {
-            this.last_good.keep(state).await;
-        }
         let Some(good) = this.build_last_good().await else {
             return Err(error);
         };
@@ -218,7 +215,18 @@ impl EnvironmentWatcher {
         Ok((environment, problem))
     }
 
+    /// Prefers a newer state that other instances have kept.
     async fn build_last_good(&mut self) -> Option<Arc<Environment>> {
+        let known = self.last_good.revision();
+        let elsewhere = self
+            .mirrors
+            .kept_elsewhere(&self.prefixes, self.reveals, known);
+        if !self.feed.is_offline()
+            && let Some(state) = elsewhere.await
+            && self.build(&self.feed.values_of(&state)).is_ok()
+        {
+            self.last_good.keep(state).await;
+        }
         let values = self.feed.last_good(&mut self.last_good).await?;
         self.build(&values)
             .ok()

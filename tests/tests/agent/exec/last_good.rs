@@ -35,6 +35,13 @@ async fn a_command_that_fails_with_new_variables_gets_the_last_good_ones() {
         service.greetings() == ["hello", "fatal", "hello"]
     })
     .await;
+    let state = cluster.folder().join("state");
+    let options = ["--on-change", "restart", "--state", state.to_str().unwrap()];
+    let newcomer = Service::start(&cluster, "newcomer", PICKY, &options);
+    until("the state of the other instance", || {
+        newcomer.greetings() == ["fatal", "hello"]
+    })
+    .await;
     greet(&client, "fixed").await;
     until("the correction", || service.greetings()[3..] == ["fixed"]).await;
 }
