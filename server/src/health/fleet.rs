@@ -11,7 +11,11 @@ use holdfast_model::{
 };
 use holdfast_proto::{Key, KeyRange, Timestamp, v1};
 
-use super::{MINUTE_MS, refused::Refused, undo::Undos};
+use super::{
+    MINUTE_MS,
+    refused::Refused,
+    undo::{Undo, Undos},
+};
 use crate::context::findings::{Finding, Visibility};
 
 pub(super) fn findings(
@@ -127,7 +131,10 @@ fn problems(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
         problems.push(match item.name.as_str() {
             "hook" => (
                 "hook-failed",
-                format!("has a failing hook: {}", item.result),
+                format!(
+                    "has a failing hook with revision {}: {}",
+                    report.revision, item.result
+                ),
             ),
             name => (
                 "client-unhealthy",
@@ -149,7 +156,7 @@ fn problems(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
     problems
 }
 
-fn finding(id: &'static str, prefix: &Bytes, instances: &[String], undo: Option<u64>) -> Finding {
+fn finding(id: &'static str, prefix: &Bytes, instances: &[String], undo: Option<&Undo>) -> Finding {
     let text = String::from_utf8_lossy(prefix);
     let subject = if text.is_empty() { "all keys" } else { &text };
     let (named, more) = instances.split_at(instances.len().min(MAX_NAMED));
@@ -157,18 +164,18 @@ fn finding(id: &'static str, prefix: &Bytes, instances: &[String], undo: Option<
     if !more.is_empty() {
         description += &format!("; and {} more", more.len());
     }
-    // A client chooses the prefix, and an operator pastes the command into a shell.
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_-.@".contains(c);
-    let is_safe = text.chars().all(is_plain) && !text.starts_with('-') && text.ends_with('/');
-    let argument = if is_safe {
-        format!(" {text}")
-    } else {
-        String::new()
-    };
+    let argument = as_argument(prefix).unwrap_or_default();
     let solution = match id {
-        REJECTED if is_safe && let Some(revision) = undo => {
+        REJECTED if undo.is_some_and(|undo| undo.lacks_secret) => format!(
+            "kvctl fleet{argument} # then write correct values; a rollback would need a secret that was destroyed"
+        ),
+        REJECTED
+            if let Some(undo) = undo
+                && let Some(changed) = as_argument(&undo.prefix) =>
+        {
             format!(
-                "kvctl rollback --prefix{argument} --to {revision} # if the change is wrong; --dry-run shows what this undoes"
+                "kvctl rollback --prefix{changed} --to {} # if the change is wrong; --dry-run shows what this undoes",
+                undo.revision
             )
         }
         NOT_SERVED
@@ -185,6 +192,14 @@ fn finding(id: &'static str, prefix: &Bytes, instances: &[String], undo: Option<
     };
     Finding::new(id, Warning, subject, description, solution)
         .visible_to(Visibility::Prefix(prefix.clone()))
+}
+
+/// The prefix after a space, if it is safe in a shell. A client chooses it, and an operator pastes the command.
+fn as_argument(prefix: &Bytes) -> Option<String> {
+    let text = String::from_utf8_lossy(prefix);
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/_-.@".contains(c);
+    let is_safe = text.chars().all(is_plain) && !text.starts_with('-') && text.ends_with('/');
+    is_safe.then(|| format!(" {text}"))
 }
 
 /// The certificate whose keys begin with a prefix. The service CA never goes back.

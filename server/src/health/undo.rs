@@ -1,16 +1,34 @@
-//! Which change clients have rejected, and to which revision a rollback would undo it.
+//! Which change clients have rejected, and which rollback would undo it.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use holdfast_core::State;
-use holdfast_proto::{KeyRange, Revision, v1};
+use holdfast_core::{AtRevision, State};
+use holdfast_model::rollout::PREFIX_ITEM;
+use holdfast_proto::{KeyRange, Revision, ValueKind, v1};
 
 /// Collects the rejections of one pass over the reports.
 pub(super) struct Undos<'a> {
     state: &'a State,
-    /// By prefix and revision in use: the revisions that have changed the prefix since.
-    changes: BTreeMap<(Bytes, u64), Vec<u64>>,
+    /// By prefix and revision in use.
+    changes: BTreeMap<(Bytes, u64), Changes>,
+    /// By the prefix of the reports.
+    undos: BTreeMap<Bytes, Undo>,
+}
+
+/// The return of a prefix to the revision that a client uses.
+pub(super) struct Undo {
+    pub(super) prefix: Bytes,
+    pub(super) revision: u64,
+    /// Whether the rollback would fail, because a secret of that revision was destroyed.
+    pub(super) lacks_secret: bool,
+}
+
+/// What has happened to a prefix since a revision.
+#[derive(Default)]
+struct Changes {
+    revisions: Vec<u64>,
+    lacks_secret: bool,
 }
 
 impl<'a> Undos<'a> {
@@ -18,6 +36,7 @@ impl<'a> Undos<'a> {
         Self {
             state,
             changes: BTreeMap::new(),
+            undos: BTreeMap::new(),
         }
     }
 
@@ -26,43 +45,63 @@ impl<'a> Undos<'a> {
         if report.state() != v1::FleetState::Rejected || report.offered == 0 {
             return report.offered;
         }
-        let changes = self
-            .changes
-            .entry((report.prefix.clone(), report.revision))
-            .or_insert_with(|| changes_since(self.state, report).unwrap_or_default());
-        let offered = changes
-            .iter()
-            .copied()
-            .filter(|change| *change <= report.offered);
-        offered.max().unwrap_or(report.offered)
+        let further = report.items.iter().filter(|item| item.name == PREFIX_ITEM);
+        let further = further.map(|item| Bytes::from(item.result.clone()));
+        let rejections = further.chain([report.prefix.clone()]).filter_map(|prefix| {
+            let changes = self
+                .changes
+                .entry((prefix.clone(), report.revision))
+                .or_insert_with(|| {
+                    Changes::since(self.state, &prefix, report.revision).unwrap_or_default()
+                });
+            let revisions = changes.revisions.iter().copied();
+            let latest = revisions.filter(|it| *it <= report.offered).max()?;
+            let undo = Undo {
+                prefix,
+                revision: report.revision,
+                lacks_secret: changes.lacks_secret,
+            };
+            Some((latest, undo))
+        });
+        let Some((latest, undo)) = rejections.max_by_key(|(latest, _)| *latest) else {
+            return report.offered;
+        };
+        let known = self.undos.get(&report.prefix);
+        if known.is_none_or(|known| known.revision < undo.revision) {
+            self.undos.insert(report.prefix.clone(), undo);
+        }
+        latest
     }
 
-    /// The newest revision that a client uses instead of a change of the prefix.
-    pub(super) fn of(&self, prefix: &Bytes) -> Option<u64> {
-        let mut all = self
-            .changes
-            .range((prefix.clone(), 0)..=(prefix.clone(), u64::MAX));
-        all.rfind(|(_, changes)| !changes.is_empty())
-            .map(|((_, revision), _)| *revision)
+    /// The rollback to the newest revision that a client uses instead of a change.
+    pub(super) fn of(&self, prefix: &Bytes) -> Option<&Undo> {
+        self.undos.get(prefix)
     }
 }
 
-/// `None` if the history does not have the revision in use.
-fn changes_since(state: &State, report: &v1::FleetReport) -> Option<Vec<u64>> {
-    let (from, to) = (
-        Revision::new(report.revision)?,
-        Revision::new(state.revision())?,
-    );
-    let differences = state
-        .diff(&KeyRange::prefix(report.prefix.clone()), from, to)
-        .ok()?;
-    let versions = differences
-        .iter()
-        .flat_map(|it| state.history(it.key.as_bytes()));
-    let revisions = versions.map(|version| version.revision.get());
-    Some(
-        revisions
-            .filter(|revision| *revision > report.revision)
-            .collect(),
-    )
+impl Changes {
+    /// `None` if the history does not have the revision.
+    fn since(state: &State, prefix: &Bytes, revision: u64) -> Option<Self> {
+        let (from, to) = (Revision::new(revision)?, Revision::new(state.revision())?);
+        let differences = state
+            .diff(&KeyRange::prefix(prefix.clone()), from, to)
+            .ok()?;
+        let versions = differences
+            .iter()
+            .flat_map(|it| state.history(it.key.as_bytes()));
+        let revisions = versions.map(|version| version.revision.get());
+        let is_destroyed = |then: &AtRevision| {
+            then.meta.kind == Some(ValueKind::Sealed)
+                && state
+                    .wrap(then.key.as_bytes(), then.meta.revision)
+                    .is_none()
+        };
+        Some(Self {
+            revisions: revisions.filter(|later| *later > revision).collect(),
+            lacks_secret: differences
+                .iter()
+                .flat_map(|it| &it.before)
+                .any(is_destroyed),
+        })
+    }
 }

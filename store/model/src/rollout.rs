@@ -133,6 +133,8 @@ pub const ROLE: &str = "rollout";
 pub const INSTANCES_FIELD: &str = "_rollout";
 /// The name of the item in reports with the health of a service.
 pub const HEALTH_ITEM: &str = "health";
+/// The name of the items whose results are the further prefixes of a set that has rejected a change.
+pub const PREFIX_ITEM: &str = "prefix";
 /// The result of that item until a check has ended that began with the present values.
 pub const UNCHECKED: &str = "not checked yet";
 const STAGED: &str = "@role:rollout";

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use holdfast_client::{Client, Place, Report, ReportItem, Rollout, Subject, default_instance};
 use holdfast_model::{
     certificate::DECRYPTS_ITEM,
-    rollout::{HEALTH_ITEM, UNCHECKED},
+    rollout::{HEALTH_ITEM, PREFIX_ITEM, UNCHECKED},
 };
 use tokio::{sync::watch, task::JoinHandle};
 
@@ -88,6 +88,14 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     }
     // First in the list, because a long list of files is truncated.
     report.items.insert(0, rollout_item());
+    if status.problem.is_some() && certificate.is_none() {
+        let further = status.prefixes.iter().skip(1).map(|prefix| ReportItem {
+            name: PREFIX_ITEM.to_owned(),
+            result: prefix.clone(),
+            ..ReportItem::default()
+        });
+        report.items.splice(..0, further);
+    }
     if let Some(health) = status.health.as_ref().filter(|_| !status.is_standby) {
         if matches!(health, ServiceHealth::WasUnhealthy(_)) {
             report
