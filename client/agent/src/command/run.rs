@@ -30,7 +30,7 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
     let agent = Agent::new(&settings, false)?;
     let _claims = preflight::claim_addresses(&settings);
     let own_report = OwnReport::new(&agent, &settings);
-    let withdrawing = withdraw_removed(&agent.client, &settings);
+    let withdrawing = withdraw_removed(&agent, &settings);
     let sets = std::mem::take(&mut settings.sets);
     let sets: Vec<_> = sets.into_iter().map(Arc::new).collect();
     // Before the sets, whose hooks depend on where the services run.

@@ -1,4 +1,4 @@
-//! Withdraws the reports on what is no longer in the settings.
+//! Withdraws the reports on what is no longer in the settings, and deletes its last good state.
 //!
 //! The state folder lists what this agent reports on. The fleet cannot tell: another agent may have the same identity and node.
 
@@ -6,13 +6,14 @@ use std::{
     collections::BTreeSet,
     io,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
 use holdfast_client::{Client, Subject, default_instance, guarded_fs};
 use serde::{Deserialize, Serialize};
 
-use crate::{modes, settings::Settings};
+use crate::{agent::Agent, modes, settings::Settings, values::MirrorPool};
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Reported {
@@ -23,7 +24,7 @@ struct Reported {
 
 /// The result waits for servers.
 pub(crate) fn withdraw_removed(
-    client: &Client,
+    agent: &Agent,
     settings: &Settings,
 ) -> impl Future<Output = ()> + use<> {
     let sets = settings
@@ -42,13 +43,23 @@ pub(crate) fn withdraw_removed(
     // Agents with different settings may share the folder.
     let id = blake3::hash(settings.file.as_os_str().as_encoded_bytes()).to_hex();
     let file = settings.state.join(format!("reported/{}.json", &id[..16]));
-    update(client.clone(), file, present.collect())
+    let mirrors = Arc::clone(&agent.supervisor.mirrors);
+    update(agent.client.clone(), mirrors, file, present.collect())
 }
 
-async fn update(client: Client, file: PathBuf, present: BTreeSet<Reported>) {
+async fn update(
+    client: Client,
+    mirrors: Arc<MirrorPool>,
+    file: PathBuf,
+    present: BTreeSet<Reported>,
+) {
     let text = guarded_fs::read(&file).unwrap_or_default();
     let earlier: BTreeSet<Reported> = serde_json::from_slice(&text).unwrap_or_default();
     for removed in earlier.difference(&present) {
+        // Nothing would remove a destroyed secret from it any more.
+        if !removed.set.is_empty() && present.iter().all(|kept| kept.set != removed.set) {
+            mirrors.last_good(&removed.set).await.discard().await;
+        }
         let reporter = client.reporter(&removed.instance);
         let subject = Subject::set(&removed.set, &removed.prefix);
         while !reporter.withdraw(&subject).await {
