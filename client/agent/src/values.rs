@@ -6,6 +6,7 @@
 
 mod feed;
 mod mirrors;
+mod templates;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -18,6 +19,7 @@ use holdfast_model::certificate;
 pub(crate) use self::{
     feed::{Feed, NotReady},
     mirrors::{MirrorCounts, MirrorPool, secret_of},
+    templates::{TemplateReader, Templates},
 };
 
 /// Values at one revision, by complete key without the `@` part of overrides.
@@ -28,6 +30,8 @@ pub(crate) struct Values {
     /// Whether a server has recently confirmed that the values are current.
     pub(crate) is_confirmed: bool,
     pub(crate) place: Place,
+    /// The templates that are used with these values.
+    pub(crate) templates: TemplateReader,
     prefixes: Vec<String>,
     keys: BTreeMap<String, Item>,
     /// Keys that are no names, and that no file contains.
@@ -177,6 +181,7 @@ impl Values {
             last_change: 0,
             is_confirmed,
             place,
+            templates: TemplateReader::default(),
             prefixes: Vec::new(),
             keys: BTreeMap::new(),
             invalid: Vec::new(),

@@ -75,6 +75,12 @@ pub struct ServiceState {
     /// Programs of earlier releases drop it; a node then needs the newest revision.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub worked: BTreeMap<String, u64>,
+    /// For each of these sets that has templates: their digest.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub templates: BTreeMap<String, String>,
+    /// How long its last start took, in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start_ms: Option<u64>,
     /// For each set: the last revision with which it has failed, while it was healthy with the one before.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub rejected: BTreeMap<String, u64>,

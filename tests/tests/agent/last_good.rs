@@ -40,14 +40,15 @@ impl Node {
             .await
             .unwrap();
         operator
-            .ok("role set app --allow read,reveal:app/ --allow read,reveal:certificates/")
+            .ok("role set app --allow read,reveal:app/ --allow read,reveal:certificates/ --allow read,reveal:shared/")
             .await;
         let identity = operator.create("identity issue app --role app").await;
         operator.ok("certificate issue web --dns localhost").await;
         client.secrets().put("app/password", "first").await.unwrap();
-        put(&client, &[("app/port", "80")]).await;
+        put(&client, &[("app/port", "80"), ("shared/name", "a")]).await;
         let mut agent = Agent::new(&cluster, "agent", settings).unwrap();
         agent.set(&identity.context, settings).unwrap();
+        agent.write("port.j2", "{{ key('app/port') }}").unwrap();
         agent.start().unwrap();
         let node = Self {
             agent,
@@ -136,6 +137,50 @@ async fn the_last_good_files_survive_a_bad_value_and_a_reboot_without_servers() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
+async fn the_last_good_files_survive_a_typo_in_a_template() {
+    let settings = APP.replace(
+        r#"format = "raw", key = "app/port""#,
+        r#"template = "port.j2""#,
+    );
+    for typo in ["{{ key('app/port') ", "invalid", "taken"] {
+        let mut node = Node::start(&settings).await;
+        node.agent.write("port.j2", typo).unwrap();
+        put(&node.client, &[("app/other", "1")]).await;
+        node.until_finding("client-rejected", "").await;
+        node.reboot();
+        node.until_port("80").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn the_advice_undoes_a_change_under_any_prefix_of_a_set() {
+    let node = Node::start(&APP.replace(r#"["app/"]"#, r#"["shared/", "app/"]"#)).await;
+    let revision = put(&node.client, &[("app/port", "invalid")]).await;
+    put(&node.client, &[("elsewhere", "1")]).await;
+    let rejected = format!("rejected revision {revision}:");
+    let finding = node.until_finding("client-rejected", &rejected).await;
+    node.operator.follow_advice(&finding).await.success();
+    assert_eq!(node.operator.ok("get app/port").await.trim(), "80");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_removed_set_leaves_no_last_good_state() {
+    let mut node = Node::start(APP).await;
+    node.agent.kill();
+    let settings = fs::read_to_string(node.agent.config()).unwrap();
+    // Its check refuses everything, so it gets no state of its own.
+    let other = settings
+        .replace(r#"name = "app""#, r#"name = "other""#)
+        .replace(r#""invalid""#, r#""80""#);
+    fs::write(node.agent.config(), other).unwrap();
+    node.agent.start().unwrap();
+    until("the deletion", || node.good_states() == 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_stopped_service_gets_the_newest_files() {
     let node = Node::start(APP).await;
     node.agent.write("stopped", "").unwrap();
@@ -197,7 +242,11 @@ async fn a_destroyed_or_denied_secret_does_not_return() {
         node.until_logged("removing a destroyed or denied secret")
             .await;
         until("the write", || size() < before).await;
-        node.until_finding("client-rejected", "").await;
+        let finding = node.until_finding("client-rejected", "").await;
+        if is_destroyed {
+            let solution = finding["solution"].as_str().unwrap();
+            assert!(solution.contains("was destroyed"), "{solution}");
+        }
 
         let address = format!("127.0.0.1:{}", ports::free::<1>()[0]);
         let settings = fs::read_to_string(node.agent.config()).unwrap();

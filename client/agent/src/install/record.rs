@@ -14,7 +14,7 @@ use holdfast_client::guarded_fs;
 use serde::{Deserialize, Serialize};
 
 use super::DesiredSet;
-use crate::{certificate::CertificateSummary, modes, settings::SetName};
+use crate::{certificate::CertificateSummary, modes, settings::SetName, values::Templates};
 
 /// The record of a set.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -30,6 +30,9 @@ pub(crate) struct Record {
     /// The newest set, while the last good one is installed in its place.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) failed: Option<FailedSet>,
+    /// The templates of the last good state. Without them, it uses those on the disk.
+    #[serde(default, skip_serializing_if = "Templates::is_empty")]
+    pub(crate) good_templates: Templates,
     /// The latest run of the hook.
     #[serde(rename = "ran")]
     pub(crate) hook_run: Option<HookRun>,

@@ -29,6 +29,10 @@ pub(crate) struct Progress {
     pub(crate) busy_since: Option<Instant>,
     /// The revision of the last files that have worked on this node; 0: none.
     pub(crate) worked: u64,
+    /// The digest of their templates.
+    pub(crate) templates: Option<String>,
+    /// Whether the installed files are others than the last good ones, to which it could return.
+    pub(crate) is_untried: bool,
     /// The revision with which its service has failed, while that is healthy with the last good files; or 0.
     pub(crate) rejected: u64,
     /// While it has a problem: whether it has a last good state that it may use.

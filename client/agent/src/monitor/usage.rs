@@ -18,6 +18,8 @@ pub(crate) struct Usage {
 pub(crate) struct Facts {
     /// The revision with which it has last worked, on any node.
     pub(crate) worked: u64,
+    /// The digest of the templates with which it has last worked.
+    pub(crate) templates: Option<String>,
     /// The revision that a holder has last fallen back from.
     pub(crate) rejected: u64,
     /// The [digest](super::SetStatus::digest) of the set at its last start here.

@@ -12,7 +12,7 @@ use super::{Reconciler, error::InstallFailure, schedule::RejectedSet, trial::Goo
 use crate::{
     install::{DesiredSet, FailedSet, Installed},
     monitor::Remedy,
-    values::Feed,
+    values::{Feed, TemplateReader},
 };
 
 impl Reconciler {
@@ -176,10 +176,8 @@ impl Reconciler {
 
     pub(super) async fn forget_failure(&mut self) {
         self.retry = None;
-        if self.record.failed.take().is_some()
-            && let Err(why) = self.save_record().await
-        {
-            tracing::warn!(set = %self.settings.name, why, "cannot save the record of a set");
+        if self.record.failed.take().is_some() {
+            self.try_save_record().await;
         }
     }
 
@@ -205,7 +203,9 @@ impl Reconciler {
     }
 
     async fn build_if_allowed(&mut self, feed: &Feed) -> Option<DesiredSet> {
-        let values = Arc::new(feed.last_good(&mut self.last_good).await?);
+        let mut values = feed.last_good(&mut self.last_good).await?;
+        values.templates = TemplateReader::with(self.record.good_templates.clone());
+        let values = Arc::new(values);
         // The keys that a failed change has added do not vanish by mistake.
         let installed = self.record.installed.clone().map(|installed| Installed {
             keys: 0,

@@ -136,6 +136,10 @@ impl Reconciler {
             self.reconcile(&mut feed).await;
             self.publish_progress(|progress| progress.busy_since = None);
             self.note_damage().await;
+            // A takeover must know whether the installed files are the ones that have worked.
+            if self.is_standby() && self.good_files.is_none() {
+                self.build_last_good(&feed).await;
+            }
             if *stop.borrow() {
                 return;
             }
@@ -385,6 +389,13 @@ impl Reconciler {
         }
     }
 
+    /// For changes whose loss costs only another attempt after a restart.
+    pub(super) async fn try_save_record(&self) {
+        if let Err(why) = self.save_record().await {
+            tracing::warn!(set = %self.settings.name, why, "cannot save the record of a set");
+        }
+    }
+
     /// Reports why the set is not up to date. `offered` is the revision that was not installed, or 0.
     pub(super) fn report_problem(&mut self, offered: u64, why: String) {
         let why = self.reverted.clone().unwrap_or(why);
@@ -415,6 +426,7 @@ impl Reconciler {
         self.status.digest = installed.map_or_else(String::new, Installed::public_digest);
         self.status.hook = self.hook_status();
         self.status.certificate = self.certificate_status();
+        self.publish_trial();
         self.statuses
             .publish(self.settings.name.as_str(), self.status.clone());
     }

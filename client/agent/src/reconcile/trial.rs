@@ -1,7 +1,7 @@
-//! Finds out whether the installed files work, and keeps their values as the last good state.
+//! Finds out whether the installed files work, and keeps their values and templates as the last good state.
 //!
 //! Files have worked when their hook has succeeded, and the service has passed the checks that the settings name. A standby
-//! cannot find that out, so it keeps the state that has worked on the holder.
+//! cannot find that out, so it keeps the values that have worked on the holder, and its own templates if they are the same.
 
 use std::{sync::Arc, time::Instant};
 
@@ -12,7 +12,7 @@ use crate::{
     error::chain,
     monitor::{ServiceHealth, Usage},
     settings::{Action, DurationSetting, HookSettings},
-    values::Feed,
+    values::{Feed, Templates},
 };
 
 /// The files that the last good state gives.
@@ -39,11 +39,8 @@ impl Reconciler {
         {
             self.keep_if_passing().await;
         }
-        let failed = self.record.failed.as_ref();
-        let proven = failed.filter(|failed| !failed.is_harmless && self.trial.is_passing());
-        self.publish_progress(|progress| {
-            progress.rejected = proven.map_or(0, |failed| failed.revision)
-        });
+        self.follow_templates(feed).await;
+        self.publish_trial();
         let was_intact = self.last_good.is_intact();
         self.last_good.maintain(&feed.mirrors()).await;
         if (was_intact && !self.last_good.is_intact())
@@ -67,6 +64,16 @@ impl Reconciler {
         true
     }
 
+    /// Tells the service what is known about the installed files.
+    pub(super) fn publish_trial(&self) {
+        let failed = self.record.failed.as_ref();
+        let proven = failed.filter(|failed| !failed.is_harmless && self.trial.is_passing());
+        self.publish_progress(|progress| {
+            progress.rejected = proven.map_or(0, |failed| failed.revision);
+            progress.is_untried = self.good_files.is_some() && !self.has_good_files();
+        });
+    }
+
     /// Other files have been installed.
     pub(super) fn begin_trial(&mut self) {
         self.trial.observe(None);
@@ -83,21 +90,49 @@ impl Reconciler {
             return;
         };
         let (digest, first_revision) = (installed.digest.clone(), installed.revision);
+        let templates = values.templates.templates();
         // A change that leaves the files as they are needs no write.
-        if !self.has_good_files() || !self.last_good.is_intact() {
+        if !self.has_good_files()
+            || !self.last_good.is_intact()
+            || templates != self.record.good_templates
+        {
             self.last_good.keep(values.to_state(values.revision)).await;
+            self.keep_templates(templates).await;
         }
         self.good_files = Some(GoodFiles {
             digest,
             until: values.revision,
         });
         self.publish_progress(|progress| {
-            (progress.worked, progress.has_fallback) = (first_revision, true)
+            (progress.worked, progress.has_fallback) = (first_revision, true);
+            progress.templates = self.record.good_templates.digest();
         });
+    }
+
+    async fn keep_templates(&mut self, templates: Templates) {
+        if self.record.good_templates != templates {
+            self.record.good_templates = templates;
+            self.try_save_record().await;
+        }
+    }
+
+    /// Lets a standby keep the templates that have worked on the holder as soon as it has them, and no others.
+    async fn follow_templates(&mut self, feed: &Feed) {
+        let worked = self.usage().facts().templates;
+        if !self.is_standby() || worked.is_none() || worked == self.record.good_templates.digest() {
+            return;
+        }
+        let installed = self.candidate.as_ref().map(|it| it.templates.templates());
+        let templates = installed.filter(|it| it.digest() == worked);
+        if templates.is_some() || !self.record.good_templates.is_empty() {
+            self.keep_templates(templates.unwrap_or_default()).await;
+            self.build_last_good(feed).await;
+        }
     }
 
     pub(super) async fn discard_last_good(&mut self) {
         self.last_good.discard().await;
+        self.keep_templates(Templates::default()).await;
         (self.candidate, self.good_files) = (None, None);
         self.publish_progress(|progress| (progress.worked, progress.has_fallback) = (0, false));
     }

@@ -8,14 +8,13 @@ mod secret_value;
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use holdfast_client::guarded_fs;
 use minijinja::{
     AutoEscape, Environment, Error, UndefinedBehavior, escape_formatter, syntax::SyntaxConfig,
 };
 use parking_lot::Mutex;
 
 use super::{Content, RenderError, SecretMode, limited_buffer::LimitedBuffer};
-use crate::values::{LookupError, Values};
+use crate::values::{LookupError, TemplateReader, Values};
 
 /// What the functions of one rendering can access.
 struct Scope {
@@ -31,13 +30,17 @@ pub(super) fn render(
     values: &Arc<Values>,
     mode: SecretMode,
 ) -> Result<Content, RenderError> {
-    let source = read(path)?;
+    let source = read(&values.templates, path)?;
     let scope = Arc::new(Scope {
         values: Arc::clone(values),
         mode,
         secrets_read: Mutex::default(),
     });
-    let mut environment = environment(path);
+    let mut environment = environment();
+    if let Some(folder) = path.parent() {
+        let (folder, values) = (folder.to_owned(), Arc::clone(values));
+        environment.set_loader(move |name| include(&values.templates, &folder, name));
+    }
     filters::add(&mut environment);
     functions::add(&mut environment, &scope, set);
     let failed = |error: &Error| RenderError::Template {
@@ -61,8 +64,8 @@ pub(super) fn render(
 
 /// Checks the syntax.
 pub(super) fn check(path: &Path) -> Result<(), RenderError> {
-    let source = read(path)?;
-    let environment = environment(path);
+    let source = read(&TemplateReader::default(), path)?;
+    let environment = environment();
     let parsed = environment.template_from_named_str(NAME, &source);
     parsed.map(drop).map_err(|error| RenderError::Template {
         path: path.to_owned(),
@@ -70,14 +73,14 @@ pub(super) fn check(path: &Path) -> Result<(), RenderError> {
     })
 }
 
-fn read(path: &Path) -> Result<String, RenderError> {
-    guarded_fs::read_to_string(path).map_err(|source| RenderError::Unreadable {
+fn read(reader: &TemplateReader, path: &Path) -> Result<String, RenderError> {
+    reader.read(path).map_err(|source| RenderError::Unreadable {
         path: path.to_owned(),
         source,
     })
 }
 
-fn environment(path: &Path) -> Environment<'_> {
+fn environment<'a>() -> Environment<'a> {
     let mut environment = Environment::new();
     // An undefined name is an error instead of an empty text.
     environment.set_undefined_behavior(UndefinedBehavior::Strict);
@@ -95,19 +98,15 @@ fn environment(path: &Path) -> Environment<'_> {
     if let Ok(syntax) = syntax {
         environment.set_syntax(syntax);
     }
-    if let Some(folder) = path.parent() {
-        let folder = folder.to_owned();
-        environment.set_loader(move |name| include(&folder, name));
-    }
     environment
 }
 
 /// Loads a template below `folder`. Hidden files and parent folders count as missing.
-fn include(folder: &Path, name: &str) -> Result<Option<String>, Error> {
+fn include(reader: &TemplateReader, folder: &Path, name: &str) -> Result<Option<String>, Error> {
     if name.split('/').any(|part| part.starts_with('.')) {
         return Ok(None);
     }
-    match guarded_fs::read_to_string(folder.join(name.trim_start_matches('/'))) {
+    match reader.read(&folder.join(name.trim_start_matches('/'))) {
         Ok(text) => Ok(Some(text)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Error::new(

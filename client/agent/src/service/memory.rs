@@ -29,7 +29,7 @@ pub(super) struct Notes {
     pub(super) token: u64,
     /// The socket of its guard.
     pub(super) guard: PathBuf,
-    /// How long the service last took to become healthy here.
+    /// How long the service last took to become healthy here, or on a later holder if that was longer.
     pub(super) start_time: Option<Duration>,
     /// A maintenance on any node whose end this agent has not seen.
     pub(super) maintenance: Option<Maintenance>,

@@ -48,6 +48,12 @@ impl Candidate {
         join_all(Vec::from_iter(requests)).await.contains(&Ok(true))
     }
 
+    /// Whether the service would get other files than those that have worked, and could return to these.
+    pub(super) fn has_untried_files(&self) -> bool {
+        let mut needs = self.settings.needs.iter();
+        needs.any(|name| self.statuses.progress(name).is_untried)
+    }
+
     /// A needed set whose hook keeps failing. After one failure, the last good files return if there are any.
     pub(super) fn refused_set(&self) -> Option<String> {
         let sets = self.statuses.subscribe();
@@ -65,12 +71,13 @@ impl Candidate {
 }
 
 impl Session<'_> {
-    /// Tells the sets which revisions have worked and failed on the holder, and as the holder tells the cluster.
+    /// Learns what has worked and failed on the holder, and as the holder tells the cluster.
     pub(super) async fn share_revisions(&self) -> Infallible {
         let Candidate {
             client,
             settings,
             statuses,
+            memory,
             ..
         } = self.candidate;
         let mut complaint = Complaint::default();
@@ -81,17 +88,28 @@ impl Session<'_> {
                     [&state.worked, &state.rejected].map(|all| all.get(name).copied().unwrap_or(0))
                 };
                 for (name, usage) in self.candidate.usages() {
-                    usage.record(|facts| [facts.worked, facts.rejected] = known(name));
+                    usage.record(|facts| {
+                        [facts.worked, facts.rejected] = known(name);
+                        facts.templates = state.templates.get(name).cloned();
+                    });
                 }
-                let holder = view
-                    .service
-                    .holder
-                    .as_ref()
-                    .filter(|holder| holder.lease == self.lease)?;
+                let holder = view.service.holder.as_ref();
+                let Some(holder) = holder.filter(|holder| holder.lease == self.lease) else {
+                    let shared = state.start_ms.map(Duration::from_millis);
+                    memory.update(|notes| notes.start_time = notes.start_time.max(shared));
+                    return None;
+                };
                 settings.needs.iter().find_map(|name| {
                     let (own, [worked, rejected]) = (statuses.progress(name), known(name));
-                    let success =
-                        (own.worked > worked).then(|| Step::Worked(name.clone(), own.worked));
+                    let is_new = own.worked > worked
+                        || (own.worked == worked
+                            && worked > 0
+                            && own.templates.as_ref() != state.templates.get(name));
+                    let success = is_new.then(|| Step::Worked {
+                        set: name.clone(),
+                        revision: own.worked,
+                        templates: own.templates,
+                    });
                     let failure = (own.rejected > rejected)
                         .then(|| Step::Rejected(name.clone(), own.rejected));
                     Some(Event::Holder(holder.token, success.or(failure)?))

@@ -280,7 +280,7 @@ impl<'a> Tenure<'a> {
                         .activity
                         .send_modify(|activity| activity.is_healthy = true);
                     self.has_arrived.send_replace(true);
-                    self.report(Step::Running);
+                    self.report(Step::Running(self.candidate.memory.notes().start_time));
                     tokio::select! {
                         why = health.failure() => why.into(),
                         never = self.tend() => match never {},
@@ -321,15 +321,19 @@ impl<'a> Tenure<'a> {
         }
     }
 
-    /// Waits until a service that has run here before takes unusually long to become healthy, and another node could take over.
+    /// Waits until the service takes unusually long to become healthy, and other files or another node could do better.
     async fn overdue(&self, is_adopted: bool) {
-        if !is_adopted && !*self.has_arrived.borrow() {
+        let is_first_try =
+            !is_adopted && *self.failures.borrow() == 0 && self.candidate.has_untried_files();
+        if !is_first_try && !is_adopted && !*self.has_arrived.borrow() {
             return pending().await;
         }
         sleep(self.candidate.restart_timeout()).await;
-        self.session
-            .until(Instant::now(), |view| view.service.heir().map(drop))
-            .await;
+        if !is_first_try {
+            self.session
+                .until(Instant::now(), |view| view.service.heir().map(drop))
+                .await;
+        }
     }
 
     /// While the service is healthy: forgets failures, and moves it back to a preferred node.

@@ -1,5 +1,7 @@
 //! What can happen to a service, and the transaction for it.
 
+use std::time::Duration;
+
 use holdfast_proto::{LeaseId, Value, limits};
 
 use super::{Maintenance, Move, Phase, Service, ServiceState, Stage};
@@ -49,10 +51,17 @@ pub enum Event {
 /// What a holder reports.
 #[derive(Clone, Debug)]
 pub enum Step {
-    /// The service is healthy.
-    Running,
-    /// It has worked with this revision of a set.
-    Worked(String, u64),
+    /// The service is healthy. With the time that its last start took, if that is known.
+    Running(Option<Duration>),
+    /// It has worked with the files of a set.
+    Worked {
+        /// The name of the set.
+        set: String,
+        /// The revision of their values.
+        revision: u64,
+        /// The digest of their templates.
+        templates: Option<String>,
+    },
     /// It has failed with this revision of a set, and is healthy with the last good one.
     Rejected(String, u64),
     /// It has failed for this reason, and stays here.
@@ -308,7 +317,7 @@ impl Service {
     fn step(&self, state: &mut ServiceState, node: &str, step: &Step) -> String {
         if !matches!(
             step,
-            Step::Worked(..)
+            Step::Worked { .. }
                 | Step::Rejected(..)
                 | Step::Stable
                 | Step::Staying
@@ -317,11 +326,21 @@ impl Service {
             state.moving.take_if(|moving| moving.to == node);
         }
         match step {
-            Step::Running => {
+            Step::Running(start_time) => {
+                let start_ms = start_time.and_then(|time| time.as_millis().try_into().ok());
+                state.start_ms = start_ms.or(state.start_ms);
                 (state.phase, state.problem) = (Phase::Running, None);
                 format!("healthy on {node}")
             }
-            Step::Worked(set, revision) => {
+            Step::Worked {
+                set,
+                revision,
+                templates,
+            } => {
+                match templates {
+                    Some(digest) => state.templates.insert(set.clone(), digest.clone()),
+                    None => state.templates.remove(set),
+                };
                 state.worked.insert(set.clone(), *revision);
                 format!("works on {node} with revision {revision} of {set}")
             }

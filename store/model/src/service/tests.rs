@@ -115,7 +115,7 @@ fn a_move_returns_to_its_origin_and_not_to_the_preferred_node() {
         service.first_takes_over(),
         "moved from b to a: it failed on b: broken"
     );
-    service.report(Step::Running);
+    service.report(Step::Running(None));
     assert_eq!(
         (service.condition(), service.heir()),
         ("running", Some("c"))
@@ -142,13 +142,13 @@ fn requests_that_cannot_work_are_refused_and_repeated_ones_change_nothing() {
     );
     service.apply(&Event::Pause(String::new()));
     assert!(refusal(&service, move_to("b")).contains("is paused"));
-    assert!(refusal(&service, Event::Holder(99, Step::Running)).contains("another holder"));
+    assert!(refusal(&service, Event::Holder(99, Step::Running(None))).contains("another holder"));
 }
 
 fn in_maintenance() -> Service {
     let mut service = service();
     service.first_takes_over();
-    service.report(Step::Running);
+    service.report(Step::Running(None));
     service.apply(&Event::Maintain(String::new()));
     service.report(Step::Disarmed);
     service

@@ -81,6 +81,66 @@ async fn a_move_falls_back_from_a_value_with_which_the_service_does_not_start() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
+async fn a_typo_in_the_template_of_every_node_prevents_no_takeover() {
+    let settings = SETTINGS.replace(
+        r#"format = "raw", key = "app/value""#,
+        r#"template = "value.j2""#,
+    );
+    for typo in ["{{ key('app/value') ", "fatal"] {
+        let mut site = site(1, 2, "").await;
+        for node in 0..2 {
+            site.configure(node, &settings, SERVICE).unwrap();
+            site.agents[node]
+                .write("value.j2", "{{ key('app/value') }}")
+                .unwrap();
+        }
+        site.operator.ok("put app/value good").await;
+        site.start_all().await.unwrap();
+        let record = || site.agents[1].read("state/records/app.json");
+        until("the standby's good template", || {
+            record().contains("good_templates")
+        })
+        .await;
+        for agent in &site.agents {
+            agent.write("value.j2", typo).unwrap();
+        }
+        site.operator.ok("put app/other 1").await;
+        until("the typo", || {
+            let standby = &site.agents[1];
+            standby.log().contains("syntax error") || standby.read("app/current/value") == typo
+        })
+        .await;
+        site.agents[0].kill();
+        site.running_on(1).await.unwrap();
+        assert_eq!(site.agents[1].read("seen"), "good");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_takeover_gives_untried_files_only_the_usual_time_to_become_healthy() {
+    let mut site = site(1, 2, "").await;
+    let settings = format!("health.exec = ['grep', '-q', 'good', '@DIR@/seen']\n{SETTINGS}");
+    for node in 0..2 {
+        site.configure(node, &settings, SERVICE).unwrap();
+    }
+    site.operator.ok("put app/value good").await;
+    site.start_all().await.unwrap();
+    site.until("a revision that works", |status| {
+        status.to_string().contains("works on n1")
+    })
+    .await
+    .unwrap();
+    site.operator.ok("put app/value sick").await;
+    site.agents[0].kill();
+    site.running_on(1).await.unwrap();
+    assert_eq!(site.agents[1].read("seen"), "good");
+    let log = site.agents[1].log();
+    assert!(log.contains("has not become healthy within 1"), "{log}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn a_service_that_becomes_unhealthy_stays_on_its_node_with_the_last_good_files() {
     let mut site = site(1, 2, "").await;
     let settings = format!(
