@@ -1,13 +1,24 @@
 //! Deletes a range that has too many keys for one command in several, so that other writes are applied in between.
+//!
+//! Invariants:
+//! 1. A deletion that has begun continues without its client.
+//! 2. Attempts with the same request id share the work. Once one has succeeded, the others delete nothing.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use holdfast_core::{DeleteResult, Reason as CoreReason, Reply, ReplyBody};
-use holdfast_proto::{KeyRange, limits, log::v1 as log, v1};
+use holdfast_core::{Reply, ReplyBody, State};
+use holdfast_model::transaction::{Condition, Operation, Relation, Target, Transaction};
+use holdfast_proto::{KeyRange, RequestId, SessionId, log::v1 as log, v1};
 use tonic::Status;
 
 use super::{Change, Failure, Write};
-use crate::{context::NodeContext, status::Reason};
+use crate::{
+    context::NodeContext,
+    status::{self, Reason},
+};
 
 impl Change {
     /// The range of a deletion that has the same result in several steps.
@@ -26,66 +37,101 @@ impl Change {
 
 impl NodeContext {
     /// Deletes an admitted range in one revision if that is permitted, and otherwise in several.
-    ///
-    /// A repeated request gets the refusal of the first attempt again, and so continues with the remaining keys.
     pub(super) async fn delete_range(
         self: &Arc<Self>,
         write: Write,
         range: KeyRange,
         deadline: Instant,
     ) -> Result<Reply, Failure> {
-        match self.write_admitted(write.clone(), deadline).await {
-            Err(Failure::Refused(refusal)) if refusal.reason == CoreReason::TooLarge => {}
+        // Every attempt with the same id gets the same refusal, and so the same number of keys.
+        let keys = match self.write_admitted(write.clone(), deadline).await {
+            Err(Failure::Refused(refusal)) if let Some(keys) = refusal.excessive_keys() => keys,
             result => return result,
+        };
+        let context = Arc::clone(self);
+        let deleting = tokio::spawn(async move { context.take_steps(write, &range).await });
+        let deleted = deleting.await.map_err(|_| status::closing())?;
+        let mut reply = deleted.map_err(interrupted)?;
+        if let ReplyBody::Delete(last) = &mut reply.body {
+            last.deleted = keys;
         }
-        self.barrier(deadline).await?;
-        let (mut deleted, mut rest) = (0, range.clone());
+        Ok(reply)
+    }
+
+    async fn take_steps(
+        self: &Arc<Self>,
+        write: Write,
+        range: &KeyRange,
+    ) -> Result<Reply, Failure> {
+        let deadline = || Instant::now() + STEP_TIMEOUT;
+        let last = write.request.as_ref().map(id_of_last_step);
+        let next = |state: &State, rest: &KeyRange| {
+            let (end, _) = state.range(rest).nth(STEP_KEYS)?;
+            let has_ended = last.is_some_and(|id| state.has_ended(&id));
+            (!has_ended).then(|| (end.to_bytes(), state.revision()))
+        };
+        let mut rest = range.clone();
         loop {
-            let end = self.read(|state| Some(state.range(&rest).nth(STEP_KEYS)?.0.to_bytes()));
-            // With a later start, a step could name records that the whole range leaves out.
-            let step = match &end {
-                Some(end) => KeyRange::between(range.start().clone(), Some(end.clone())),
-                None => range.clone(),
+            self.barrier(deadline()).await?;
+            let Some((end, revision)) = self.read(|state| next(state, &rest)) else {
+                let request = last.map(Into::into);
+                return self
+                    .write_admitted(Write { request, ..write }, deadline())
+                    .await;
             };
+            // With a later start, a step could name records that the whole range leaves out.
+            let part = KeyRange::between(range.start().clone(), Some(end.clone()));
             let step = Write {
-                change: deletion(step),
+                change: deletion_if_unchanged(part, revision),
                 request: None,
                 ..write.clone()
             };
-            let done = self.write_admitted(step, deadline).await;
-            let mut reply = done.map_err(|failure| interrupted(failure, deleted))?;
-            if let ReplyBody::Delete(DeleteResult { deleted: last, .. }) = &mut reply.body {
-                deleted += *last;
-                *last = deleted;
-            }
-            match end {
-                Some(end) => rest = range.continue_from(end),
-                None => return Ok(reply),
+            let reply = self.write_admitted(step, deadline()).await?;
+            if matches!(reply.body, ReplyBody::Transact(done) if done.succeeded) {
+                rest = range.continue_from(end);
             }
         }
     }
 }
 
-fn deletion(range: KeyRange) -> Change {
-    Change::Delete(log::Delete {
-        delete: Some(v1::DeleteOperation {
-            range: Some(range.into()),
-            previous: false,
-        }),
-        expected: None,
-    })
+/// The client's own id is used up by the refusal.
+fn id_of_last_step(request: &v1::RequestId) -> RequestId {
+    let mut session = [0; 16];
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&request.session);
+    hasher.update(&request.sequence.to_le_bytes());
+    hasher.finalize_xof().fill(&mut session);
+    RequestId {
+        session: SessionId::from_bytes(session),
+        sequence: 1,
+        first_incomplete: 1,
+    }
 }
 
-/// A refusal would otherwise mean that nothing has changed.
-fn interrupted(failure: Failure, deleted: u64) -> Failure {
-    if deleted == 0 || matches!(failure, Failure::NotProposed(_)) {
-        return failure;
-    }
+/// A step that is delayed must not delete what the client has written after another attempt has succeeded.
+fn deletion_if_unchanged(range: KeyRange, revision: u64) -> Change {
+    let unchanged = Condition::new(
+        range.clone(),
+        Relation::Less,
+        Target::Modified(revision + 1),
+    );
+    let deletion = Operation::delete_range(range);
+    Transaction::new().when(unchanged).then(deletion).into()
+}
+
+/// The failure of a step would otherwise mean that nothing has changed.
+fn interrupted(failure: Failure) -> Failure {
+    let reason = match failure {
+        Failure::Refused(_) | Failure::Denied(_) => Reason::NotPossible,
+        Failure::NotProposed(_) | Failure::Other(_) => Reason::UnknownOutcome,
+    };
     let why = Status::from(failure);
-    Failure::Other(Reason::NotPossible.status(format!(
-        "the first {deleted} keys were deleted, but the next step failed: {}",
+    Failure::Other(reason.status(format!(
+        "the range is deleted in steps, and one has failed, so some keys may remain: {}",
         why.message()
     )))
 }
 
-const STEP_KEYS: usize = limits::DELETED_KEYS / 4;
+const STEP_KEYS: usize = 5_000;
+/// Longer than an election.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);

@@ -67,6 +67,12 @@ pub(crate) enum Verdict {
 }
 
 impl Sessions {
+    /// Whether a request was applied, or is too old to be.
+    pub(crate) fn has_ended(&self, id: &RequestId) -> bool {
+        let session = self.all.get(&id.session);
+        session.is_some_and(|it| id.sequence < it.floor || it.stored(id.sequence).is_some())
+    }
+
     pub(crate) fn check(&mut self, id: &RequestId, steady_ms: u64, limits: &Limits) -> Verdict {
         let Some(session) = self.all.get(&id.session) else {
             return self.check_capacity(steady_ms, limits);

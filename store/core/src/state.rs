@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_proto::{Key, KeyRange, LeaseId, NodeId, Timestamp};
+use holdfast_proto::{Key, KeyRange, LeaseId, NodeId, RequestId, Timestamp};
 
 use crate::{
     access::Access,
@@ -92,6 +92,11 @@ impl State {
     /// The newest revision. 0: none yet.
     pub fn revision(&self) -> u64 {
         self.revision
+    }
+
+    /// Whether a request was applied, or is too old to be.
+    pub fn has_ended(&self, request: &RequestId) -> bool {
+        self.sessions.has_ended(request)
     }
 
     /// Reads below this revision are refused. 0: never compacted.

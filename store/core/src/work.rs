@@ -34,7 +34,13 @@ pub(crate) fn check(state: &State, body: &Body, spared: &Spared) -> Result<(), R
             "one request may delete {keys} keys, or read and compare {reads}; nothing was changed: \
              split it into smaller ranges"
         );
-        Refusal::new(Reason::TooLarge, message).limit("keys of a request")
+        let refusal = Refusal::new(Reason::TooLarge, message).limit(LIMIT);
+        let Body::Delete(delete) = body else {
+            return refusal;
+        };
+        let entries = state.keys.range(&delete.delete.range);
+        let found = entries.filter(|(key, _)| !spared.contains(key.as_bytes()));
+        refusal.numbers(found.count() as u64, keys as u64)
     })
 }
 
@@ -50,6 +56,13 @@ pub(crate) fn check_lease(state: &State, id: LeaseId) -> Result<(), Refusal> {
                 .limit("keys of a lease"))
         }
         _ => Ok(()),
+    }
+}
+
+impl Refusal {
+    /// The number of keys in a deletion that was refused because they are too many.
+    pub fn excessive_keys(&self) -> Option<u64> {
+        (&*self.limit == LIMIT).then_some(self.found)
     }
 }
 
@@ -117,6 +130,7 @@ impl Budget<'_> {
     }
 }
 
+const LIMIT: &str = "keys of a request";
 const READS_PER_DELETION: usize = 5;
 /// Comparing so many bytes of a value counts as reading another key.
 const BYTES_PER_READ: usize = 1024;

@@ -10,7 +10,7 @@ use holdfast_tests::harness::Cluster;
 #[ignore = "ci: slow"]
 async fn too_many_keys_are_deleted_and_compacted_in_steps() {
     const BATCH: usize = 500;
-    let cluster = Cluster::of(1).await.unwrap();
+    let cluster = Cluster::start().await.unwrap();
     let client = cluster
         .client_waiting(Duration::from_secs(120))
         .await

@@ -1,5 +1,7 @@
 //! `delete`: deletes a key or all keys with a prefix.
 
+use std::time::Duration;
+
 use holdfast_client::{Client, DeleteOptions, Key, KeyRange, RangeOptions, Revision};
 use serde_json::json;
 
@@ -73,6 +75,11 @@ impl Delete {
         if self.dry_run {
             return show_keys(session, &for_dry_run(&client).await, range).await;
         }
+        let keys = match self.prefix {
+            Some(_) => count_keys(&client, &range).await,
+            None => 0,
+        };
+        let client = client.with_timeout(client.timeout() + TIME_PER_KEY * keys);
         let deleted = client.delete_range(range, options).await?;
         if session.is_json() {
             return session.output.json(&json!({
@@ -91,6 +98,16 @@ impl Delete {
         });
         Ok(())
     }
+}
+
+/// 0 if they cannot be counted, as without the right to read them.
+async fn count_keys(client: &Client, range: &KeyRange) -> u32 {
+    let options = RangeOptions {
+        count_only: true,
+        ..RangeOptions::default()
+    };
+    let page = client.range(range.clone(), options).await;
+    page.map_or(0, |page| page.count.try_into().unwrap_or(u32::MAX))
 }
 
 /// Lists what the deletion would remove.
@@ -131,3 +148,6 @@ fn parse_prefix(text: &str) -> Result<Prefix, String> {
         false => Ok(prefix),
     }
 }
+
+/// Added to the timeout, because a node deletes many keys in steps.
+const TIME_PER_KEY: Duration = Duration::from_micros(200);
