@@ -148,6 +148,10 @@ impl ServiceCommand {
             true => Event::Forced(Box::new(event.clone())),
             false => event.clone(),
         };
+        let declared_off = match force {
+            true => client.services().get(&name).await?.0.state.maintenance,
+            false => None,
+        };
         let mut service = client.services().change(&name, &request).await?;
         if !wait.is_zero() {
             let what = if matches!(event, Event::Move { .. }) {
@@ -164,9 +168,14 @@ impl ServiceCommand {
                 ))
             })??;
         }
-        match session.is_json() {
-            true => session.output.json(&show::json(&service)),
-            false => session.output.line(show::summary(&service)),
+        let holder = service.holder.as_ref();
+        match declared_off.filter(|off| holder.is_some_and(|holder| holder.token == off.token)) {
+            _ if session.is_json() => session.output.json(&show::json(&service)),
+            Some(off) => session.output.line(format_args!(
+                "{} is declared switched off; another node starts {name} when its lease has ended",
+                off.node
+            )),
+            None => session.output.line(show::summary(&service)),
         }
     }
 }
