@@ -45,10 +45,11 @@ async fn check_names_all_errors_at_once() {
     let (cluster, _) = one_node().await;
     let taken = TcpListener::bind("127.0.0.1:0").unwrap();
     let settings = format!(
-        "{}kepe = 1\nsettle = 'soon'\n{}hook = {{}}\nguard.vanish_percent = 200\nowner = 'no-such-user'\n\
+        "{}kepe = 1\nsettle = 'soon'\n{}check.exec = ['no-such-program']\n{}hook = {{}}\nguard.vanish_percent = 200\nowner = 'no-such-user'\n\
          [http]\nlisten = '{}'\n[socket]\npath = 'file'\nallow = [{{ user = 0, all = true }}]\n\
          [vault]\nlisten = '127.0.0.1:0'\nallow = [{{ token_file = 'file/token', prefixes = ['a/'] }}]",
         set("one"),
+        set("three"),
         set("two"),
         taken.local_addr().unwrap()
     );
@@ -58,6 +59,7 @@ async fn check_names_all_errors_at_once() {
     check(&agent).await.fails(
         2,
         &[
+            "set[three]: there is no program no-such-program",
             "kepe",
             "soon",
             "set[two].hook",

@@ -1,4 +1,4 @@
-//! Whether the agent could read and write the paths in its settings.
+//! Whether the agent could read, write and run the paths in its settings.
 
 use std::{
     io,
@@ -9,8 +9,11 @@ use holdfast_client::Context;
 use rustix::fs::{Access, access};
 
 use super::Sandbox;
-use crate::settings::{
-    Action, HealthCheck, HealthSettings, HookSettings, PasswordSource, SetSettings, Settings,
+use crate::{
+    reconcile::hook,
+    settings::{
+        Action, HealthCheck, HealthSettings, HookSettings, PasswordSource, SetSettings, Settings,
+    },
 };
 
 pub(super) fn problems(settings: &Settings, sandbox: Option<&Sandbox>) -> Vec<String> {
@@ -24,8 +27,34 @@ pub(super) fn problems(settings: &Settings, sandbox: Option<&Sandbox>) -> Vec<St
         let problem = sandbox.and_then(|sandbox| sandbox.obstacle(&path, false));
         problems.extend(problem.map(|why| format!("{field}: {why}")));
     }
+    problems.extend(missing_programs(settings));
     problems.dedup();
     problems
+}
+
+/// A program that the agent installs itself, or finds from its working folder, is not looked for.
+fn missing_programs(settings: &Settings) -> Vec<String> {
+    let of_sets = settings.sets.iter().flat_map(|set| {
+        let check = set.check.as_ref().and_then(|check| program(&check.exec));
+        let all = programs(set.hook.as_ref(), set.health.as_ref()).chain(check);
+        all.map(|program| (set.table(), program))
+    });
+    let of_services = settings.services.iter().flat_map(|service| {
+        let all = programs(service.hook.as_ref(), service.health.as_ref());
+        all.map(|program| (service.table(), program))
+    });
+    let own: Vec<_> = settings.sets.iter().flat_map(SetSettings::paths).collect();
+    let is_missing = |path: &Path| {
+        (path.is_absolute() || path.components().count() == 1)
+            && !own.iter().any(|own| path.starts_with(own))
+            && !hook::program::exists(&path.to_string_lossy())
+    };
+    let missing = of_sets.chain(of_services).filter(|(_, it)| is_missing(it));
+    let describe = |(table, path): (String, PathBuf)| {
+        let path = path.display();
+        format!("{table}: there is no program {path}; install it, or correct exec")
+    };
+    missing.map(describe).collect()
 }
 
 fn write_problem(folder: &Path) -> Option<String> {
@@ -103,9 +132,10 @@ fn read(settings: &Settings) -> Vec<(String, PathBuf)> {
         add(&set.table(), read_by_set(set));
     }
     for service in &settings.services {
+        let (hook, health) = (service.hook.as_ref(), service.health.as_ref());
         add(
             &service.table(),
-            programs(service.hook.as_ref(), service.health.as_ref()),
+            programs(hook, health).chain(pid_file(hook)).collect(),
         );
     }
     for escrow in &settings.escrow {
@@ -115,7 +145,8 @@ fn read(settings: &Settings) -> Vec<(String, PathBuf)> {
 }
 
 fn read_by_set(set: &SetSettings) -> Vec<PathBuf> {
-    let mut paths = programs(set.hook.as_ref(), set.health.as_ref());
+    let mut paths = Vec::from_iter(programs(set.hook.as_ref(), set.health.as_ref()));
+    paths.extend(pid_file(set.hook.as_ref()));
     paths.extend(set.check.as_ref().and_then(|check| program(&check.exec)));
     paths.extend(set.files.iter().filter_map(|file| file.template.clone()));
     if let Some(certificate) = &set.certificate {
@@ -127,17 +158,26 @@ fn read_by_set(set: &SetSettings) -> Vec<PathBuf> {
     paths
 }
 
-fn programs(hook: Option<&HookSettings>, health: Option<&HealthSettings>) -> Vec<PathBuf> {
+fn programs(
+    hook: Option<&HookSettings>,
+    health: Option<&HealthSettings>,
+) -> impl Iterator<Item = PathBuf> {
     let of_hook = match hook.map(HookSettings::action) {
         Some(Action::Exec(exec)) => program(exec),
-        Some(Action::Signal(signal)) => Some(signal.pid_file.clone()),
         _ => None,
     };
     let of_health = match health.map(HealthSettings::check) {
         Some(Ok(HealthCheck::Exec(exec))) => program(&exec),
         _ => None,
     };
-    of_hook.into_iter().chain(of_health).collect()
+    of_hook.into_iter().chain(of_health)
+}
+
+fn pid_file(hook: Option<&HookSettings>) -> Option<PathBuf> {
+    match hook?.action() {
+        Action::Signal(signal) => Some(signal.pid_file.clone()),
+        _ => None,
+    }
 }
 
 fn program(exec: &[String]) -> Option<PathBuf> {

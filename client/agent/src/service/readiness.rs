@@ -1,6 +1,6 @@
 //! Whether this node could take over a service.
 
-use std::{collections::BTreeMap, os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
 use holdfast_client::{Client, Condition, KeyRange, RangeOptions, ReadError, Relation, Target};
 use rustix::thread::{CapabilitySet, capabilities};
@@ -8,6 +8,7 @@ use rustix::thread::{CapabilitySet, capabilities};
 use super::{launcher::Launcher, unit::Unit};
 use crate::{
     monitor::{SetStatus, Statuses},
+    reconcile::hook::program,
     settings::ServiceSettings,
 };
 
@@ -16,7 +17,7 @@ use crate::{
 pub(super) struct Allowance {
     /// For each set, the revision that has last worked on a holder.
     pub(super) worked: BTreeMap<String, u64>,
-    /// Whether the service has last run here, and no other node could start it. Any files are then better than no service.
+    /// Whether the service has last run here, and no other node could start it. Any intact files are then better than no service.
     pub(super) is_last_resort: bool,
 }
 
@@ -38,7 +39,7 @@ pub(super) async fn setup_problems(service: &ServiceSettings, launcher: &Launche
             .iter()
             .flatten()
             .next()
-            .filter(|program| !is_program(program))
+            .filter(|name| !program::exists(name))
     {
         problems.push(format!(
             "there is no program {program}; install it, or correct exec"
@@ -94,12 +95,16 @@ pub(super) fn set_problem(
             .is_some_and(|since| since.elapsed() > MAX_BUSY_TIME);
         let has_worked = |set: &SetStatus| {
             let worked = allowance.worked.get(name);
-            progress.has_fallback
-                && !set.is_damaged
-                && worked.is_some_and(|worked| set.revision >= *worked)
+            progress.has_fallback && worked.is_some_and(|worked| set.revision >= *worked)
         };
         match sets.get(name) {
-            Some(set) if is_stuck(set) && (allowance.is_last_resort || has_worked(set)) => None,
+            Some(set)
+                if is_stuck(set)
+                    && !set.is_damaged
+                    && (allowance.is_last_resort || has_worked(set)) =>
+            {
+                None
+            }
             // The problem may name keys that a reader of the service may not list.
             Some(set) if set.problem.is_some() => {
                 Some(format!("{name} is not up to date; `kvctl fleet` says why"))
@@ -152,18 +157,6 @@ pub(super) async fn currency(
 
 fn is_stuck(set: &SetStatus) -> bool {
     set.problem.is_some() && !set.files.is_empty()
-}
-
-fn is_program(name: &str) -> bool {
-    let is_executable = |path: &Path| {
-        path.metadata()
-            .is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
-    };
-    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    match name.contains('/') {
-        true => is_executable(Path::new(name)),
-        false => std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(name))),
-    }
 }
 
 /// Shorter installations are not published, since each would be a write. The takeover waits for them.

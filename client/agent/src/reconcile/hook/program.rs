@@ -1,7 +1,8 @@
 //! Runs a program and waits for it. After the time limit, it is killed with all its child processes.
 
 use std::{
-    os::unix::process::ExitStatusExt as _,
+    os::unix::{fs::PermissionsExt as _, process::ExitStatusExt as _},
+    path::Path,
     process::{ExitStatus, Stdio},
     time::Duration,
 };
@@ -56,6 +57,19 @@ pub(crate) async fn wait(
                 limit,
             })
         }
+    }
+}
+
+/// Whether a name or path leads to a file that can be run.
+pub(crate) fn exists(name: &str) -> bool {
+    let is_executable = |path: &Path| {
+        path.metadata()
+            .is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+    };
+    let folders = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
+    match name.contains('/') {
+        true => is_executable(Path::new(name)),
+        false => std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(name))),
     }
 }
 
