@@ -75,7 +75,7 @@ pub(crate) use self::{
     node::{check_name, host_name},
     probe::ProbeSettings,
     service::{ServiceSettings, WithoutQuorum},
-    set::{SetName, SetSettings, Target},
+    set::{Layout, SetName, SetSettings, Target},
     socket::{AllowEntry, SocketSettings},
     vault::{TokenSettings, VaultSettings},
 };

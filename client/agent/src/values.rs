@@ -143,6 +143,11 @@ impl Values {
         self.keys.len()
     }
 
+    /// The prefix of the files that name none.
+    pub(crate) fn first_prefix(&self) -> &str {
+        self.prefixes.first().map_or("", String::as_str)
+    }
+
     /// The first prefix without keys.
     pub(crate) fn empty_prefix(&self) -> Option<&str> {
         let is_empty = |prefix: &&String| {

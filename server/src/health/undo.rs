@@ -55,15 +55,17 @@ impl<'a> Undos<'a> {
                     Changes::since(self.state, &prefix, report.revision).unwrap_or_default()
                 });
             let revisions = changes.revisions.iter().copied();
-            let latest = revisions.filter(|it| *it <= report.offered).max()?;
+            let revisions = revisions.filter(|it| *it <= report.offered);
+            let (first, latest) = (revisions.clone().min()?, revisions.max()?);
             let undo = Undo {
                 prefix,
                 revision: report.revision,
                 lacks_secret: changes.lacks_secret,
             };
-            Some((latest, undo))
+            Some((first, latest, undo))
         });
-        let Some((latest, undo)) = rejections.max_by_key(|(latest, _)| *latest) else {
+        // The client has refused everything since the first change, so the later ones may be harmless.
+        let Some((_, latest, undo)) = rejections.min_by_key(|(first, ..)| *first) else {
             return report.offered;
         };
         let known = self.undos.get(&report.prefix);

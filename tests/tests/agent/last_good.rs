@@ -154,10 +154,65 @@ async fn the_last_good_files_survive_a_typo_in_a_template() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
+async fn the_last_good_files_survive_a_mistake_in_the_settings() {
+    let new_file = r#"file = [{ path = "new", format = "raw", key = "shared/missing" }, "#;
+    for edits in [
+        &[
+            (r#"["app/"]"#, r#"["app/", "shared/"]"#),
+            ("file = [", new_file),
+        ][..],
+        &[(r#""app/"#, r#""denied/"#)],
+        &[(r#"["grep""#, r#"["no-such-program""#)],
+    ] {
+        let mut node = Node::start(APP).await;
+        until("the good settings", || {
+            node.agent
+                .read("state/records/app.json")
+                .contains("good_layout")
+        })
+        .await;
+        node.agent.kill();
+        let settings = fs::read_to_string(node.agent.config()).unwrap();
+        let edit = |text: String, (old, new): &(&str, &str)| text.replace(old, new);
+        fs::write(node.agent.config(), edits.iter().fold(settings, edit)).unwrap();
+        fs::remove_dir_all(node.agent.join("app")).unwrap();
+        node.agent.start().unwrap();
+        node.until_port("80").await;
+        node.reboot();
+        node.until_port("80").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_stopped_service_does_not_get_files_that_another_node_has_rejected() {
+    let mut node = Node::start(APP).await;
+    let mut other = Agent::new(&node.cluster, "other", APP).unwrap();
+    other.start().unwrap();
+    until("the other hook", || other.read("loaded") == "80").await;
+    node.agent.kill();
+    put(&node.client, &[("app/port", "taken")]).await;
+    let has_fallen_back = || async {
+        let fleet = node.client.fleet().list("app/").await.ok()?;
+        let mut reports = fleet.entries.into_iter().map(|entry| entry.report);
+        reports.find(|it| it.offered > 0 && it.items.iter().any(|it| it.result == "succeeded"))
+    };
+    wait::until("the other fallback", TIMEOUT, has_fallen_back)
+        .await
+        .unwrap();
+
+    node.agent.write("stopped", "").unwrap();
+    node.agent.start().unwrap();
+    node.until_finding("hook-failed", "attempt 2").await;
+    assert_eq!(node.agent.read("app/current/port"), "80");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
 async fn the_advice_undoes_a_change_under_any_prefix_of_a_set() {
     let node = Node::start(&APP.replace(r#"["app/"]"#, r#"["shared/", "app/"]"#)).await;
     let revision = put(&node.client, &[("app/port", "invalid")]).await;
-    put(&node.client, &[("elsewhere", "1")]).await;
+    put(&node.client, &[("shared/name", "harmless")]).await;
     let rejected = format!("rejected revision {revision}:");
     let finding = node.until_finding("client-rejected", &rejected).await;
     node.operator.follow_advice(&finding).await.success();

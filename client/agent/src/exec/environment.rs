@@ -78,6 +78,20 @@ impl Environment {
             && self.variables.iter().zip(&other.variables).all(is_same)
     }
 
+    /// Whether it has all changes that lead from `before` to `after`.
+    pub(crate) fn includes_changes(&self, before: &Self, after: &Self) -> bool {
+        let both = before.variables.iter().chain(&after.variables);
+        both.map(|variable| &variable.name).all(|name| {
+            let changed = after.value(name);
+            before.value(name) == changed || self.value(name) == changed
+        })
+    }
+
+    fn value(&self, name: &str) -> Option<&str> {
+        let found = self.variables.iter().find(|it| it.name == name);
+        found.map(|variable| variable.value.as_str())
+    }
+
     /// Adds the variables to a command. They replace inherited ones with the same name.
     pub(crate) fn apply_to(&self, command: &mut Command) {
         for variable in &self.variables {

@@ -7,11 +7,14 @@ use rustix::process::Signal;
 use tokio::{
     sync::watch,
     task::JoinHandle,
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{sleep, timeout},
 };
 
 use super::{OnChange, runner::RunningEnvironment, watcher::EnvironmentState};
-use crate::{monitor::rollout_item, values::MirrorPool};
+use crate::{
+    monitor::{ServiceHealth, health_item, rollout_item},
+    values::MirrorPool,
+};
 
 /// The identity of the reports.
 pub(crate) struct FleetReporter {
@@ -26,9 +29,9 @@ pub(crate) struct FleetReporter {
 pub(crate) struct Reporting {
     task: JoinHandle<()>,
     reporter: Reporter,
-    subjects: Vec<Subject>,
+    /// The latest ones.
+    reports: watch::Receiver<Vec<Report>>,
     on_change: OnChange,
-    first_at: Instant,
 }
 
 impl FleetReporter {
@@ -40,19 +43,20 @@ impl FleetReporter {
         mut running: watch::Receiver<RunningEnvironment>,
     ) -> Reporting {
         let reporter = client.reporter(&self.instance);
-        let subjects = self.prefixes.iter().map(Subject::config).collect();
-        let (on_change, first_at) = (self.on_change, Instant::now() + FIRST_REPORT_DELAY);
-        let sender = reporter.clone();
+        let (latest, reports) = watch::channel(Vec::new());
+        let (on_change, sender) = (self.on_change, reporter.clone());
         let task = tokio::spawn(async move {
-            sleep_until(first_at).await;
+            sleep(FIRST_REPORT_DELAY).await;
             loop {
                 let (current_state, current_run) = (
                     state.borrow_and_update().clone(),
                     running.borrow_and_update().clone(),
                 );
-                for prefix in &self.prefixes {
-                    sender.tell(self.report(prefix, &current_state, &current_run));
-                }
+                let prefixes = self.prefixes.iter();
+                let reports = prefixes.map(|it| self.report(it, &current_state, &current_run));
+                let reports = Vec::from_iter(reports);
+                reports.iter().cloned().for_each(|it| sender.tell(it));
+                latest.send_replace(reports);
                 let changed = tokio::select! {
                     changed = state.changed() => changed,
                     changed = running.changed() => changed,
@@ -66,9 +70,8 @@ impl FleetReporter {
         Reporting {
             task,
             reporter,
-            subjects,
+            reports,
             on_change,
-            first_at,
         }
     }
 
@@ -115,12 +118,23 @@ impl Reporting {
         self.task.abort();
         let orderly = [0, 128 + Signal::TERM.as_raw(), 128 + Signal::INT.as_raw()];
         let is_orderly = code.is_some_and(|code| orderly.contains(&code.into()));
-        if Instant::now() < self.first_at || !(is_orderly || self.on_change == OnChange::Nothing) {
+        let reports = self.reports.borrow().clone();
+        // Without a server, the reports become stale.
+        if is_orderly || self.on_change == OnChange::Nothing {
+            let leaving = reports.iter().map(|it| self.reporter.withdraw(&it.subject));
+            let _ = timeout(LEAVE_TIMEOUT, futures::future::join_all(leaving)).await;
             return;
         }
-        let leaving = self.subjects.iter().map(|it| self.reporter.withdraw(it));
-        // Without a server, the reports become stale.
-        let _ = timeout(LEAVE_TIMEOUT, futures::future::join_all(leaving)).await;
+        let why = code.map_or_else(
+            || "the command could not be started".to_owned(),
+            |code| format!("the command has ended with exit code {code}"),
+        );
+        for mut report in reports {
+            let health = health_item(&ServiceHealth::Unhealthy(why.clone()));
+            report.items.push(health);
+            self.reporter.tell(report);
+        }
+        self.reporter.sent(LEAVE_TIMEOUT).await;
     }
 }
 

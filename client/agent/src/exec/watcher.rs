@@ -113,8 +113,9 @@ impl EnvironmentWatcher {
             let current = Arc::clone(&sender.borrow().environment);
             let state = match self.newest().await {
                 Ok((environment, problem)) => {
-                    self.failed
-                        .take_if(|(failed, _)| !failed.has_same_variables(&environment));
+                    if self.may_be_corrected(&current, &environment).await {
+                        self.failed = None;
+                    }
                     match &self.failed {
                         Some((_, why)) => EnvironmentState {
                             offered: environment.revision(),
@@ -130,6 +131,16 @@ impl EnvironmentWatcher {
             };
             sender.send_replace(state);
         }
+    }
+
+    /// Whether to stop a command that has fallen back, for the newest variables. Without a way back, they must differ in
+    /// what has made it fail.
+    async fn may_be_corrected(&mut self, current: &Environment, newest: &Environment) -> bool {
+        let Some((failed, _)) = &self.failed else {
+            return false;
+        };
+        !failed.has_same_variables(newest)
+            && (!newest.includes_changes(current, failed) || self.build_last_good().await.is_some())
     }
 
     /// Follows the verdicts until the variables should be built again. Returns `false` at the end.
@@ -161,7 +172,7 @@ impl EnvironmentWatcher {
                     return changed;
                 }
                 () = sleep_until(due.into()) => return true,
-                () = sleep(Trial::TICK) => self.last_good.maintain(&self.feed.mirrors()).await,
+                () = sleep(Trial::TICK) => self.last_good.maintain(&self.feed.mirrors(&self.prefixes)).await,
             }
         }
     }
@@ -169,7 +180,9 @@ impl EnvironmentWatcher {
     async fn keep(&mut self, environment: &Environment) {
         self.last_good.keep(environment.state().clone()).await;
         // A secret may have been destroyed while the command ran.
-        self.last_good.state(&self.feed.mirrors()).await;
+        self.last_good
+            .state(&self.feed.mirrors(&self.prefixes))
+            .await;
     }
 
     /// Returns whether the command gets other variables than those with which it has failed.
@@ -227,7 +240,10 @@ impl EnvironmentWatcher {
         {
             self.last_good.keep(state).await;
         }
-        let values = self.feed.last_good(&mut self.last_good).await?;
+        let values = self
+            .feed
+            .last_good(&mut self.last_good, &self.prefixes)
+            .await?;
         self.build(&values)
             .ok()
             .filter(|_| !values.has_trust_or_decryption_keys())

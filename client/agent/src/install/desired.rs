@@ -84,6 +84,16 @@ impl DesiredSet {
         values: &Arc<Values>,
         installed: Option<&Installed>,
     ) -> Result<Self, BuildError> {
+        Self::build_files(settings, &settings.files, values, installed)
+    }
+
+    /// The same with other files than those of the settings.
+    pub(crate) fn build_files(
+        settings: &SetSettings,
+        wanted: &[FileSettings],
+        values: &Arc<Values>,
+        installed: Option<&Installed>,
+    ) -> Result<Self, BuildError> {
         check_guard(settings, values, installed.map(|installed| installed.keys))?;
         let (source, present) = (
             settings.certificate.as_ref(),
@@ -98,7 +108,7 @@ impl DesiredSet {
             .map_or_else(Vec::new, |(content, source)| content.further_files(source));
         let mut files = Vec::new();
         let (mut held_back, mut warnings) = (Vec::new(), Vec::new());
-        for file in settings.files.iter().chain(&further) {
+        for file in wanted.iter().chain(&further) {
             let render =
                 |secrets| render_file(settings, file, certificate.as_ref(), values, secrets);
             let mut records = installed.iter().flat_map(|installed| &installed.files);
@@ -225,7 +235,7 @@ fn render_file(
     if let (Some(certificate), Some(FileFormat::Certificate(output))) = (certificate, file.format) {
         return Ok(certificate.render(output, secrets)?);
     }
-    let prefix = settings.prefixes[0].as_str();
+    let prefix = values.first_prefix();
     let content = render::render(settings.name.as_str(), file, prefix, values, secrets);
     content.map_err(|source| BuildError::Render {
         path: file.path.clone(),

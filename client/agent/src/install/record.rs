@@ -14,7 +14,12 @@ use holdfast_client::guarded_fs;
 use serde::{Deserialize, Serialize};
 
 use super::DesiredSet;
-use crate::{certificate::CertificateSummary, modes, settings::SetName, values::Templates};
+use crate::{
+    certificate::CertificateSummary,
+    modes,
+    settings::{Layout, SetName},
+    values::Templates,
+};
 
 /// The record of a set.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -33,6 +38,9 @@ pub(crate) struct Record {
     /// The templates of the last good state. Without them, it uses those on the disk.
     #[serde(default, skip_serializing_if = "Templates::is_empty")]
     pub(crate) good_templates: Templates,
+    /// The settings of the last good state. Without them, it uses the current ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) good_layout: Option<Layout>,
     /// The latest run of the hook.
     #[serde(rename = "ran")]
     pub(crate) hook_run: Option<HookRun>,

@@ -136,7 +136,7 @@ pub(crate) fn rollout_item() -> ReportItem {
     }
 }
 
-fn health_item(health: &ServiceHealth) -> ReportItem {
+pub(crate) fn health_item(health: &ServiceHealth) -> ReportItem {
     ReportItem {
         name: HEALTH_ITEM.to_owned(),
         result: match health {

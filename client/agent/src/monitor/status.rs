@@ -35,6 +35,8 @@ pub(crate) struct Progress {
     pub(crate) is_untried: bool,
     /// The revision with which its service has failed, while that is healthy with the last good files; or 0.
     pub(crate) rejected: u64,
+    /// How often other files have replaced some that had failed.
+    pub(crate) corrections: u64,
     /// While it has a problem: whether it has a last good state that it may use.
     pub(crate) has_fallback: bool,
     pub(crate) usage: Arc<Usage>,

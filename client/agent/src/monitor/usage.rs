@@ -22,6 +22,8 @@ pub(crate) struct Facts {
     pub(crate) templates: Option<String>,
     /// The revision that a holder has last fallen back from.
     pub(crate) rejected: u64,
+    /// The sum of the [corrections](super::Progress::corrections) of its other sets.
+    pub(crate) corrections: u64,
     /// The [digest](super::SetStatus::digest) of the set at its last start here.
     pub(crate) started_with: Option<String>,
     /// When its latest check began, if that has passed.

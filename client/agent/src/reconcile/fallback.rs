@@ -8,6 +8,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use holdfast_client::ReadError;
+use tokio::sync::watch;
+
 use super::{Reconciler, error::InstallFailure, schedule::RejectedSet, trial::GoodFiles};
 use crate::{
     install::{DesiredSet, FailedSet, Installed},
@@ -66,6 +69,7 @@ impl Reconciler {
             .build(
                 &Arc::new(feed.values_of(&state)),
                 self.record.installed.clone(),
+                None,
             )
             .await;
         if let Ok(DesiredSet { digest, .. }) = built {
@@ -80,6 +84,39 @@ impl Reconciler {
             });
         }
         true
+    }
+
+    /// A service cannot tell which of its sets has made it fail, so all fall back. When one is corrected, the others are tried
+    /// again. Returns whether this one is.
+    pub(super) async fn follow_corrections(&mut self) -> bool {
+        let corrections = self.usage().facts().corrections;
+        let is_new = std::mem::replace(&mut self.followed_corrections, corrections) < corrections;
+        let retries = is_new && self.record.failed.is_some();
+        if retries {
+            self.forget_failure().await;
+        }
+        retries
+    }
+
+    /// The prefixes cannot be read. If they are new, that may be a mistake in the settings.
+    pub(super) async fn do_without_feed(
+        &mut self,
+        error: &ReadError,
+        stop: &mut watch::Receiver<bool>,
+    ) {
+        let good = self.record.good_layout.as_ref();
+        if good.is_none_or(|good| good.prefixes == self.settings.prefixes) {
+            if matches!(error, ReadError::Denied { .. }) {
+                self.discard_last_good().await;
+            }
+            return;
+        }
+        let installs = self.status.installs;
+        let feed = Feed::without_mirrors(self.settings.secrets, self.place.clone());
+        self.ensure_working_files(&feed).await;
+        if self.status.installs > installs && self.is_hook_pending() {
+            self.run_hook_once(stop).await;
+        }
     }
 
     /// Ends a fallback that has not helped. Returns whether there was one.
@@ -203,7 +240,8 @@ impl Reconciler {
     }
 
     async fn build_if_allowed(&mut self, feed: &Feed) -> Option<DesiredSet> {
-        let mut values = feed.last_good(&mut self.last_good).await?;
+        let prefixes = self.good_prefixes(feed);
+        let mut values = feed.last_good(&mut self.last_good, &prefixes).await?;
         values.templates = TemplateReader::with(self.record.good_templates.clone());
         let values = Arc::new(values);
         // The keys that a failed change has added do not vanish by mistake.
@@ -211,7 +249,9 @@ impl Reconciler {
             keys: 0,
             ..installed
         });
-        let good = self.build(&values, installed).await.ok()?;
+        let layout = self.record.good_layout.clone();
+        let layout = layout.filter(|layout| self.settings.can_install(layout));
+        let good = self.build(&values, installed, layout).await.ok()?;
         let goes_back = !self.is_installed(&good) && good.revision < self.status.revision;
         let only_advances = self
             .settings

@@ -1,9 +1,13 @@
 //! Running the hook of an installed set, and its status. For a certificate, the hook has succeeded when the service
 //! uses it.
 
-use std::{path::PathBuf, time::Instant};
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
-use tokio::sync::watch;
+use holdfast_client::{Report, ReportItem, ReportState};
+use tokio::{sync::watch, time::timeout};
 
 use super::{
     Reconciler,
@@ -21,7 +25,7 @@ use crate::{
 
 /// The result of one attempt.
 #[derive(Default)]
-struct Attempt {
+pub(super) struct Attempt {
     failure: Option<String>,
     /// Whether the hook itself has failed.
     is_refused: bool,
@@ -54,13 +58,14 @@ impl Reconciler {
             .as_ref()
             .map(|installed| installed.digest.clone());
         let has_failed_before = self.is_failed_set_installed();
+        let is_known_bad = attempt.is_refused && self.is_rejected_elsewhere(feed).await;
         let cause = match attempt {
             Attempt {
                 is_unused: true, ..
             } => format!("the service did not use the new one: {why}"),
             Attempt {
                 is_refused: true, ..
-            } if self.excused != digest => format!("the hook failed: {why}"),
+            } if is_known_bad || self.excused != digest => format!("the hook failed: {why}"),
             _ => return Err(why),
         };
         let restarts = self
@@ -76,6 +81,7 @@ impl Reconciler {
             // The change is not the cause. The service may be stopped, and wait for exactly this change.
             if attempt.is_refused
                 && !has_failed_before
+                && !is_known_bad
                 && again.is_some_and(|again| again.is_refused)
             {
                 self.excused = digest;
@@ -83,6 +89,23 @@ impl Reconciler {
             }
         }
         Err(why)
+    }
+
+    /// Whether the service of another node works with older files, because that node has rejected the installed change.
+    async fn is_rejected_elsewhere(&self, feed: &Feed) -> bool {
+        let Some(values) = self.candidate.as_ref().filter(|_| !feed.is_offline()) else {
+            return false;
+        };
+        let reports = timeout(FLEET_TIMEOUT, self.mirrors.fleet(values.first_prefix())).await;
+        let rejects = |report: &Report| {
+            let has_succeeded =
+                |item: &ReportItem| item.name == "hook" && item.result == HookStatus::SUCCEEDED;
+            report.subject.set_name() == Some(self.settings.name.as_str())
+                && report.state == ReportState::Rejected
+                && report.offered >= values.last_change
+                && report.items.iter().any(has_succeeded)
+        };
+        matches!(reports, Ok(Ok(entries)) if entries.iter().any(|entry| rejects(&entry.report)))
     }
 
     /// A service that is about to start reads the installed files without the hook.
@@ -94,7 +117,10 @@ impl Reconciler {
     }
 
     /// `None` if the agent stops first, or nothing is installed.
-    async fn run_hook_once(&mut self, stop: &mut watch::Receiver<bool>) -> Option<Attempt> {
+    pub(super) async fn run_hook_once(
+        &mut self,
+        stop: &mut watch::Receiver<bool>,
+    ) -> Option<Attempt> {
         let installed = self.record.installed.clone()?;
         let attempt = self.attempt(&installed, stop).await?;
         self.record_attempt(installed.serial, &attempt).await;
@@ -196,3 +222,6 @@ impl Reconciler {
         }
     }
 }
+
+/// It delays a fallback without a quorum.
+const FLEET_TIMEOUT: Duration = Duration::from_secs(1);

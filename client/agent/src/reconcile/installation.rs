@@ -73,7 +73,10 @@ impl Reconciler {
         });
         let (serial, staged) = staged.await?;
         self.record.serial = serial;
-        if let Some(check) = &self.settings.check {
+        // Files that are only restored have passed it. It may fail now for another reason, such as a typo in its command.
+        if let Some(check) = &self.settings.check
+            && !self.is_installed(desired)
+        {
             let context = self.hook_context(staged.folder(), desired.revision);
             if let Err(error) = hook::check(check, &context).await {
                 // If this fails, the next installation removes the staged files.

@@ -30,7 +30,7 @@ use crate::{
     error::chain,
     install::{DesiredSet, Installed, Record, RecordFile},
     monitor::{FileStatus, Progress, SetStatus, Statuses},
-    settings::SetSettings,
+    settings::{Layout, SetSettings},
     values::{Feed, MirrorPool, Values},
 };
 
@@ -57,6 +57,8 @@ pub(crate) struct Reconciler {
     pub(super) followed: u64,
     /// The last revision that has failed on the holder, and that this node has read.
     pub(super) followed_rejection: u64,
+    /// The [corrections of other sets](crate::monitor::Progress::corrections) that this one has followed.
+    pub(super) followed_corrections: u64,
     /// When the service got the installed files.
     pub(super) loaded_at: Instant,
     /// When to try the set again that the record names as failed.
@@ -104,6 +106,7 @@ impl Reconciler {
             trial: Trial::default(),
             followed: 0,
             followed_rejection: 0,
+            followed_corrections: 0,
             loaded_at: Instant::now(),
             retry: None,
             excused: None,
@@ -229,10 +232,8 @@ impl Reconciler {
             match opened {
                 Ok(feed) => return Some(feed),
                 Err(error) => {
-                    if matches!(error, ReadError::Denied { .. }) {
-                        self.discard_last_good().await;
-                    }
                     self.report_problem(0, chain(&error));
+                    Box::pin(self.do_without_feed(&error, stop)).await;
                 }
             }
             self.note_damage().await;
@@ -271,7 +272,9 @@ impl Reconciler {
         let installed = self.record.installed.as_ref();
         let may_be_older = !values.is_confirmed
             && installed.is_some_and(|installed| revision < installed.revision);
-        let built = self.build(&values, self.record.installed.clone()).await;
+        let built = self
+            .build(&values, self.record.installed.clone(), None)
+            .await;
         if may_be_older && !built.as_ref().is_ok_and(|built| self.is_installed(built)) {
             let why = format!(
                 "the available values are of revision {revision}, which is older than the installed one; \
@@ -310,14 +313,17 @@ impl Reconciler {
         }
     }
 
+    /// `layout` replaces that of the settings.
     pub(super) async fn build(
         &self,
         values: &Arc<Values>,
         installed: Option<Installed>,
+        layout: Option<Layout>,
     ) -> Result<DesiredSet, String> {
         let (settings, values) = (Arc::clone(&self.settings), Arc::clone(values));
         let building = tokio::task::spawn_blocking(move || {
-            DesiredSet::build(&settings, &values, installed.as_ref())
+            let files = layout.as_ref().map_or(&settings.files, |it| &it.files);
+            DesiredSet::build_files(&settings, files, &values, installed.as_ref())
         });
         match building.await {
             Ok(built) => built.map_err(|error| chain(&error)),
@@ -354,7 +360,8 @@ impl Reconciler {
 
     /// The set is installed, perhaps without the changes of some files.
     async fn finish(&mut self, values: &Arc<Values>, held_back: String) {
-        if !self.is_failed_set_installed() {
+        if self.record.failed.is_some() && !self.is_failed_set_installed() {
+            self.publish_progress(|progress| progress.corrections += 1);
             self.forget_failure().await;
         }
         // Otherwise the files could not be built again from these values alone.

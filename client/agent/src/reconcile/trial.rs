@@ -1,11 +1,14 @@
-//! Finds out whether the installed files work, and keeps their values and templates as the last good state.
+//! Finds out whether the installed files work, and keeps their values, settings and templates as the last good state.
 //!
 //! Files have worked when their hook has succeeded, and the service has passed the checks that the settings name. A standby
 //! cannot find that out, so it keeps the values that have worked on the holder, and its own templates if they are the same.
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_client::{ReadError, last_good::Trial};
+use holdfast_client::{
+    ReadError,
+    last_good::{SavedState, Trial},
+};
 
 use super::Reconciler;
 use crate::{
@@ -42,10 +45,12 @@ impl Reconciler {
         self.follow_templates(feed).await;
         self.publish_trial();
         let was_intact = self.last_good.is_intact();
-        self.last_good.maintain(&feed.mirrors()).await;
+        let mirrors = feed.mirrors(&self.good_prefixes(feed));
+        self.last_good.maintain(&mirrors).await;
         if (was_intact && !self.last_good.is_intact())
             || self.follow_holder(feed).await
             || self.follow_rejection(feed).await
+            || self.follow_corrections().await
         {
             return true;
         }
@@ -95,8 +100,9 @@ impl Reconciler {
         if !self.has_good_files()
             || !self.last_good.is_intact()
             || templates != self.record.good_templates
+            || self.settings.layout() != self.record.good_layout
         {
-            self.last_good.keep(values.to_state(values.revision)).await;
+            self.keep_state(values.to_state(values.revision)).await;
             self.keep_templates(templates).await;
         }
         self.good_files = Some(GoodFiles {
@@ -107,6 +113,21 @@ impl Reconciler {
             (progress.worked, progress.has_fallback) = (first_revision, true);
             progress.templates = self.record.good_templates.digest();
         });
+    }
+
+    /// `state` has the prefixes of the current settings.
+    async fn keep_state(&mut self, state: SavedState) {
+        self.last_good.keep(state).await;
+        let layout = self.settings.layout();
+        if self.record.good_layout != layout {
+            self.record.good_layout = layout;
+            self.try_save_record().await;
+        }
+    }
+
+    pub(super) fn good_prefixes(&self, feed: &Feed) -> Vec<String> {
+        let layout = self.record.good_layout.as_ref();
+        layout.map_or_else(|| feed.prefixes(), |layout| layout.prefixes.clone())
     }
 
     async fn keep_templates(&mut self, templates: Templates) {
@@ -147,7 +168,7 @@ impl Reconciler {
         }
         self.follow_versions(feed).await;
         if let Ok(state) = feed.state_at(&self.mirrors, revision).await {
-            self.last_good.keep(state).await;
+            self.keep_state(state).await;
         }
     }
 
@@ -182,7 +203,7 @@ impl Reconciler {
         };
         self.followed = worked;
         if let Some(state) = state {
-            self.last_good.keep(state).await;
+            self.keep_state(state).await;
             self.build_last_good(feed).await;
         }
         true

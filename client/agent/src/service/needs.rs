@@ -88,7 +88,10 @@ impl Session<'_> {
                     [&state.worked, &state.rejected].map(|all| all.get(name).copied().unwrap_or(0))
                 };
                 for (name, usage) in self.candidate.usages() {
+                    let others = settings.needs.iter().filter(|other| *other != name);
+                    let corrections = others.map(|it| statuses.progress(it).corrections).sum();
                     usage.record(|facts| {
+                        facts.corrections = corrections;
                         [facts.worked, facts.rejected] = known(name);
                         facts.templates = state.templates.get(name).cloned();
                     });

@@ -3,12 +3,12 @@
 use std::path::{Component, Path, PathBuf};
 
 use holdfast_client::formats::{self, Dialect, EnvDialect, Format};
-use serde::{Deserialize, Deserializer, de::Error as _};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _, ser::Error as _};
 
 use super::{CertificateOutput, FileMode, InvalidField};
 
 /// A file of a set.
-#[derive(Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct FileSettings {
     /// Path in the set's folder, or an absolute path in a set of single files.
@@ -61,6 +61,17 @@ impl<'de> Deserialize<'de> for FileFormat {
                 .parse()
                 .map(Self::Settings)
                 .map_err(|error| D::Error::custom(format!("{error}, or raw"))),
+        }
+    }
+}
+
+impl Serialize for FileFormat {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        match self {
+            Self::Raw => to.serialize_str("raw"),
+            Self::Env => to.serialize_str("env"),
+            Self::Settings(format) => to.collect_str(format),
+            Self::Certificate(_) => Err(S::Error::custom("a part of a certificate has no name")),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use serde::{Deserialize, Deserializer, de::Error as _};
+use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{
     CertificateSource, CheckSettings, DurationSetting, FileMode, FileSettings, Guard,
@@ -68,6 +68,13 @@ pub(crate) struct SetSettings {
     pub(crate) certificate: Option<CertificateSource>,
 }
 
+/// The settings that say which files a set has, and which keys they contain.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub(crate) struct Layout {
+    pub(crate) prefixes: Vec<String>,
+    pub(crate) files: Vec<FileSettings>,
+}
+
 /// The name of a set, which is also used in file names.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct SetName(String);
@@ -87,6 +94,20 @@ impl SetSettings {
             Some(folder) => Target::Folder(folder),
             None => Target::SingleFiles,
         }
+    }
+
+    /// `None` for a certificate, whose files follow from its keys.
+    pub(crate) fn layout(&self) -> Option<Layout> {
+        self.certificate.is_none().then(|| Layout {
+            prefixes: self.prefixes.clone(),
+            files: self.files.clone(),
+        })
+    }
+
+    /// Whether the files of earlier settings can be installed in the same way as its own.
+    pub(crate) fn can_install(&self, layout: &Layout) -> bool {
+        let mut files = layout.files.iter();
+        files.all(|file| file.check(self.single, &layout.prefixes).is_ok())
     }
 
     /// Whether the set is installed in versions.

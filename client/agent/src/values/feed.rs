@@ -65,12 +65,22 @@ impl Feed {
         Ok(Self {
             changes: changes.collect(),
             required: mirrors.len(),
-            are_settings_denied: false,
             mirrors,
+            ..Self::without_mirrors(reveals, place)
+        })
+    }
+
+    /// It provides only the values of older states.
+    pub(crate) fn without_mirrors(reveals: bool, place: Place) -> Self {
+        Self {
+            mirrors: Vec::new(),
+            changes: Vec::new(),
             place,
             reveals,
             mixes_cached: false,
-        })
+            required: 0,
+            are_settings_denied: false,
+        }
     }
 
     /// Also provides values while the cached copies of the prefixes have different revisions, because each is written
@@ -204,22 +214,36 @@ impl Feed {
         }
     }
 
-    pub(crate) fn mirrors(&self) -> Vec<Mirror> {
-        self.mirrors
-            .iter()
-            .map(|(_, mirror)| mirror.clone())
-            .collect()
+    pub(crate) fn prefixes(&self) -> Vec<String> {
+        let mirrors = self.mirrors.iter();
+        mirrors.map(|(prefix, _)| prefix.clone()).collect()
     }
 
-    /// The values of the last good state, without what the cluster has withdrawn.
-    pub(crate) async fn last_good(&self, last_good: &mut LastGood) -> Option<Values> {
-        Some(self.values_of(&last_good.state(&self.mirrors()).await?))
+    /// Its mirrors of these prefixes.
+    pub(crate) fn mirrors(&self, prefixes: &[String]) -> Vec<Mirror> {
+        let mirrors = self.mirrors.iter();
+        let wanted = mirrors.filter(|(prefix, _)| prefixes.contains(prefix));
+        wanted.map(|(_, mirror)| mirror.clone()).collect()
+    }
+
+    /// The values of the last good state, which has these prefixes, without what the cluster has withdrawn.
+    pub(crate) async fn last_good(
+        &self,
+        last_good: &mut LastGood,
+        prefixes: &[String],
+    ) -> Option<Values> {
+        let state = last_good.state(&self.mirrors(prefixes)).await?;
+        Some(self.values_under(&state, prefixes))
     }
 
     /// The values of an older state.
     pub(crate) fn values_of(&self, state: &SavedState) -> Values {
+        self.values_under(state, &self.prefixes())
+    }
+
+    fn values_under(&self, state: &SavedState, prefixes: &[String]) -> Values {
         let mut values = Values::new(self.place.clone(), state.revision(), false);
-        for (prefix, _) in &self.mirrors {
+        for prefix in prefixes {
             let Ok(()) = values.add::<Infallible>(prefix, state.view(prefix), |entry| {
                 Ok(match state.secret(entry) {
                     _ if !self.reveals => Item::Sealed,
@@ -247,11 +271,7 @@ impl Feed {
         {
             return Ok(values.to_state(revision));
         }
-        let prefixes: Vec<_> = self
-            .mirrors
-            .iter()
-            .map(|(prefix, _)| prefix.clone())
-            .collect();
+        let prefixes = self.prefixes();
         let state = pool.state_at(&prefixes, self.reveals, revision).await?;
         Ok(self.values_of(&state).to_state(revision))
     }

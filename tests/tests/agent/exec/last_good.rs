@@ -1,6 +1,6 @@
 //! A command keeps its last good variables.
 
-use holdfast_tests::{harness::wait, operator::Operator};
+use holdfast_tests::{harness::wait, operator::Operator, recovery};
 
 use super::{Service, TIMEOUT, exec, greet, one_node, put, text};
 use crate::until;
@@ -63,4 +63,54 @@ async fn a_job_starts_despite_invalid_variables_but_never_runs_twice() {
     assert_eq!(exec(&cluster, &options, &job).await.success(), "hello");
     cluster.kill_all();
     assert_eq!(exec(&cluster, &options, &job).await.success(), "hello");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_command_without_a_way_back_is_not_stopped_for_a_value_that_has_failed() {
+    let (cluster, client) = one_node().await;
+    let operator = Operator::of(&cluster);
+    recovery::set_up(&operator.context, &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    client.secrets().put("app/password", "first").await.unwrap();
+    greet(&client, "hello").await;
+    let options = ["--on-change", "restart", "--reveal"];
+    let service = Service::start(&cluster, "picky", PICKY, &options);
+    until("the start", || service.folder.join("ran").exists()).await;
+    greet(&client, "fatal").await;
+    until("the fallback", || service.greetings().len() == 3).await;
+
+    operator.ok("secret destroy app/password --yes").await;
+    let revision = put(&client, &[("app/other", text("1"))]).await;
+    let is_rejected = || async {
+        let finding = operator.finding("client-rejected").await?;
+        let expected = format!("rejected revision {revision}");
+        finding.to_string().contains(&expected).then_some(())
+    };
+    wait::until("the rejection", TIMEOUT, is_rejected)
+        .await
+        .unwrap();
+    greet(&client, "fixed").await;
+    until("the correction", || service.greetings()[3..] == ["fixed"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_service_that_has_ended_is_a_finding_at_once() {
+    let (cluster, client) = one_node().await;
+    greet(&client, "hello").await;
+    let script =
+        "#!/bin/sh\nuntil [ -e \"$0.end\" ]; do kill -0 $PPID || exit; sleep 0.05; done\nexit 3\n";
+    let service = Service::start(&cluster, "frail", script, &["--on-change", "restart"]);
+    let is_reported = || async { client.fleet().list("app/").await.ok()?.entries.pop() };
+    wait::until("a report", TIMEOUT, is_reported).await.unwrap();
+    std::fs::write(service.folder.join("frail.end"), "").unwrap();
+    let operator = Operator::of(&cluster);
+    let finding = wait::until("a finding", TIMEOUT, || {
+        operator.finding("client-unhealthy")
+    })
+    .await
+    .unwrap();
+    assert!(finding.to_string().contains("exit code 3"), "{finding}");
 }

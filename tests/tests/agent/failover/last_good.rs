@@ -224,3 +224,31 @@ async fn a_service_that_takes_none_of_its_files_moves_only_by_force() {
         .fails(1, &["the hook of app fails", "--force"]);
     operator.ok("service move web --force").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_harmless_change_of_another_set_returns_with_the_correction() {
+    let mut site = site(1, 2, "").await;
+    let extra = "[[set]]\nname = 'extra'\nfolder = '@DIR@/extra'\nprefixes = ['extra/']\n\
+                 file = [{ path = 'value', format = 'raw', key = 'extra/value' }]";
+    let settings = SETTINGS.replace(r#"["app"]"#, r#"["app", "extra"]"#) + extra;
+    for node in 0..2 {
+        site.configure(node, &settings, SERVICE).unwrap();
+    }
+    site.operator.ok("put app/value good").await;
+    site.operator.ok("put extra/value old").await;
+    site.start_all().await.unwrap();
+    site.until("two revisions that work", |status| {
+        status.to_string().matches("works on n1").count() == 2
+    })
+    .await
+    .unwrap();
+    site.operator.ok("put extra/value new").await;
+    site.operator.ok("put app/value fatal").await;
+    site.settled().await.unwrap();
+    site.operator.ok("service move web --to n2").await;
+    let extra = || site.agents[1].read("extra/current/value");
+    assert_eq!(extra(), "old");
+    site.operator.ok("put app/value good").await;
+    until("the harmless change", || extra() == "new").await;
+}
