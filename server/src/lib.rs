@@ -44,7 +44,6 @@
 //! Not here: consensus (`holdfast-raft`), the meaning of a command (`holdfast-core`), the files of the store
 //! (`holdfast-disk`).
 
-pub mod backup;
 pub mod dir;
 pub mod embedded;
 #[cfg(feature = "programs")]
@@ -55,30 +54,35 @@ pub mod status;
 
 mod access;
 mod admission;
-mod alerts;
 mod api;
 mod audit;
-mod certificates;
-mod changes;
 mod cli;
 mod cluster_version;
 mod context;
-mod escrow;
 mod etcd;
+mod features;
+mod gate;
 mod health;
 mod keyring;
-mod services;
+mod setup;
 mod tasks;
-mod transit;
 
-pub use api::observe;
 #[cfg(feature = "programs")]
 pub use cli::{command, demo, dev, run, telemetry};
-pub use cli::{init, join, operator, recover, restore};
 pub use dir::configuration;
 pub use embedded::Embedded;
+pub use features::{
+    backup,
+    recovery::{recover, restore},
+};
 /// The SDK, for the client of an embedded replica.
 pub use holdfast_client as client;
 pub use holdfast_proto::NodeName;
 pub use holdfast_seal::Protector;
 pub use identity::{JoinToken, tls};
+pub use setup::{init, join, operator};
+
+/// Metadata of requests and responses.
+pub mod observe {
+    pub use crate::gate::{CLUSTER, LEADER};
+}

@@ -5,7 +5,7 @@ use holdfast_disk::Store;
 use holdfast_model::record::{Record, Stored};
 use holdfast_proto::{Key, KeyRange, Revision, Value};
 
-use crate::changes::rollouts;
+use crate::features::changes::rollouts;
 
 /// The kind of record that a key holds.
 pub(crate) fn kind(state: &State, key: &Key) -> Option<Record> {

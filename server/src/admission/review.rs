@@ -7,9 +7,11 @@ use tonic::Status;
 
 use super::{Actor, Change, Failure, Write, change::Step, proposal, records};
 use crate::{
-    alerts, certificates,
-    changes::{proposals, rollouts, schemas},
     context::NodeContext,
+    features::{
+        alerts, certificates,
+        changes::{proposals, rollouts, schemas},
+    },
     keyring::Keys,
     status::invalid,
 };
@@ -68,8 +70,8 @@ impl<'a> Review<'a> {
         rollouts::review(self)?;
         schemas::review_records(self)?;
         certificates::rules::review(self)?;
-        crate::services::review(self)?;
-        crate::transit::review(self)?;
+        crate::features::services::review(self)?;
+        crate::features::transit::review(self)?;
         alerts::rules::review(self)
     }
 }

@@ -23,10 +23,10 @@ use tonic::{Request, Response, Status};
 use crate::{
     access::{Caller, Required},
     admission::{Body, Proposal},
-    api::{convert, kv::on_blocking_thread},
-    changes::schemas,
+    api::{convert, history::on_blocking_thread},
     cluster_version,
     context::{NodeContext, deadline},
+    features::changes::schemas,
     status::invalid,
 };
 
@@ -290,7 +290,8 @@ impl Access for AccessService {
         let permit = Caller::of(&request).permit(&state);
         permit.list(&KeyRange::prefix(holdfast_model::escrow::FOLDER))?;
         let header = self.context.header(state.revision());
-        let found = on_blocking_thread(move || Ok(crate::escrow::depositors(&state))).await?;
+        let found =
+            on_blocking_thread(move || Ok(crate::features::escrow::depositors(&state))).await?;
         Ok(Response::new(v1::DepositorsResponse { header, ..found }))
     }
 

@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    api::kv::on_blocking_thread,
+    api::history::on_blocking_thread,
     audit::{
         Log, exchange,
         format::Hash,

@@ -68,7 +68,7 @@ pub(crate) async fn statuses(context: &NodeContext) -> Vec<v1::MemberStatus> {
 }
 
 /// Removes from a status what the caller may not see.
-pub(super) fn visible(mut status: v1::StatusResponse, permit: &Permit) -> v1::StatusResponse {
+pub(crate) fn visible(mut status: v1::StatusResponse, permit: &Permit) -> v1::StatusResponse {
     // They name identities.
     if permit
         .meets(Required::Cluster(Capability::AdminPolicy))

@@ -3,12 +3,6 @@
 //! A write is one proposal, checked by [`admission`](crate::admission). A linearizable read is a barrier followed by a
 //! local read. Older values are read from disk, on a blocking thread.
 
-pub(crate) mod history;
-pub(super) mod range;
-pub(crate) mod rollback;
-
-pub(crate) use self::history::{on_blocking_thread, value};
-
 use std::sync::Arc;
 
 use holdfast_proto::{
@@ -17,11 +11,12 @@ use holdfast_proto::{
 };
 use tonic::{Request, Response, Status};
 
+use super::{history, range, rollback};
 use crate::{
     access::Caller,
     admission::{Actor, Body, Change, Proposal, Write},
-    changes::proposals,
     context::{NodeContext, deadline},
+    features::changes::proposals,
     status::Reason,
 };
 

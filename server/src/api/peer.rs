@@ -14,12 +14,15 @@ use tonic::{Request, Response, Status};
 use crate::{
     access::Caller,
     api::{
-        audit::{self as audit, Records},
-        backup::{self as backup, Parts},
-        certificates, clones, cluster, lease, monitoring,
+        audit::{self, Records},
+        certificates, clones, cluster, lease,
     },
     context::{NodeContext, deadline, leader::not_leader},
     dir::configuration::is_wildcard,
+    features::{
+        alerts::api as monitoring,
+        backup::{api as backup, api::Parts},
+    },
     health,
     identity::authority::host_of,
     status::invalid,

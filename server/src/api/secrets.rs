@@ -21,16 +21,13 @@ use tonic::{Request, Response, Status};
 use crate::{
     access::{Caller, Permit},
     admission::{Actor, Change, Failure, Write},
-    api::{
-        convert,
-        kv::{self, history},
-    },
+    api::{convert, history, kv},
     audit::Entry,
-    certificates::copies,
     context::{
         NodeContext,
         deadline::{self, pause},
     },
+    features::certificates::copies,
     keyring::envelopes::{self, OPENS_SOON},
     status::{Reason, invalid},
 };

@@ -29,8 +29,6 @@ use crate::{
     cli::{
         demo,
         dev::{self, DevOptions},
-        init::{InitOptions, init},
-        join::{JoinOptions, join},
         owner::{self, AsOwner},
         run::{self, RunOptions},
         service_dir,
@@ -38,6 +36,10 @@ use crate::{
     },
     dir::{NodeDir, configuration::is_wildcard},
     identity::{JoinToken, authority::host_of},
+    setup::{
+        init::{InitOptions, init},
+        join::{JoinOptions, join},
+    },
 };
 
 /// Runs nodes of a Holdfast cluster: replicated parameters that survive the loss of a node.

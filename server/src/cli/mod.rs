@@ -10,15 +10,10 @@ pub mod command;
 pub mod demo;
 #[cfg(feature = "programs")]
 pub mod dev;
-pub mod init;
-pub mod join;
-pub mod operator;
 #[cfg(feature = "programs")]
 mod orphan;
 #[cfg(feature = "programs")]
 mod owner;
-pub mod recover;
-pub mod restore;
 #[cfg(feature = "programs")]
 pub mod run;
 #[cfg(feature = "programs")]

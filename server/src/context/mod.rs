@@ -44,10 +44,8 @@ use self::{
     session::Session, stalls::Stalls, traffic::Traffic,
 };
 use crate::{
-    alerts::UnrecordedLedgers,
     audit::Audit,
-    backup::Backups,
-    changes::schemas::Schemas,
+    features::{alerts::UnrecordedLedgers, backup::Backups, changes::schemas::Schemas},
     identity::{
         CertificateAuthority,
         tls::{PeerAddresses, Trust},

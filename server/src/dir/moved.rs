@@ -148,7 +148,7 @@ mod tests {
     use holdfast_seal::Protector;
 
     use super::*;
-    use crate::cli::init::{InitOptions, init};
+    use crate::setup::init::{InitOptions, init};
 
     fn node(path: &std::path::Path) -> NodeDir {
         let options = InitOptions {

@@ -19,8 +19,8 @@ use tower::{Layer, Service};
 use super::{EtcdApi, error, kv::KvService, permit::METHODS};
 use crate::{
     access::{Caller, Required},
-    api::{authentication, ca_rotation, in_flight::InFlight, observe::code_name},
     audit::{Audit, Class, Who},
+    gate::{authentication, ca_rotation, code_name, in_flight::InFlight},
 };
 
 /// Wraps the services of the etcd API.

@@ -34,8 +34,8 @@ use tower::{BoxError, Service};
 use super::{auth_layer::NEEDS_LEADER, error};
 use crate::{
     access::{Caller, Required},
-    api::{authentication, ca_rotation},
     context::NodeContext,
+    gate::{authentication, ca_rotation},
 };
 
 pub(crate) use self::probes::Probes;

@@ -19,7 +19,7 @@ use tonic::{Request, Response, Status};
 use super::{EtcdApi, convert, error, snapshot};
 use crate::{
     access::{Caller, Permit},
-    api::kv::on_blocking_thread,
+    api::history::on_blocking_thread,
     context::deadline,
     health,
 };

@@ -23,7 +23,7 @@ use tonic::Status;
 use super::{EtcdApi, check, convert, error, permit, secret_filter};
 use crate::{
     access::{Caller, Permit},
-    api::kv::on_blocking_thread,
+    api::history::on_blocking_thread,
     context::{NodeContext, range_counts::Visible},
     status,
 };

@@ -34,8 +34,9 @@ use super::{
     watch::WatchService,
 };
 use crate::{
-    api::{health, in_flight::InFlight, reflection::Reflection, serving::Running},
+    api::{health, reflection::Reflection, serving::Running},
     context::NodeContext,
+    gate::in_flight::InFlight,
     identity::tls::NodeTls,
 };
 

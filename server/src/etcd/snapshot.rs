@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use tonic::{Code, Status};
 
 use super::EtcdApi;
-use crate::api::kv::on_blocking_thread;
+use crate::api::history::on_blocking_thread;
 
 /// Makes a backup of the current state and streams it in chunks. The node does not keep it.
 pub(super) async fn stream(

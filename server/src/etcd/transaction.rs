@@ -22,7 +22,7 @@ use super::{EtcdApi, check, error, header::of_part, permit};
 use crate::{
     access::{Caller, Permit},
     admission::{Actor, Change},
-    api::kv::on_blocking_thread,
+    api::history::on_blocking_thread,
 };
 
 pub(super) use self::plan::put;

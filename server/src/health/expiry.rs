@@ -14,14 +14,14 @@ use holdfast_proto::v1;
 use rustls_pki_types::CertificateDer;
 
 use crate::{
-    certificates::{
-        activation,
-        renewal::{self, Renewal},
-        stored,
-    },
     context::{
         NodeContext,
         findings::{Finding, Visibility},
+    },
+    features::certificates::{
+        activation,
+        renewal::{self, Renewal},
+        stored,
     },
 };
 

@@ -3,18 +3,14 @@
 //! Findings are a function of the replicated state, the reports of the reachable nodes, and the time. Every node computes
 //! them by itself, so they are available without a quorum. The API, metrics and alerts only present them.
 
-mod backups;
 mod capacity;
 mod cluster;
 pub(crate) mod expiry;
-mod fleet;
 mod nodes;
 mod processes;
-pub(crate) mod refused;
 pub(crate) mod replication;
 pub(crate) mod status;
 mod time;
-mod undo;
 
 use std::{
     cmp::Reverse,
@@ -26,11 +22,11 @@ use holdfast_proto::v1;
 use tonic::Status;
 
 use crate::{
-    alerts, certificates, changes,
     context::{
         NodeContext,
         findings::{Finding, Visibility},
     },
+    features::{alerts, certificates, changes},
 };
 
 /// Asks all nodes, and returns the status with the findings, most severe first.
@@ -46,15 +42,15 @@ pub(crate) async fn check(
         findings.extend(nodes::risks(&status));
         findings.extend(replication::risks(&status, now));
         findings.extend(time::finding(&state, context.replica.now_ms()));
-        findings.extend(backups::findings(&status, now));
+        findings.extend(crate::features::backup::findings::findings(&status, now));
         findings.extend(state.recovery().and_then(|key| {
             cluster::recovery(key.verified_at.map(|at| state.corrected_time(at)), now)
         }));
-        findings.extend(fleet::reverted(&status));
+        findings.extend(crate::features::fleet::findings::reverted(&status));
         findings.extend(expiry::findings(&context, &state));
         context.refused.observe(&status);
         let refused = context.refused.all(&state, now.as_millis());
-        findings.extend(fleet::findings(
+        findings.extend(crate::features::fleet::findings::findings(
             &state,
             refused,
             now,
@@ -65,8 +61,8 @@ pub(crate) async fn check(
         findings.extend(changes::findings(&context, &state, now));
         findings.extend(certificates::rules::findings(&context.keys, &state));
         findings.extend(alerts::findings(&context, &state));
-        findings.extend(crate::services::findings(&state, now));
-        findings.extend(crate::transit::findings(&state, now));
+        findings.extend(crate::features::services::findings(&state, now));
+        findings.extend(crate::features::transit::findings(&state, now));
         let findings = context.findings.replace(limited(findings), now.as_millis());
         (status, findings)
     });
@@ -106,8 +102,8 @@ fn shorten(text: &mut String, max_bytes: usize) {
 const MAX_OF_ONE_KIND: usize = 25;
 const MAX_SUBJECT_BYTES: usize = 256;
 const MAX_DESCRIPTION_BYTES: usize = 1024;
-const MINUTE_MS: u64 = 60 * 1_000;
-const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
+pub(crate) const MINUTE_MS: u64 = 60 * 1_000;
+pub(crate) const DAY_MS: u64 = 24 * 60 * MINUTE_MS;
 
 #[cfg(test)]
 mod tests;

@@ -37,7 +37,8 @@ fn healthy(voters: u64) -> v1::StatusResponse {
 fn ids(voters: u64, changed: usize, change: fn(&mut v1::MemberStatus)) -> Vec<&'static str> {
     let mut status = healthy(voters);
     status.members.iter_mut().take(changed).for_each(change);
-    let backups = backups::findings(&status, Timestamp::from_millis(NOW_MS));
+    let backups =
+        crate::features::backup::findings::findings(&status, Timestamp::from_millis(NOW_MS));
     let replication = replication::risks(&status, Timestamp::from_millis(NOW_MS));
     let all = [
         nodes::problems(&status),

@@ -350,7 +350,7 @@ fn address_names(address: &str) -> Result<Vec<SanType>, AuthorityError> {
     )?])
 }
 
-pub(super) fn parameters(
+pub(crate) fn parameters(
     cluster: &str,
     common_name: &str,
     now: SystemTime,
@@ -376,7 +376,7 @@ pub(super) fn parameters(
     parameters
 }
 
-pub(super) fn signing(error: rcgen::Error) -> AuthorityError {
+pub(crate) fn signing(error: rcgen::Error) -> AuthorityError {
     AuthorityError::Signing(error.to_string())
 }
 

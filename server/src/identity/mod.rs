@@ -12,7 +12,6 @@
 pub mod authority;
 pub(crate) mod generation;
 pub mod keys;
-pub(crate) mod service_ca;
 pub mod tls;
 pub mod token;
 

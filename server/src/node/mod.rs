@@ -7,6 +7,7 @@ mod bootstrap;
 mod clones;
 mod connection;
 mod health;
+pub(crate) mod member_file;
 mod metric_help;
 mod runtime;
 mod services;
@@ -33,11 +34,8 @@ use tonic::transport::Channel;
 use self::{runtime::NodeRuntime, services::Serving};
 use crate::{
     access::Caller,
-    alerts::UnrecordedLedgers,
-    api::{in_flight::InFlight, serving::Running},
+    api::serving::Running,
     audit::{self, Audit},
-    backup::Backups,
-    changes::schemas::Schemas,
     context::{
         NodeContext, ca_keys::CaKeys, clocks::Clocks, clones::RefusedClones, failures::Failures,
         fence::Fence, findings::Findings, generation::Generation, instance::Instance,
@@ -46,6 +44,8 @@ use crate::{
     },
     dir::{DirError, NodeDir, commands::Commands, configuration::NodeConfiguration},
     etcd,
+    features::{alerts::UnrecordedLedgers, backup::Backups, changes::schemas::Schemas},
+    gate::in_flight::InFlight,
     identity::tls::PeerDialer,
     keyring::Keys,
     tasks::{self, membership},
@@ -250,21 +250,23 @@ impl Node {
         tasks.spawn(tasks::audit_anchor::run(context.clone()));
         tasks.spawn(tasks::audit_copies::run(context.clone()));
         if let Some(receiver) = audit_settings.syslog {
-            tasks.spawn(tasks::audit_syslog::run(context.clone(), receiver));
+            tasks.spawn(crate::features::syslog::run(context.clone(), receiver));
         }
-        tasks.spawn(crate::escrow::run(context.clone()));
+        tasks.spawn(crate::features::escrow::run(context.clone()));
         tasks.spawn(tasks::membership::run(context.clone()));
         tasks.spawn(tasks::quorum::run(context.clone()));
         tasks.spawn(tasks::addresses::run(context.clone(), dir.clone()));
         tasks.spawn(tasks::clocks::run(context.clone()));
-        tasks.spawn(tasks::member_file::run(context.clone(), dir.clone()));
+        tasks.spawn(member_file::run(context.clone(), dir.clone()));
         tasks.spawn(tasks::keyring::run(context.clone()));
-        tasks.spawn(tasks::backup::run(context.clone(), backups));
+        tasks.spawn(crate::features::backup::task::run(context.clone(), backups));
         tasks.spawn(tasks::monitoring::run(context.clone()));
-        tasks.spawn(crate::changes::rollouts::task::run(context.clone()));
+        tasks.spawn(crate::features::changes::rollouts::task::run(
+            context.clone(),
+        ));
         tasks.spawn(crate::cluster_version::run(context.clone()));
-        tasks.spawn(crate::transit::run(context.clone()));
-        tasks.spawn(tasks::service_certificates::run(
+        tasks.spawn(crate::features::transit::run(context.clone()));
+        tasks.spawn(crate::features::certificates::task::run(
             context.clone(),
             Commands::issuers(dir.path()),
         ));

@@ -20,13 +20,17 @@ use tonic_health::{ServingStatus, server::HealthReporter};
 use super::connection::Connection;
 use crate::{
     api::{
-        access::AccessService, audit::AuditService, backup::BackupService, cluster::ClusterService,
-        fleet::FleetService, health, in_flight::InFlight, keyring::KeyringService, kv::KvService,
-        lease::LeaseService, lock::LockService, monitoring::MonitoringService, observe::Observe,
-        peer::PeerService, reflection::Reflection, secrets::SecretsService,
-        service_certificates::CertificatesService, serving::Running, watch::WatchService,
+        access::AccessService, audit::AuditService, cluster::ClusterService, health,
+        keyring::KeyringService, kv::KvService, lease::LeaseService, lock::LockService,
+        peer::PeerService, reflection::Reflection, secrets::SecretsService, serving::Running,
+        watch::WatchService,
     },
     context::NodeContext,
+    features::{
+        alerts::api::MonitoringService, backup::api::BackupService,
+        certificates::api::CertificatesService, fleet::api::FleetService,
+    },
+    gate::{Observe, in_flight::InFlight},
 };
 
 /// The running services of one node.

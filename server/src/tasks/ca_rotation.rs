@@ -16,7 +16,7 @@
 //! in the meantime is the leader, the returning node does not know its key, and leadership has to be
 //! transferred once to a node that it knows.
 //!
-//! [`crate::api::ca_rotation`] describes what clients have to do.
+//! [`crate::gate::ca_rotation`] describes what clients have to do.
 
 mod adopt;
 mod create;

@@ -86,7 +86,7 @@ impl LeaderTasks {
         };
         let (kept, due): (Vec<_>, Vec<_>) = due
             .into_iter()
-            .partition(|(lease, _)| crate::services::is_in_maintenance(&state, *lease));
+            .partition(|(lease, _)| crate::features::services::is_in_maintenance(&state, *lease));
         if !kept.is_empty() {
             self.context.renewals.settled(term, &kept);
         }

@@ -6,8 +6,6 @@
 pub(crate) mod addresses;
 pub(crate) mod audit_anchor;
 pub(crate) mod audit_copies;
-pub(crate) mod audit_syslog;
-pub(crate) mod backup;
 pub(crate) mod ca_rotation;
 pub(crate) mod certificates;
 pub(crate) mod clocks;
@@ -15,11 +13,9 @@ pub(crate) mod divergence;
 pub(crate) mod generation;
 pub(crate) mod keyring;
 pub(crate) mod leader;
-pub(crate) mod member_file;
 pub(crate) mod membership;
 pub(crate) mod monitoring;
 pub(crate) mod quorum;
-pub(crate) mod service_certificates;
 pub(crate) mod witness;
 
 use std::{sync::LazyLock, time::Duration};

@@ -9,8 +9,8 @@ use holdfast_proto::v1;
 use tokio::sync::watch;
 
 use crate::{
-    alerts::Dispatcher,
     context::{NodeContext, findings::Finding},
+    features::alerts::Dispatcher,
     health,
 };
 

@@ -19,10 +19,11 @@ use tonic::Status;
 use super::{body_of, issue::Signed};
 use crate::{
     access::{Caller, Denied},
-    api::{ca_rotation, certificates},
+    api::certificates,
     audit::Entry,
     cluster_version::{self, MACHINES},
     context::NodeContext,
+    gate::ca_rotation,
     identity::{PublicKey, authority::CLOCK_TOLERANCE, tls::CertificateStatus},
     status::{Reason, invalid},
 };

@@ -16,8 +16,8 @@ use super::{ClusterService, statuses};
 use crate::{
     access::Caller,
     admission::{Body, Proposal},
-    api::ca_rotation,
     context::NodeContext,
+    gate::ca_rotation,
     identity::{Identity, PublicKey, authority::to_pem, tls::CertificateStatus},
     status::{Reason, invalid},
 };

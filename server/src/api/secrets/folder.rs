@@ -8,7 +8,7 @@ use holdfast_proto::{Key, KeyRange, limits, v1};
 use tonic::Status;
 
 use super::{REVEAL, SecretsService};
-use crate::{access::Caller, api::kv, audit::Entry, status::invalid};
+use crate::{access::Caller, api::range, audit::Entry, status::invalid};
 
 pub(super) async fn reveal(
     service: &SecretsService,
@@ -25,7 +25,7 @@ pub(super) async fn reveal(
         folder: request.folder,
         ..v1::RangeRequest::default()
     };
-    let mut range = kv::range::range(context, read, caller, deadline).await?;
+    let mut range = range::range(context, read, caller, deadline).await?;
     let (permit, mut bytes, mut opening) = (caller.permit_now(context), 0, Vec::new());
     for (key, revision) in secrets_without_overrides(&range) {
         // The caller then asks for it alone, which records the denial.

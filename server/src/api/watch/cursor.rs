@@ -10,7 +10,7 @@ use holdfast_proto::{
 use tonic::Status;
 
 use super::events::{self, Batch, Older};
-use crate::api::{convert, kv};
+use crate::api::{convert, history};
 
 /// A position in the history of a range.
 pub(super) struct Cursor {
@@ -95,7 +95,7 @@ impl Cursor {
                 let (state, past) = (store.view(), store.clone());
                 let (range, previous) = (self.range.clone(), self.previous);
                 let older = move || events::older(&state, &past, &range, next..below, previous);
-                match kv::on_blocking_thread(older).await? {
+                match history::on_blocking_thread(older).await? {
                     Older::Kept(batch, newest) => Ok(self.deliver(batch, newest)),
                     Older::Compacted { oldest } => Ok(self.start_over(store, oldest)),
                 }

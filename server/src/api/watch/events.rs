@@ -11,7 +11,7 @@ use holdfast_proto::{
 use tonic::Status;
 
 use crate::{
-    api::{convert, kv},
+    api::{convert, history},
     status,
 };
 
@@ -171,7 +171,7 @@ fn older_event(store: &Store, event: &OlderEvent, previous: bool) -> Result<v1::
 fn resolve(store: &Store, located: &ValueLocation) -> Result<holdfast_proto::Value, Status> {
     match located {
         ValueLocation::Memory(entry) => Ok(entry.value.clone()),
-        ValueLocation::Disk(id) => kv::value(store, id),
+        ValueLocation::Disk(id) => history::value(store, id),
     }
 }
 

@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use crate::{
     access::Caller,
-    api::kv,
+    api::history,
     context::{NodeContext, reverts},
     status::{FOUND, invalid},
 };
@@ -47,7 +47,7 @@ pub(super) async fn verify(
     let accepted_at_ms = reverts::accepted_at_ms(&state);
     let is_accepted = accepted_at_ms > seen.accepted_after_ms;
     let (revision, has_copy) = (seen.revision, seen.digest.is_some());
-    match kv::on_blocking_thread(move || Ok(compare(&state, &range, &seen))).await? {
+    match history::on_blocking_thread(move || Ok(compare(&state, &range, &seen))).await? {
         History::Same => Ok(false),
         History::Unknown => Ok(has_copy),
         History::Different if is_accepted => Ok(true),

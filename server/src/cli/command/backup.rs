@@ -14,13 +14,12 @@ use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 
 use super::{Addresses, NewDir, address, print_next_steps, recover};
 use crate::{
-    backup::{self, BackupReader, Lock, Trust},
-    cli::{
-        owner::AsOwner,
-        restore::{Holder, KeepIdentity, RestoreOptions, Restored, restore_into},
-        run::forbid_core_dumps,
-    },
+    cli::{owner::AsOwner, run::forbid_core_dumps},
     dir::{NodeDir, generation::utc, node_key},
+    features::{
+        backup::{self, BackupReader, Lock, Trust},
+        recovery::restore::{Holder, KeepIdentity, RestoreOptions, Restored, restore_into},
+    },
     identity::CertificateAuthority,
 };
 

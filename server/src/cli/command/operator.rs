@@ -6,11 +6,9 @@ use clap::{Args, Subcommand};
 
 use super::absolute;
 use crate::{
-    cli::{
-        operator::{ADMIN, Issuer},
-        owner::AsOwner,
-    },
+    cli::owner::AsOwner,
     dir::{CONTEXT, NodeDir, node_key},
+    setup::operator::{ADMIN, Issuer},
 };
 
 #[derive(Debug, Args)]

@@ -14,12 +14,9 @@ use holdfast_client::guarded_fs;
 
 use super::{absolute, start_command};
 use crate::{
-    cli::{
-        owner::AsOwner,
-        recover::{self, Recovery},
-        run::forbid_core_dumps,
-    },
+    cli::{owner::AsOwner, run::forbid_core_dumps},
     dir::{NodeDir, generation::utc, node_key},
+    features::recovery::recover::{self, Recovery},
 };
 
 #[derive(Debug, Args)]

@@ -14,13 +14,13 @@ use super::{
     process::{Ended, LocalNode},
 };
 use crate::{
-    cli::{
-        init::{InitError, InitOptions, init},
-        join::{JoinError, JoinOptions, join},
-    },
     dir::{
         DirError, NodeDir,
         files::{self, Mode},
+    },
+    setup::{
+        init::{InitError, InitOptions, init},
+        join::{JoinError, JoinOptions, join},
     },
 };
 

@@ -9,7 +9,7 @@ use prost_reflect::{
 use serde_json::json;
 use tonic::{Code, Status};
 
-use crate::{api::kv::on_blocking_thread, etcd::error};
+use crate::{api::history::on_blocking_thread, etcd::error};
 
 /// Encodes the body of a request. For a stream it may contain several messages, one after the other.
 pub(super) async fn requests(method: MethodDescriptor, body: Bytes) -> Result<Vec<Bytes>, Status> {

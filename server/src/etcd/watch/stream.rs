@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     access::{Caller, Denied},
-    api::kv::on_blocking_thread,
+    api::history::on_blocking_thread,
     context::deadline,
     etcd::{EtcdApi, error},
 };

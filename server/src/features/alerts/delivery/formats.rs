@@ -1,0 +1,183 @@
+//! Notifications in the formats of other systems. Descriptions contain text from clients, so chats get them in elements
+//! without markup.
+
+use holdfast_client::ReceiverKind;
+use holdfast_model::finding::Severity;
+use serde_json::{Value as Json, json};
+
+use crate::features::alerts::notification::{Alert, Change, Notification, rfc3339};
+
+/// The body of a request.
+pub(super) fn json(kind: ReceiverKind, notification: &Notification) -> Json {
+    match kind {
+        ReceiverKind::Alertmanager => alertmanager(notification),
+        ReceiverKind::Slack => slack(notification),
+        ReceiverKind::Teams => teams(notification),
+        _ => notification.json(),
+    }
+}
+
+/// Plain text for at most `limit` alerts, and a footer.
+pub(super) fn paragraphs(notification: &Notification, limit: usize) -> Vec<String> {
+    let shown = notification.alerts.iter().take(limit).map(|alert| {
+        let text = format!(
+            "{}: {}\nSince: {}",
+            alert.label().to_uppercase(),
+            alert.description,
+            rfc3339(alert.since_ms)
+        );
+        match alert.solution.as_str() {
+            "" => text,
+            solution => format!("{text}\nRun: {solution}"),
+        }
+    });
+    let more = notification.alerts.len().saturating_sub(limit);
+    let more = (more > 0).then(|| format!("{more} more: see kvctl status"));
+    let footer = format!(
+        "Sent by node {} of {}",
+        notification.node, notification.cluster
+    );
+    shown.chain(more).chain([footer]).collect()
+}
+
+/// For `POST /api/v2/alerts`.
+fn alertmanager(notification: &Notification) -> Json {
+    let entry = |alert: &Alert, severity: Severity, ends_ms: u64| {
+        json!({
+            "labels": {
+                "alertname": "HoldfastFinding",
+                "cluster": notification.cluster,
+                "id": alert.id,
+                "subject": alert.subject,
+                "severity": severity,
+            },
+            "annotations": { "summary": alert.description, "solution": alert.solution },
+            "startsAt": rfc3339(alert.since_ms.min(ends_ms)),
+            "endsAt": rfc3339(ends_ms),
+        })
+    };
+    // Alertmanager resolves an alert at its end, so that has to outlast late reminders.
+    let (now_ms, valid_ms) = (
+        notification.at_ms,
+        3 * notification.repeat.as_millis() as u64,
+    );
+    let mut entries = Vec::new();
+    for alert in &notification.alerts {
+        let ends_ms = if alert.is_firing() {
+            now_ms + valid_ms
+        } else {
+            now_ms
+        };
+        entries.push(entry(alert, alert.severity, ends_ms));
+        // Labels identify an alert, so the one with the earlier severity ends.
+        if let Change::SeverityWas(earlier) = alert.change {
+            entries.push(entry(alert, earlier, now_ms));
+        }
+    }
+    entries.into()
+}
+
+fn slack(notification: &Notification) -> Json {
+    let title = notification.title();
+    let escaped = title
+        .replace('&', "&amp;")
+        .replace('<', "&lt;")
+        .replace('>', "&gt;");
+    let texts = [title]
+        .into_iter()
+        .chain(paragraphs(notification, MAX_IN_CHAT));
+    let blocks = texts.map(|text| json!({ "type": "section", "text": { "type": "plain_text", "text": text, "emoji": false } }));
+    json!({ "text": escaped, "mrkdwn": false, "blocks": blocks.collect::<Vec<_>>() })
+}
+
+/// A message with an Adaptive Card.
+fn teams(notification: &Notification) -> Json {
+    let block = |text: &str, weight: &str, spacing: &str| {
+        json!({
+            "type": "RichTextBlock",
+            "spacing": spacing,
+            "inlines": [{ "type": "TextRun", "text": text, "weight": weight }],
+        })
+    };
+    let mut body = vec![block(&notification.title(), "bolder", "none")];
+    for paragraph in paragraphs(notification, MAX_IN_CHAT) {
+        let lines = paragraph.lines().enumerate();
+        body.extend(lines.map(|(index, line)| {
+            block(line, "default", if index == 0 { "medium" } else { "none" })
+        }));
+    }
+    json!({
+        "type": "message",
+        "attachments": [{
+            "contentType": "application/vnd.microsoft.card.adaptive",
+            "content": { "type": "AdaptiveCard", "version": "1.2", "body": body },
+        }],
+    })
+}
+
+/// Slack and Teams refuse long messages.
+const MAX_IN_CHAT: usize = 10;
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::context::findings::Finding;
+
+    fn notification(change: Change, count: usize) -> Notification {
+        let finding = Finding::new(
+            "client-rejected",
+            Severity::Critical,
+            "<!channel>",
+            "[a](b)",
+            "kvctl fleet",
+        );
+        Notification {
+            cluster: "prod".to_owned(),
+            node: "n1".to_owned(),
+            at_ms: 60_000,
+            repeat: Duration::from_secs(60),
+            alerts: vec![
+                Alert {
+                    change,
+                    ..Alert::from(&finding)
+                };
+                count
+            ],
+        }
+    }
+
+    #[test]
+    fn chats_get_short_messages_without_markup() {
+        let notification = notification(Change::Began, 100);
+        let slack = slack(&notification);
+        assert_eq!(
+            slack["text"],
+            "Holdfast prod, critical: client-rejected (&lt;!channel&gt;) and 99 more"
+        );
+        let blocks = slack["blocks"].as_array().unwrap();
+        assert!(
+            blocks
+                .iter()
+                .all(|block| block["text"]["type"] == "plain_text")
+        );
+        assert_eq!(
+            blocks[MAX_IN_CHAT + 1]["text"]["text"],
+            "90 more: see kvctl status"
+        );
+        let first = &teams(&notification)["attachments"][0]["content"]["body"][1]["inlines"][0];
+        assert_eq!(
+            (&first["type"], &first["text"]),
+            (&json!("TextRun"), &json!("CRITICAL: [a](b)"))
+        );
+    }
+
+    #[test]
+    fn a_new_severity_ends_the_earlier_alert_in_alertmanager() {
+        let entries = alertmanager(&notification(Change::SeverityWas(Severity::Warning), 1));
+        assert_eq!(entries[0]["endsAt"], "1970-01-01T00:04:00Z");
+        assert_eq!(entries[1]["labels"]["severity"], "warning");
+        assert_eq!(entries[1]["endsAt"], "1970-01-01T00:01:00Z");
+    }
+}

@@ -1,0 +1,104 @@
+//! Alerts: notifies receivers when findings begin, last and end.
+//!
+//! Invariants:
+//!
+//! 1. What a receiver has been told is in its ledger, a replicated key. A new sender continues from it.
+//! 2. The sender claims a ledger before it sends, and records the result afterwards. If it dies in between, the
+//!    notification is repeated and not lost.
+//! 3. No notification depends on a write. While writes fail, claims and results are in the memory of the nodes that reach
+//!    each other.
+//! 4. No error contains a URL, a password or the answer of a web server.
+
+pub(crate) mod api;
+mod delivery;
+mod dispatcher;
+mod ledger;
+mod notification;
+pub(crate) mod rules;
+mod sender;
+mod stored;
+mod unrecorded;
+
+use std::sync::Arc;
+
+use holdfast_client::{AlertReceiver, ReceiverName};
+use holdfast_core::State;
+use holdfast_model::finding::Severity;
+use holdfast_proto::v1;
+
+use self::notification::Notification;
+use crate::context::{
+    NodeContext,
+    findings::{Finding, Visibility},
+};
+
+pub(crate) use self::{dispatcher::Dispatcher, unrecorded::UnrecordedLedgers};
+
+/// Receivers that get no notifications, or not the intended ones.
+pub(crate) fn findings(context: &NodeContext, state: &State) -> impl Iterator<Item = Finding> {
+    stored::names(state).into_iter().filter_map(|name| {
+        let description = format!("alerts to {name}: {}", problem(context, state, &name)?);
+        let solution = format!("kvctl alert test {name}");
+        let finding = Finding::new(
+            "alert-failed",
+            Severity::Warning,
+            name.to_string(),
+            description,
+            solution,
+        );
+        Some(finding.visible_to(Visibility::Prefix(ReceiverName::PREFIX.into())))
+    })
+}
+
+/// Describes all receivers.
+pub(crate) fn list(context: &NodeContext) -> Vec<v1::ReceiverStatus> {
+    let state = context.replica.store().view();
+    let describe = |name: ReceiverName| {
+        let receiver = stored::receiver(&context.keys, &state, &name);
+        v1::ReceiverStatus {
+            name: name.to_string(),
+            destination: receiver
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default(),
+            secret: stored::text(&state, &name.receiver_key()).is_none(),
+            rule: stored::rule(&state, &name).unwrap_or_default().to_json(),
+            delivered_at_ms: context.ledgers.merged(&state, &name).0.delivered_at_ms,
+            silenced_until_ms: stored::silenced_until_ms(&state, &name, context.replica.now_ms())
+                .unwrap_or(0),
+            problem: receiver
+                .err()
+                .or_else(|| problem(context, &state, &name))
+                .unwrap_or_default(),
+        }
+    };
+    stored::names(&state).into_iter().map(describe).collect()
+}
+
+/// Sends a test notification from this node. On the leader, success ends the pause after a failed delivery.
+pub(crate) async fn test(context: &Arc<NodeContext>, name: &ReceiverName) -> Result<(), String> {
+    delivery::send(context, name, &Notification::test(context))
+        .await
+        .map_err(|error| error.why)?;
+    let (mut ledger, revision) = context.read(|state| context.ledgers.merged(state, name));
+    if context.leadership().is_self_ready && ledger.failure.is_some() {
+        ledger.forget_failure(context.replica.now_ms());
+        stored::replace_ledger(context, name, revision, &ledger).await;
+        context.ledgers.add(name, ledger);
+    }
+    Ok(())
+}
+
+fn problem(context: &NodeContext, state: &State, name: &ReceiverName) -> Option<String> {
+    if let Some(json) = stored::text(state, &name.receiver_key())
+        && let Err(why) = AlertReceiver::from_json(json.as_bytes())
+    {
+        return Some(stored::invalid_receiver(&why));
+    }
+    if let Err(why) = stored::rule(state, name) {
+        return Some(format!(
+            "the default rule applies until `kvctl alert rule {name}` replaces the invalid one: {why}"
+        ));
+    }
+    Some(context.ledgers.merged(state, name).0.failure?.why)
+}

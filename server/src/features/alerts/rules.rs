@@ -1,0 +1,68 @@
+//! Refuses writes of invalid receivers, rules and silences. Only nodes write ledgers.
+
+use holdfast_client::{AlertError, ReceiverName};
+use holdfast_core::State;
+use holdfast_model::record::{ALERTS, Record, Violation, require};
+use holdfast_proto::{Key, KeyRange};
+
+use super::stored;
+use crate::{
+    admission::{
+        Actor, Failure,
+        review::{Review, broken},
+    },
+    context::findings::Finding,
+    features::{certificates::stored::secret, changes::invalid_record},
+    keyring::Keys,
+};
+
+pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
+    let mut written = review
+        .records(Record::Alert)
+        .filter(|key| review.after.get(key.as_bytes()).is_some());
+    written.try_for_each(|key| {
+        // A node that cannot decrypt yet asks to try again.
+        secret(review.keys, review.after, key)?;
+        let is_node = matches!(review.actor, Actor::Node(_));
+        check(review.keys, review.after, key, is_node).map_err(broken(key))
+    })
+}
+
+/// What an earlier release has stored.
+pub(crate) fn findings(keys: &Keys, state: &State) -> Vec<Finding> {
+    let all = state
+        .range(&KeyRange::prefix(ALERTS))
+        .filter(|(key, _)| secret(keys, state, key).is_ok());
+    let invalid = all.filter_map(|(key, entry)| {
+        let why = check(keys, state, key, entry.meta.author.starts_with("node/")).err()?;
+        Some(invalid_record(key, &why))
+    });
+    invalid.collect()
+}
+
+fn check(keys: &Keys, state: &State, key: &Key, is_node: bool) -> Result<(), Violation> {
+    let path = key
+        .as_str()
+        .and_then(|key| key.strip_prefix(ALERTS)?.split_once('/'));
+    let no_setting = || "this is no setting of alerts; use `kvctl alert`".to_owned();
+    let (folder, name) = path.ok_or_else(|| Violation(no_setting()))?;
+    let violation = |error: AlertError| Violation(error.to_string());
+    let name: ReceiverName = name.parse().map_err(violation)?;
+    match folder {
+        "receivers" => stored::receiver(keys, state, &name)
+            .map(drop)
+            .map_err(Violation),
+        "rules" if stored::text(state, key).is_some() => {
+            stored::rule(state, &name).map(drop).map_err(violation)
+        }
+        "silences" => {
+            let length_ms = state
+                .get(key.as_bytes())
+                .and_then(|entry| entry.value.as_i64());
+            require(length_ms.is_some(), || {
+                "a silence is a number of milliseconds; use `kvctl alert silence`".to_owned()
+            })
+        }
+        _ => require(is_node, no_setting),
+    }
+}

@@ -1,0 +1,280 @@
+//! `Backup.Restore`: writes the keys that a backup has in a range, like a rollback.
+//!
+//! Secrets are encrypted again for their new version and never returned. Keys of leases are left out, and so are
+//! records, unless the range names them.
+
+use std::{path::Path, sync::Arc, time::Instant};
+
+use bytes::Bytes;
+use holdfast_core::{Entry, State, VersionId};
+use holdfast_proto::{
+    Key, KeyRange, Value, limits,
+    v1::{self, operation::Operation},
+};
+use holdfast_seal::{Keyring, SecretBytes, stream::Unlock};
+use tokio::io::AsyncWriteExt as _;
+use tonic::{Status, Streaming};
+
+use super::failed;
+use crate::{
+    access::{Caller, Permit},
+    admission::{Actor, Change, Write, records},
+    api::{
+        convert,
+        rollback::{RangeWrite, write_planned},
+    },
+    audit::Entry as AuditEntry,
+    context::{NodeContext, deadline},
+    features::backup::{BackupError, BackupReader, Lock, Trust, backups::blocking, verify},
+    keyring::envelopes,
+    status::{Reason, invalid},
+};
+
+pub(super) async fn restore(
+    context: &Arc<NodeContext>,
+    caller: &Caller,
+    mut parts: Streaming<v1::RestoreBackupRequest>,
+    until: Instant,
+) -> Result<v1::RestoreBackupResponse, Status> {
+    let first = parts.message().await?;
+    let request = first.ok_or_else(|| invalid("the request has no backup"))?;
+    let range = convert::range(request.range)?;
+    let check = |_: &State, permit: &Permit| permit.write_all(&range);
+    context.permit(caller, until, check).await?;
+    let how = if request.dry_run {
+        ", as a dry run"
+    } else {
+        ""
+    };
+    let entry = AuditEntry::by_caller(caller.who(), "holdfast.v1.Backup/Restore")
+        .target([range.start(), how.as_bytes()].concat())
+        .allowed("admin:backup");
+    context.audit.record(entry).await?;
+
+    let reading = tokio::time::timeout_at(until.into(), receive(context, request.data, parts));
+    let backup = reading.await.map_err(|_| deadline::too_late())??;
+    let (backup_revision, backup_at_ms) = (backup.revision(), backup.clock().as_millis());
+    if backup.range(&range).next().is_none() {
+        return Err(Reason::KeyMissing.status(format!(
+            "the backup of revision {backup_revision} has no key with this prefix; nothing was changed; check the prefix (a \
+             single key needs 'KEY*'), or use another backup"
+        )));
+    }
+    let write = RangeWrite {
+        range: range.clone(),
+        request: None,
+        note: match request.note.is_empty() {
+            true => format!("restored from a backup of revision {backup_revision}"),
+            false => request.note,
+        },
+        ignores_schemas: request.ignore_schemas,
+    };
+    let planner = Planner {
+        context: context.clone(),
+        backup,
+        range,
+        sync: request.sync,
+    };
+    let plan = move |state: &State| {
+        let (operations, keys) = planner.plan(state)?.into_iter().unzip();
+        Ok(match request.dry_run {
+            true => (Vec::new(), (keys, operations)),
+            false => (operations, (keys, Vec::new())),
+        })
+    };
+    let (written, (keys, then)) = write_planned(context, caller, write, until, plan).await?;
+    let mut objections = Vec::new();
+    if !then.is_empty() {
+        let change = Change::Transact(v1::Transaction {
+            then,
+            ..v1::Transaction::default()
+        });
+        let unwritten = Write {
+            ignores_schemas: request.ignore_schemas,
+            ..Write::new(Actor::Client(caller.clone()), change)
+        };
+        // This needs the right to read.
+        objections = context.preview(unwritten, until).await.unwrap_or_default();
+    }
+    Ok(v1::RestoreBackupResponse {
+        header: written.header,
+        revision: written.revision,
+        keys,
+        backup_revision,
+        backup_at_ms,
+        objections,
+    })
+}
+
+/// Stores the file for a moment, because its signature is at its end.
+async fn receive(
+    context: &Arc<NodeContext>,
+    first: Bytes,
+    mut parts: Streaming<v1::RestoreBackupRequest>,
+) -> Result<State, Status> {
+    let _exclusive = context.backups.exclusive().await;
+    let (folder, now_ms) = (context.backups.folder().clone(), context.replica.now_ms());
+    let scratch = blocking(move || folder.prepare().and_then(|()| folder.scratch(now_ms)));
+    let scratch = scratch.await.map_err(failed)?;
+    // Errors call it "the backup file".
+    let path = scratch.path().join("file");
+    let unwritten = |error| failed(BackupError::io(&path, "stored on the node", error));
+    let mut file = tokio::fs::File::create(&path).await.map_err(unwritten)?;
+    let (mut next, mut bytes) = (Some(first), 0);
+    while let Some(data) = next {
+        bytes += data.len() as u64;
+        if bytes > MAX_BYTES {
+            return Err(Reason::TooLarge.status("the file is larger than any backup"));
+        }
+        file.write_all(&data).await.map_err(unwritten)?;
+        next = parts.message().await?.map(|part| part.data);
+    }
+    file.flush().await.map_err(unwritten)?;
+    let context = context.clone();
+    crate::api::history::on_blocking_thread(move || read(&context, &path)).await
+}
+
+/// Who has signed it does not matter: the caller may write these keys anyway.
+fn read(context: &NodeContext, path: &Path) -> Result<State, Status> {
+    let state = context.replica.store().view();
+    let lineage = |state: &State| state.cluster().map(|cluster| cluster.lineage.clone());
+    let foreign = || invalid("this is a backup of another cluster; nothing was changed");
+    let named = BackupReader::open(path)
+        .map_err(failed)?
+        .header()
+        .lineage
+        .clone();
+    if !named.is_empty() && lineage(&state).as_deref() != Some(&*named) {
+        return Err(foreign());
+    }
+    let open = |unlock: Option<Unlock<'_>>| {
+        let lock = unlock.map_or(Lock::None, Lock::Key);
+        verify(BackupReader::open(path)?, &Trust::AsItSays, &lock)
+    };
+    let keyring = context.keys.opened(&state).ok();
+    let own = context
+        .keys
+        .node()
+        .map(|key| Unlock::Member(context.id.0, key));
+    // Earlier releases encrypted only for the members of that time.
+    let backup = open(keyring.as_deref().map(Unlock::Keyring)).or_else(|_| open(own));
+    let backup = match backup {
+        Err(BackupError::OtherKey { .. }) => Err(invalid(
+            "no key of this node opens the backup, as can be with one of an earlier release or of a history that a recovery has dropped; \
+             nothing was changed; restore \
+             it as a new cluster with `kvd restore`, make a backup there, and use that",
+        )),
+        backup => backup.map_err(failed),
+    };
+    let backup = backup?.state;
+    match lineage(&backup) == lineage(&state) {
+        true => Ok(backup),
+        false => Err(foreign()),
+    }
+}
+
+struct Planner {
+    context: Arc<NodeContext>,
+    backup: State,
+    range: KeyRange,
+    sync: bool,
+}
+
+impl Planner {
+    fn plan(&self, state: &State) -> Result<Vec<(v1::Operation, v1::RestoredKey)>, Status> {
+        let is_included = |(key, entry): &(&Key, &Arc<Entry>)| {
+            let is_left_out = |state| records::is_left_out(state, &self.range, key);
+            entry.meta.lease.is_none() && !is_left_out(&self.backup) && !is_left_out(state)
+        };
+        let wanted = self.backup.range(&self.range).filter(is_included);
+        let puts =
+            wanted.map(|(key, entry)| Ok((key, self.put(state, key, entry)?.map(Operation::Put))));
+        let added = state.range(&self.range).filter(is_included);
+        let added = added.filter(|(key, _)| self.sync && self.backup.get(key.as_bytes()).is_none());
+        let added =
+            added.filter(|(key, _)| !crate::features::escrow::is_spared(state, &self.range, key));
+        let deletions = added.map(|(key, _)| {
+            let deletion = v1::DeleteOperation {
+                range: Some(KeyRange::single(key).into()),
+                previous: false,
+            };
+            Ok::<_, Status>((key, Some(Operation::Delete(deletion))))
+        });
+        let (mut plan, mut bytes) = (Vec::new(), 0);
+        for step in puts.chain(deletions) {
+            let (key, operation @ Some(_)) = step? else {
+                continue;
+            };
+            let operation = v1::Operation { operation };
+            bytes += prost::Message::encoded_len(&operation);
+            if plan.len() == limits::TRANSACTION_OPERATIONS || bytes > limits::REQUEST_BYTES {
+                return Err(Reason::TooMany.status(format!(
+                    "more than {} keys or {} MiB differ from the backup, which is the most for one change; nothing \
+                     was changed; restore narrower prefixes one after the other",
+                    limits::TRANSACTION_OPERATIONS,
+                    limits::REQUEST_BYTES >> 20,
+                )));
+            }
+            let [then, now] = [&self.backup, state].map(|state| state.get(key.as_bytes()));
+            let described = v1::RestoredKey {
+                key: key.to_bytes(),
+                existed: now.is_some(),
+                deleted: then.is_none(),
+                secret: then
+                    .or(now)
+                    .is_some_and(|it| matches!(it.value, Value::Sealed(_))),
+            };
+            plan.push((operation, described));
+        }
+        Ok(plan)
+    }
+
+    /// `None` if the key has that value, or if the backup has only a destroyed secret.
+    fn put(
+        &self,
+        state: &State,
+        key: &Key,
+        then: &Entry,
+    ) -> Result<Option<v1::PutOperation>, Status> {
+        let now = state.get(key.as_bytes());
+        if !matches!(then.value, Value::Sealed(_)) {
+            let differs = now.is_none_or(|now| now.value != then.value);
+            return Ok(differs.then(|| v1::PutOperation {
+                key: key.to_bytes(),
+                value: Some(then.value.clone().into()),
+                // The value was plaintext before.
+                replace_secret: true,
+                ..v1::PutOperation::default()
+            }));
+        }
+        let keyring = self.context.keys.opened(state)?;
+        let Some(wanted) = secret(&keyring, &self.backup, key)? else {
+            return Ok(None);
+        };
+        if secret(&keyring, state, key)?.is_some_and(|now| now.expose() == wanted.expose()) {
+            return Ok(None);
+        }
+        envelopes::seal(&self.context.keys, state, key, &wanted).map(Some)
+    }
+}
+
+/// The value of a key, if it is a secret that was not destroyed.
+fn secret(keyring: &Keyring, state: &State, key: &Key) -> Result<Option<SecretBytes>, Status> {
+    let Some(Entry {
+        value: Value::Sealed(payload),
+        meta,
+    }) = state.get(key.as_bytes()).map(|entry| &**entry)
+    else {
+        return Ok(None);
+    };
+    let id = VersionId {
+        key: key.clone(),
+        revision: meta.revision,
+    };
+    match envelopes::open_with(keyring, state, &id, meta.version, payload) {
+        Err(status) if Reason::Destroyed.is_of(&status) => Ok(None),
+        opened => opened.map(Some),
+    }
+}
+
+const MAX_BYTES: u64 = 2 * (limits::STATE_BYTES + limits::HISTORY_BYTES);

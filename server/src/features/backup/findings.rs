@@ -1,0 +1,70 @@
+//! Findings about the backups on the reachable nodes.
+
+use holdfast_model::finding::Severity::{Notice, Warning};
+use holdfast_proto::{Timestamp, v1};
+
+use crate::{
+    context::findings::Finding,
+    health::{DAY_MS, MINUTE_MS},
+};
+
+pub(crate) fn findings(status: &v1::StatusResponse, now: Timestamp) -> Vec<Finding> {
+    let rows = || status.members.iter();
+    let reports = || rows().filter_map(|row| row.report.as_ref());
+    let age = |at_ms| now.as_millis().saturating_sub(at_ms);
+    let every_ms = reports()
+        .map(|report| report.backup_every_ms)
+        .max()
+        .unwrap_or(0);
+    let newest = rows().map(|row| row.backup_at_ms).max().unwrap_or(0);
+    let mut findings = Vec::new();
+    let mut add = |id, severity, description: &str, solution| {
+        findings.push(Finding::new(
+            id,
+            severity,
+            Finding::CLUSTER,
+            description,
+            solution,
+        ));
+    };
+    if newest == 0 {
+        let mut members = rows().filter_map(|row| row.member.as_ref());
+        let is_due = every_ms == 0 || members.any(|member| age(member.joined_at_ms) > GRACE_MS);
+        if status.keys > 0 && is_due {
+            add(
+                "backup-missing",
+                Warning,
+                "no reachable node has a backup",
+                CREATE,
+            );
+        }
+        return findings;
+    }
+    let max_age = match every_ms {
+        0 => MAX_UNSCHEDULED_AGE_MS,
+        every => every.saturating_add(GRACE_MS),
+    };
+    if age(newest) > max_age {
+        let hours = age(newest) / (60 * MINUTE_MS);
+        add(
+            "backup-old",
+            Warning,
+            &format!("the newest backup is {hours} h old"),
+            CREATE,
+        );
+    }
+    if reports().all(|report| age(report.backup_drilled_at_ms) > 365 * DAY_MS) {
+        add(
+            "backup-untested",
+            Notice,
+            "no backup was restored for a test within a year",
+            "kvctl backup drill",
+        );
+    }
+    findings
+}
+
+const CREATE: &str = "kvctl backup create";
+/// How late a scheduled backup may be.
+const GRACE_MS: u64 = 60 * MINUTE_MS;
+const MAX_UNSCHEDULED_AGE_MS: u64 = 7 * DAY_MS;

@@ -1,0 +1,178 @@
+//! Backup files: the whole state and its history in one signed file.
+//!
+//! A backup is a snapshot (`holdfast-disk`) between a header that anybody can read and a signature of the node that
+//! made it; `docs/formats/backup.md` describes the bytes. If the cluster has a keyring, the snapshot is encrypted for the
+//! members' node keys, the keyring and the recovery shares. Without a keyring there are no secrets, and only the file mode
+//! (0600) protects the file.
+//!
+//! Not here: the schedule (`crate::features::backup::task`), the service (`crate::features::backup::api`), and `kvd restore`.
+//!
+//! Invariants: (1) Making a backup never blocks `apply`: it is written from a clone of the state. (2) A file under a
+//! backup's name is complete: it is synced before it is renamed. (3) Nothing in a backup is used before its signature
+//! has been checked over every byte. (4) No key and no value appears in an error.
+
+pub(crate) mod api;
+pub(crate) mod backups;
+mod content;
+pub(crate) mod drill;
+pub(crate) mod findings;
+pub(crate) mod folder;
+mod format;
+mod signature;
+pub(crate) mod task;
+#[cfg(test)]
+mod tests;
+
+use std::path::{Path, PathBuf};
+
+use holdfast_disk::SnapshotError;
+
+pub(crate) use self::{backups::Backups, content::Content};
+pub use self::{
+    drill::{Drilled, drill, verify},
+    format::{BackupReader, Lock},
+    signature::Trust,
+};
+pub use crate::dir::configuration::BackupSettings;
+
+/// A backup could not be made or read. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum BackupError {
+    /// A file operation failed.
+    #[error("the backup {path} could not be {action}: {source}")]
+    Io {
+        /// The file.
+        path: PathBuf,
+        /// The operation.
+        action: &'static str,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The file is not a backup.
+    #[error("{path} is not a Holdfast backup: it starts differently")]
+    NotABackup {
+        /// The file.
+        path: PathBuf,
+    },
+    /// Written by a newer program.
+    #[error(
+        "the format of the backup {path} is {found}, and this program supports formats up to {supported}; use the version that wrote it or a later one"
+    )]
+    Newer {
+        /// The file.
+        path: PathBuf,
+        /// Its format.
+        found: u32,
+        /// The newest known here.
+        supported: u32,
+    },
+    /// The end of the file is missing.
+    #[error("the backup {path} is truncated; use another one")]
+    CutOff {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The content is inconsistent.
+    #[error("the backup {path} is damaged ({why}); it was not used, use another one")]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+        /// The inconsistency.
+        why: String,
+    },
+    /// The signature is invalid: another signer, or the file was changed.
+    #[error("the signature of the backup {path} is invalid: {why}; it was not used")]
+    Signature {
+        /// The file.
+        path: PathBuf,
+        /// Why it is invalid.
+        why: String,
+    },
+    /// It is encrypted, and no key was given.
+    #[error(
+        "the backup {path} is encrypted; provide the recovery shares, or the key of a node that was a member"
+    )]
+    Sealed {
+        /// The file.
+        path: PathBuf,
+    },
+    /// It is encrypted for other keys.
+    #[error(
+        "the backup {path} was not encrypted for this key; use the recovery shares, or the key of a member, that were valid when it was made"
+    )]
+    OtherKey {
+        /// The file.
+        path: PathBuf,
+    },
+    /// There is no backup with this name.
+    #[error("there is no backup {name}; `kvctl backup list` shows the existing ones")]
+    Missing {
+        /// The requested name.
+        name: String,
+    },
+    /// The snapshot in it is invalid.
+    #[error(transparent)]
+    Archive(#[from] SnapshotError),
+    /// The node's folder could not be used.
+    #[error(transparent)]
+    Dir(#[from] crate::dir::DirError),
+    /// The replica has stopped.
+    #[error("cannot make a backup: {0}")]
+    Replica(#[from] holdfast_raft::SnapshotError),
+    /// The background thread failed.
+    #[error("the backup was interrupted: {0}")]
+    Thread(String),
+    /// It contains no cluster.
+    #[error("the backup {path} does not contain a cluster; use another one")]
+    NoCluster {
+        /// The file.
+        path: PathBuf,
+    },
+}
+
+impl BackupError {
+    pub(crate) fn io(path: &Path, action: &'static str, source: std::io::Error) -> Self {
+        Self::Io {
+            path: path.to_owned(),
+            action,
+            source,
+        }
+    }
+
+    pub(crate) fn damaged(path: &Path, why: impl Into<String>) -> Self {
+        Self::Damaged {
+            path: path.to_owned(),
+            why: why.into(),
+        }
+    }
+
+    /// Formats the error for clients: with the name of the file, without its path.
+    pub(crate) fn public_message(&self) -> String {
+        let path = match self {
+            Self::Io { path, .. }
+            | Self::NotABackup { path }
+            | Self::Newer { path, .. }
+            | Self::CutOff { path }
+            | Self::Damaged { path, .. }
+            | Self::Signature { path, .. }
+            | Self::Sealed { path }
+            | Self::OtherKey { path }
+            | Self::NoCluster { path }
+            | Self::Archive(
+                SnapshotError::Io { path, .. }
+                | SnapshotError::Damaged { path, .. }
+                | SnapshotError::Newer { path, .. },
+            ) => path,
+            Self::Dir(_) => {
+                return "the backup folder cannot be used; see the log of that node".to_owned();
+            }
+            Self::Missing { .. } | Self::Archive(_) | Self::Replica(_) | Self::Thread(_) => {
+                return self.to_string();
+            }
+        };
+        let name = path.file_name().unwrap_or(path.as_os_str());
+        let (path, name) = (path.display().to_string(), name.display().to_string());
+        self.to_string().replace(&path, &name)
+    }
+}

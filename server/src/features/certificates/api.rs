@@ -1,0 +1,294 @@
+//! `holdfast.v1.Certificates`: imports, issues, requests and revokes certificates of services.
+//!
+//! Issuing requires the right to write the service CA's keys too, since clients trust whatever it signs; the same holds
+//! for certificates that a command of the nodes obtains. Renewals repeat what was [approved](approval).
+
+mod template;
+
+use std::{sync::Arc, time::Instant};
+
+use holdfast_core::State;
+use holdfast_model::certificate::{
+    CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSource, service_ca,
+};
+use holdfast_pki::{CertificateError, KeyUri};
+use holdfast_proto::{
+    Revision,
+    v1::{self, certificates_server::Certificates},
+};
+use holdfast_seal::SecretBytes;
+use tonic::{Request, Response, Status};
+
+use self::template::parse;
+use crate::{
+    access::{Caller, Permit},
+    admission::Actor,
+    cluster_version,
+    context::{NodeContext, deadline},
+    features::certificates::{
+        approval,
+        change::{Change, Origin},
+        plan::{self, Planner, Selection},
+        stored,
+    },
+    status::{Reason, invalid},
+};
+
+/// Implements `holdfast.v1.Certificates`.
+pub(crate) struct CertificatesService {
+    context: Arc<NodeContext>,
+}
+
+/// A request without its details.
+struct Write {
+    caller: Caller,
+    deadline: Instant,
+    name: CertificateName,
+    origin: Origin,
+    /// Whether the cluster obtains the certificate, now and for each renewal.
+    is_issued: bool,
+}
+
+impl CertificatesService {
+    pub(crate) fn new(context: Arc<NodeContext>) -> Self {
+        Self { context }
+    }
+
+    /// Plans and applies a change, again if the certificate changed meanwhile.
+    async fn write(
+        &self,
+        mut write: Write,
+        plan: impl Fn(&Planner<'_>) -> Result<Change, Status> + Send + Sync + 'static,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let plan = Arc::new(plan);
+        let (range, ca) = (write.name.range(), service_ca().range());
+        loop {
+            self.context.barrier(write.deadline).await?;
+            let check = |_: &State, permit: &Permit| {
+                permit.write_all(&range)?;
+                match write.is_issued {
+                    true => permit.write_all(&ca),
+                    false => Ok(()),
+                }
+            };
+            self.context
+                .permit(&write.caller, write.deadline, check)
+                .await?;
+            let plan = Arc::clone(&plan);
+            let change = plan::plan(&self.context, move |planner| plan(planner)).await;
+            let change = match change {
+                Err(status) if Reason::KeyringClosed.is_of(&status) => {
+                    deadline::pause(write.deadline, status).await?;
+                    continue;
+                }
+                change => change?,
+            };
+            if change.approves && !write.is_issued {
+                write.is_issued = true;
+                continue;
+            }
+            let applied = change
+                .commit(&self.context, &write.origin, write.deadline)
+                .await?;
+            if let Some(revision) = applied {
+                // Another node may have applied the write first.
+                let is_here = |state: &State| (state.revision() >= revision.get()).then_some(());
+                self.context.wait_for(Some(write.deadline), is_here).await?;
+                return Ok(Response::new(self.response(
+                    &write.name,
+                    revision.get(),
+                    change,
+                )));
+            }
+            // The first attempt was refused; its request id would only return that again.
+            write.origin.request = None;
+            let kept_changing = Reason::Conflict.status(format!(
+                "{} kept changing, so nothing was written; retry",
+                write.name
+            ));
+            deadline::pause(write.deadline, kept_changing).await?;
+        }
+    }
+
+    /// What is stored now. A repeated request planned another certificate than the one that was written.
+    fn response(
+        &self,
+        name: &CertificateName,
+        revision: u64,
+        change: Change,
+    ) -> v1::CertificateResponse {
+        let text = |part| {
+            let key = name.key(part);
+            self.context
+                .read(|state| stored::text(state, &key))
+                .unwrap_or_default()
+        };
+        let signing_request = if change.is_request {
+            text(Part::Request)
+        } else {
+            String::new()
+        };
+        let next = name.next(Part::Certificate);
+        let next = self.context.read(|state| stored::text(state, &next));
+        v1::CertificateResponse {
+            header: self.context.header(revision),
+            revision,
+            is_next: next.is_some(),
+            certificate: match signing_request.is_empty() {
+                true => next.unwrap_or_else(|| text(Part::Certificate)),
+                false => String::new(),
+            },
+            signing_request,
+            warnings: change.warnings,
+        }
+    }
+
+    /// Issues a certificate or creates a signing request.
+    async fn obtain(
+        &self,
+        request: Request<v1::CertificateIssueRequest>,
+        source: CertificateSource,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let mut write = Write::of(&request, &request.get_ref().name)?;
+        let mut request = request.into_inner();
+        write.origin.request = request.request.take();
+        write.origin.note = std::mem::take(&mut request.note);
+        let name = write.name.clone();
+        self.context.barrier(write.deadline).await?;
+        let template = self
+            .context
+            .read(|state| template::requested(state, &name, &request, source))?;
+        write.is_issued = approval::is_needed(&template.settings);
+        if template.has_options() {
+            let what = "a subject, a usage or this key size";
+            cluster_version::require(
+                &self.context,
+                cluster_version::CERTIFICATE_OPTIONS,
+                what,
+                write.deadline,
+            )
+            .await?;
+        }
+        self.write(write, move |planner| match source {
+            CertificateSource::Issue => planner.issue(&name, &template),
+            _ => planner.request(&name, &template),
+        })
+        .await
+    }
+}
+
+#[tonic::async_trait]
+impl Certificates for CertificatesService {
+    async fn import(
+        &self,
+        request: Request<v1::CertificateImportRequest>,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let mut write = Write::of(&request, &request.get_ref().name)?;
+        let mut request = request.into_inner();
+        let key = SecretBytes::new(std::mem::take(&mut request.key).to_vec());
+        let key = (!key.is_empty()).then_some(key);
+        let purpose = parse(&request.purpose)?
+            .or((write.name == service_ca()).then_some(CertificatePurpose::Ca));
+        if write.name == service_ca() && purpose != Some(CertificatePurpose::Ca) {
+            return Err(template::reserved_for_ca(&write.name));
+        }
+        let key_uri: Option<KeyUri> = parse(&request.key_uri)?;
+        write.origin.request = request.request.take();
+        write.origin.note = std::mem::take(&mut request.note);
+        let name = write.name.clone();
+        self.write(write, move |planner| {
+            if request.trust {
+                return planner.import_trusted(&name, &request.certificate);
+            }
+            if let Some(key_uri) = &key_uri {
+                return planner.import_external(&name, purpose, &request.certificate, key_uri);
+            }
+            planner.import(&name, purpose, &request.certificate, key.as_ref())
+        })
+        .await
+    }
+
+    async fn issue(
+        &self,
+        request: Request<v1::CertificateIssueRequest>,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        self.obtain(request, CertificateSource::Issue).await
+    }
+
+    async fn request(
+        &self,
+        request: Request<v1::CertificateIssueRequest>,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        self.obtain(request, CertificateSource::Request).await
+    }
+
+    async fn rollback(
+        &self,
+        request: Request<v1::CertificateVersionRequest>,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let (write, selection) = Write::of_version(request)?;
+        let name = write.name.clone();
+        self.write(write, move |planner| {
+            planner.roll_back(&name, selection.as_ref())
+        })
+        .await
+    }
+
+    async fn revoke(
+        &self,
+        request: Request<v1::CertificateVersionRequest>,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let (mut write, selection) = Write::of_version(request)?;
+        write.is_issued = true;
+        let name = write.name.clone();
+        self.write(write, move |planner| {
+            planner.revoke(&name, selection.as_ref())
+        })
+        .await
+    }
+
+    async fn renew(
+        &self,
+        request: Request<v1::CertificateRenewRequest>,
+    ) -> Result<Response<v1::CertificateResponse>, Status> {
+        let mut write = Write::of(&request, &request.get_ref().name)?;
+        let request = request.into_inner();
+        let name = write.name.clone();
+        write.origin.request = request.request;
+        write.origin.note = request.note;
+        self.write(write, move |planner| planner.renew(&name)).await
+    }
+}
+
+impl Write {
+    fn of_version(
+        request: Request<v1::CertificateVersionRequest>,
+    ) -> Result<(Self, Option<Selection>), Status> {
+        let mut write = Self::of(&request, &request.get_ref().name)?;
+        let request = request.into_inner();
+        (write.origin.request, write.origin.note) = (request.request, request.note);
+        let selection = match request.fingerprint.is_empty() {
+            true => Revision::new(request.revision).map(Selection::At),
+            false => Some(Selection::Fingerprint(request.fingerprint)),
+        };
+        Ok((write, selection))
+    }
+
+    fn of<T>(request: &Request<T>, name: &str) -> Result<Self, Status> {
+        let caller = Caller::of(request);
+        let name: CertificateName = name
+            .parse()
+            .map_err(|error: CertificateError| invalid(error))?;
+        Ok(Self {
+            deadline: deadline::of(request.metadata()),
+            name: name.clone(),
+            origin: Origin {
+                request: None,
+                actor: Actor::CertificateOwner(caller.clone(), name),
+                note: String::new(),
+            },
+            caller,
+            is_issued: false,
+        })
+    }
+}

@@ -1,0 +1,114 @@
+//! The settings for a new certificate: as requested, or else as before.
+
+use holdfast_core::State;
+use holdfast_model::certificate::{
+    CertificateName, CertificatePurpose as Purpose, CertificateSource as Source, KeyAlgorithm,
+    Template, service_ca,
+};
+use holdfast_pki::CertificateError;
+use holdfast_proto::v1;
+use tonic::Status;
+
+use crate::{
+    features::certificates::{approval, stored},
+    status::invalid,
+};
+
+pub(super) fn requested(
+    state: &State,
+    name: &CertificateName,
+    request: &v1::CertificateIssueRequest,
+    source: Source,
+) -> Result<Template, Status> {
+    let (present, approved) = (
+        stored::template(state, name),
+        approval::template(state, name),
+    );
+    let issuer = match &request.issuer[..] {
+        _ if source != Source::Request || request.without_issuer => None,
+        "" => approved.as_ref().and_then(|it| it.settings.issuer.clone()),
+        issuer => Some(issuer.to_owned()),
+    };
+    let purpose = parse(&request.purpose)?;
+    let purpose = match purpose.or(present.as_ref().map(|it| it.settings.purpose)) {
+        _ if *name == service_ca() && purpose.is_none_or(|it| it == Purpose::Ca) => Purpose::Ca,
+        _ if *name == service_ca() => return Err(reserved_for_ca(name)),
+        Some(Purpose::Ca) => {
+            return Err(invalid(
+                "the service CA issues no other CAs; import one with its certificate and key",
+            ));
+        }
+        purpose => purpose.unwrap_or_default(),
+    };
+    // Whoever may write the certificate must not choose what others issue.
+    let before = if source == Source::Issue || issuer.is_some() {
+        approved
+    } else {
+        present
+    };
+    let is_first = before
+        .as_ref()
+        .is_none_or(|it| it.settings.source == Source::Import);
+    let mut template = before.unwrap_or_else(|| Template::new(purpose, source));
+    let Template { settings, profile } = &mut template;
+    (settings.purpose, settings.source, settings.issuer) = (purpose, source, issuer);
+    settings.algorithm = match parse(&request.algorithm)? {
+        Some(algorithm) => algorithm,
+        // .NET and older programs decrypt with RSA only.
+        None if is_first && purpose == Purpose::Encryption => KeyAlgorithm::Rsa3072,
+        None => settings.algorithm,
+    };
+    settings.valid_seconds = match (source, request.valid_seconds, settings.valid_seconds) {
+        (Source::Request, ..) => 0,
+        (_, 0, 0) => DEFAULT_VALIDITY,
+        (_, 0, seconds) | (_, seconds @ MIN_VALIDITY..=MAX_VALIDITY, _) => seconds,
+        _ => {
+            return Err(invalid(
+                "certificates of the service CA are valid for 10 seconds to 825 days",
+            ));
+        }
+    };
+    for (given, kept) in [
+        (&request.names, &mut settings.names),
+        (&request.usages, &mut profile.usages),
+    ] {
+        if !given.is_empty() {
+            kept.clone_from(given);
+        }
+    }
+    // In a certificate, a name with the dot of the DNS root matches nothing.
+    for name in &mut settings.names {
+        name.truncate(name.strip_suffix('.').unwrap_or(name).len());
+    }
+    if !request.subject.is_empty() {
+        profile.subject.clone_from(&request.subject);
+    }
+    if settings.names.is_empty() && purpose == Purpose::Tls {
+        return Err(invalid(
+            "a certificate for TLS needs the names that clients connect to; add --dns or --ip",
+        ));
+    }
+    Ok(template)
+}
+
+pub(super) fn reserved_for_ca(name: &CertificateName) -> Status {
+    invalid(format!(
+        "{name} is the CA that issues the other certificates; choose another name"
+    ))
+}
+
+/// A word of a request. Empty means that the caller did not choose.
+pub(super) fn parse<T: std::str::FromStr<Err = CertificateError>>(
+    word: &str,
+) -> Result<Option<T>, Status> {
+    match word {
+        "" => Ok(None),
+        word => word.parse().map(Some).map_err(invalid),
+    }
+}
+
+const DEFAULT_VALIDITY: u64 = 90 * DAY;
+const MIN_VALIDITY: u64 = 10;
+/// Apple's systems accept no longer ones for TLS.
+const MAX_VALIDITY: u64 = 825 * DAY;
+const DAY: u64 = 24 * 60 * 60;

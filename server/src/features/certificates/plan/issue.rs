@@ -1,0 +1,171 @@
+//! Certificates of the service CA, and signing requests for other CAs.
+
+use std::time::Duration;
+
+use holdfast_model::certificate::{
+    CertificateName, CertificatePart as Part, CertificatePurpose as Purpose,
+    CertificateSource as Source, Template, service_ca,
+};
+use holdfast_pki::{CertificateChain, KeyedCertificate, Usage};
+use holdfast_proto::Value;
+use tonic::Status;
+
+use super::{Change, Planner, approval, import::losses, missing, pem, stored};
+use crate::{
+    features::certificates::{renewal, signing, signing::Subject},
+    status::{Reason, invalid},
+};
+
+impl Planner<'_> {
+    /// Issues a certificate with the service CA, which is created for the first one.
+    pub(crate) fn issue(
+        &self,
+        name: &CertificateName,
+        template: &Template,
+    ) -> Result<Change, Status> {
+        if *name == service_ca() {
+            return self.create_ca();
+        }
+        let (ca, is_new) = self.signer()?;
+        let settings = &template.settings;
+        let key = signing::generate(settings.algorithm).map_err(invalid)?;
+        let valid = Duration::from_secs(settings.valid_seconds);
+        // After a jump, the certificate is valid whichever time is right.
+        let latest = self.now.max(renewal::latest_time(self.state));
+        let doubt = latest.duration_since(self.settled).unwrap_or_default();
+        let leaf = signing::sign(
+            &ca,
+            self.cluster,
+            &Subject { name, template },
+            &key,
+            self.settled,
+            valid + Duration::from_secs(doubt.as_secs()),
+        )
+        .map_err(invalid)?;
+        let with = |issuers: &[_]| {
+            CertificateChain::new(
+                [std::slice::from_ref(&leaf), issuers].concat(),
+                Some(key.public_key()),
+            )
+            .map_err(invalid)
+        };
+        let whole = with(ca.chain().certificates())?;
+        whole.verify().map_err(invalid)?;
+        let alone = with(&[])?;
+        let allowed = Usage::of(&whole);
+        // By default, a certificate for TLS is also for clients. A CA need not allow that.
+        let is_needed =
+            |usage: &Usage| *usage != Usage::Client || !template.profile.usages.is_empty();
+        if let Some(usage) = Usage::of(&alone)
+            .difference(&allowed)
+            .find(|usage| settings.purpose == Purpose::Tls && is_needed(usage))
+        {
+            return Err(invalid(format!(
+                "the service CA may not issue certificates for {usage}; use --usage, or import another CA"
+            )));
+        }
+        // A root is not part of what a server presents.
+        let chain = if ca.chain().is_self_signed() {
+            alone
+        } else {
+            whole
+        };
+        let mut warnings = losses(
+            stored::chain(self.state, name).as_ref(),
+            &chain,
+            settings.purpose,
+        );
+        if self.now + valid > renewal::end(ca.chain()) {
+            warnings.push(
+                "the certificate ends early, together with the service CA; replace the CA"
+                    .to_owned(),
+            );
+        }
+        let mut change = self.replace(
+            name,
+            &KeyedCertificate::new(chain, key).map_err(invalid)?,
+            template,
+        )?;
+        change.warnings.extend(warnings);
+        approval::grant(&mut change, name, template);
+        self.rely_on_signer(&mut change, &ca, is_new)?;
+        Ok(change)
+    }
+
+    /// Creates a signing request. The certificate in use stays, and so does the key of a pending request, whose answer
+    /// may still come.
+    pub(crate) fn request(
+        &self,
+        name: &CertificateName,
+        template: &Template,
+    ) -> Result<Change, Status> {
+        let present = stored::chain(self.state, name).and(stored::settings(self.state, name));
+        let was_issued = present
+            .as_ref()
+            .is_some_and(|it| it.source == Source::Issue && it.purpose != Purpose::Ca);
+        if let Some(present) = present.filter(|it| it.purpose != template.settings.purpose) {
+            return Err(invalid(format!(
+                "{name} is for {}; use another name for another purpose",
+                present.purpose.as_str()
+            )));
+        }
+        let (request_key, algorithm) = (name.key(Part::RequestKey), template.settings.algorithm);
+        // A key that someone has put there is not sent to a CA.
+        let is_pending = stored::revision(self.state, &request_key)
+            == stored::revision(self.state, &name.key(Part::Request));
+        let key = match self.request_key(name)?.filter(|_| is_pending) {
+            None => signing::generate(algorithm).map_err(invalid)?,
+            Some(key) if signing::algorithm_of(&key) == Some(algorithm) => key,
+            Some(_) => {
+                return Err(Reason::NotPossible.status(format!(
+                    "a signing request of {name} with another key algorithm is pending; import its answer, or discard it \
+                     with `kvctl certificate cancel {name}`"
+                )));
+            }
+        };
+        let request =
+            signing::signing_request(&Subject { name, template }, &key).map_err(invalid)?;
+        let mut change = Change::new(self.state, name);
+        change.is_request = true;
+        change.put(name.key(Part::Request), Value::Text(request));
+        change.put_secret(request_key, pem(&key));
+        change.put(name.key(Part::Settings), Value::Json(template.to_json()));
+        if template.settings.issuer.is_some() {
+            approval::grant(&mut change, name, template);
+        } else if was_issued {
+            change.warnings.push(format!(
+                "the cluster no longer renews {name}; `kvctl certificate cancel {name}` returns to that"
+            ));
+        }
+        Ok(change)
+    }
+
+    /// Like [`Self::renew`], for the leader. The cluster's own CA does not wait for the answer to a request.
+    pub(crate) fn renew_in_time(&self, name: &CertificateName) -> Result<Change, Status> {
+        match renewal::is_own_ca(self.state, name) {
+            true => self.announce_next_ca(),
+            false => self.renew(name),
+        }
+    }
+
+    /// Renews a certificate of the service CA or that CA itself, or creates the next signing request.
+    pub(crate) fn renew(&self, name: &CertificateName) -> Result<Change, Status> {
+        let template = stored::template(self.state, name).ok_or_else(|| missing(name))?;
+        let settings = &template.settings;
+        if renewal::is_own_ca(self.state, name)
+            && stored::revision(self.state, &name.key(Part::Request)) == 0
+        {
+            return self.announce_next_ca();
+        }
+        if approval::is_needed(settings) && *name != service_ca() {
+            approval::check(self.state, name, Part::Settings)?;
+        }
+        match settings.source {
+            Source::Issue if settings.purpose != Purpose::Ca => self.issue(name, &template),
+            Source::Request => self.request(name, &template),
+            _ => Err(Reason::NotPossible.status(format!(
+                "the cluster does not renew {name}; import the new certificate with `kvctl certificate import {name} --file FILE`"
+            ))),
+        }
+    }
+}

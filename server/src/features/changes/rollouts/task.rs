@@ -1,0 +1,202 @@
+//! The leader advances rollouts: it selects the instances of the next step, replaces the previous values in the end, or
+//! returns to them if an instance has a problem or someone changes one of the keys.
+//!
+//! Each step is one transaction that applies only if the rollout has not changed since it was read. A new leader therefore
+//! continues where the previous one ended.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use holdfast_core::{Entry, ReplyBody, State};
+use holdfast_model::{
+    rollout::{self, Rollout},
+    transaction::{Condition, Operation, Transaction},
+};
+use holdfast_proto::{Key, KeyError, limits};
+use tonic::{Code, Status};
+
+use super::{
+    active,
+    decision::{self, Decision, Instances},
+    leftovers, obstacle, time,
+};
+use crate::{
+    admission::{Actor, Write},
+    cluster_version,
+    context::NodeContext,
+    features::changes::schemas::FORCED,
+    status::{self, Reason, invalid},
+    tasks,
+};
+
+/// Runs until the node stops.
+pub(crate) async fn run(context: Arc<NodeContext>) {
+    let mut ticks = tasks::ticks(POLL_INTERVAL);
+    let (mut next_clean_up, mut is_clean) = (Instant::now(), false);
+    let advancing = async {
+        loop {
+            ticks.tick().await;
+            if !context.leadership().is_self_ready {
+                continue;
+            }
+            let state = context.replica.store().view();
+            for (rollout, record) in active(&state).collect::<Vec<_>>() {
+                if let Err(why) = advance(&context, &state, &rollout, record).await {
+                    tracing::warn!(prefix = rollout.prefix, %why, "could not advance a rollout yet");
+                }
+            }
+            if !is_clean && Instant::now() >= next_clean_up {
+                next_clean_up = Instant::now() + CLEAN_UP_INTERVAL;
+                match clean_up(&context, &state).await {
+                    // Only older nodes leave values behind.
+                    Ok(found) => {
+                        is_clean = !found && state.cluster_version() >= cluster_version::GUARDS
+                    }
+                    Err(why) => {
+                        tracing::warn!(%why, "could not delete the values of an ended rollout yet")
+                    }
+                }
+            }
+        }
+    };
+    context.closing.run_until_cancelled(advancing).await;
+}
+
+async fn advance(
+    context: &Arc<NodeContext>,
+    state: &State,
+    rollout: &Rollout,
+    record: &Entry,
+) -> Result<(), Status> {
+    let (prefix, read_at, now_ms) = (
+        &rollout.prefix,
+        record.meta.revision,
+        context.replica.now_ms(),
+    );
+    let decision = match obstacle(state, rollout) {
+        Some(why) => Decision::Revert(why),
+        None => match &time::since_jump(state, rollout, now_ms) {
+            Some(rollout) => {
+                decision::next(rollout, &Instances::of(state, rollout, now_ms), now_ms)
+            }
+            None => Decision::Wait,
+        },
+    };
+    let revert = |why: &str| {
+        tracing::warn!(prefix, why, "a rollout is reverted");
+        (
+            rollout.revert(read_at, why),
+            format!("rollout reverted: {why}"),
+        )
+    };
+    let (change, note) = match decision {
+        Decision::Wait => return Ok(()),
+        Decision::Begin(step, instances) => {
+            tracing::info!(prefix, step, ?instances, "a step of a rollout begins");
+            let note = format!("step {step} of {} of a rollout", rollout.steps.len());
+            (rollout.begin_step(read_at, step, instances, now_ms), note)
+        }
+        Decision::Working => {
+            let mut next = rollout.clone();
+            next.working_since_ms = now_ms;
+            (next.change(read_at), String::new())
+        }
+        Decision::AskForReports => (rollout.ask_for_reports(read_at, now_ms), String::new()),
+        Decision::Finish => match finish(context, state, rollout, record).await {
+            // A schema or another key has changed since the start. The advice after the first problem is for clients.
+            Err(status)
+                if Reason::Schema.is_of(&status) || status.code() == Code::InvalidArgument =>
+            {
+                revert(status.message().split("; ").next().unwrap_or_default())
+            }
+            finished => return finished,
+        },
+        Decision::Revert(why) => revert(&why),
+    };
+    write(context, own(context, change, note)?).await.map(drop)
+}
+
+/// Writes the new values in the name of their author.
+async fn finish(
+    context: &Arc<NodeContext>,
+    state: &State,
+    rollout: &Rollout,
+    record: &Entry,
+) -> Result<(), Status> {
+    let value = |key: &Key| Some(state.get(key.as_bytes())?.value.clone());
+    let mut change = own(
+        context,
+        rollout.finish(record.meta.revision, value),
+        rollout.note.clone(),
+    )?;
+    if let Some(staged) = rollout
+        .staged_keys()
+        .find_map(|key| state.get(key.as_bytes()))
+    {
+        change.actor = Actor::Node(staged.meta.author.to_string());
+        change.ignores_schemas = staged.meta.note.contains(FORCED);
+    }
+    if write(context, change).await? {
+        tracing::info!(prefix = rollout.prefix, "a rollout is complete");
+    }
+    Ok(())
+}
+
+/// Deletes staged values that instances would use without an active rollout. Returns whether there were any.
+async fn clean_up(context: &Arc<NodeContext>, state: &State) -> Result<bool, Status> {
+    let all = state.clone();
+    let scan = tokio::task::spawn_blocking(move || leftovers(&all, ""));
+    let lists = scan.await.map_err(|_| status::closing())?;
+    let prefixes: Vec<&str> = lists
+        .iter()
+        .filter_map(|key| key.as_str()?.strip_suffix(&rollout::instances_key("")))
+        .collect();
+    for &prefix in &prefixes {
+        let instances = rollout::instances_key(prefix);
+        let mut keys = leftovers(state, prefix);
+        // The list goes last, because it shows that there is more to do.
+        keys.sort_by_key(|key| key.as_bytes() == instances.as_bytes());
+        let mut change = Transaction::new();
+        for key in keys.iter().take(limits::TRANSACTION_OPERATIONS) {
+            if let Some(entry) = state.get(key.as_bytes()) {
+                change = change
+                    .when(Condition::modified_at(key, entry.meta.revision))
+                    .then(Operation::delete(key));
+            }
+        }
+        tracing::warn!(prefix, "the values of an ended rollout are deleted");
+        write(
+            context,
+            own(context, Ok(change), "left from an ended rollout".to_owned())?,
+        )
+        .await?;
+    }
+    Ok(!prefixes.is_empty())
+}
+
+fn own(
+    context: &NodeContext,
+    change: Result<Transaction, KeyError>,
+    mut note: String,
+) -> Result<Write, Status> {
+    // Reasons come from the reports of services.
+    note.truncate(note.floor_char_boundary(limits::NOTE_BYTES));
+    Ok(Write {
+        note,
+        ..Write::new(Actor::Node(context.author()), change.map_err(invalid)?)
+    })
+}
+
+/// Returns whether it was written. If the rollout has changed meanwhile, the next tick decides again.
+async fn write(context: &Arc<NodeContext>, write: Write) -> Result<bool, Status> {
+    let reply = context
+        .write(write, Instant::now() + PROPOSAL_TIMEOUT)
+        .await?;
+    Ok(matches!(reply.body, ReplyBody::Transact(result) if result.succeeded))
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const CLEAN_UP_INTERVAL: Duration = Duration::from_secs(5);
+const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);

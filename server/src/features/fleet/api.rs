@@ -1,0 +1,271 @@
+//! `holdfast.v1.Fleet`: receives and lists reports about which client uses which revision.
+//!
+//! Reports of a thousand clients become a few log entries, because each node [batches](batch) them. They
+//! are outside the keyspace: they create no revision and wake no watch.
+//!
+//! A client may report on keys that it may read and on itself, and list reports on keys that it may list. It may delete
+//! reports on keys that it may delete, and its own. The certificate identifies the reporter.
+
+mod batch;
+
+use std::{collections::BTreeSet, sync::Arc, time::Instant};
+
+use bytes::Bytes;
+use holdfast_core::{Report, ReportKey, State};
+use holdfast_model::finding::AGENTS;
+use holdfast_proto::{
+    KeyRange, Timestamp, limits,
+    log::v1::{self as log, reply},
+    revert::ACCEPTED_KEY,
+    v1::{self, fleet_server::Fleet},
+};
+use tonic::{Request, Response, Status};
+
+use self::batch::{PendingReport, ReportBatcher};
+use crate::{
+    access::{Caller, Denied, Permit},
+    admission::{Body, Proposal},
+    api::history,
+    context::{NodeContext, deadline},
+    features::fleet::refused::Refused,
+    status::invalid,
+};
+
+/// `holdfast.v1.Fleet` of one node.
+pub(crate) struct FleetService {
+    context: Arc<NodeContext>,
+    batcher: ReportBatcher,
+}
+
+impl FleetService {
+    pub(crate) fn new(context: Arc<NodeContext>) -> Self {
+        Self {
+            batcher: ReportBatcher::begin(context.clone()),
+            context,
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl Fleet for FleetService {
+    async fn report(
+        &self,
+        request: Request<v1::FleetReportRequest>,
+    ) -> Result<Response<v1::FleetReportResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let reports = request.into_inner().reports;
+        if reports.len() > limits::FLEET_REQUEST_REPORTS {
+            return Err(invalid(format!(
+                "a request may contain {} reports and this one has {}; split it",
+                limits::FLEET_REQUEST_REPORTS,
+                reports.len()
+            )));
+        }
+        let reports: Vec<_> = reports.into_iter().map(Report::try_from).collect();
+        let permitted = self.may_report(&caller, &reports, deadline).await?;
+        let mut refused = Vec::new();
+        let mut awaited = Vec::new();
+        for (index, (report, permitted)) in (0..).zip(reports.into_iter().zip(permitted)) {
+            let why = match (report, permitted) {
+                (Err(error), _) => error.to_string(),
+                (_, Err(denied)) => Status::from(denied).message().to_owned(),
+                (Ok(report), Ok(())) => {
+                    let report = PendingReport::new(caller.author().clone(), report);
+                    if let Some(taken) = self.batcher.add(report, deadline).await? {
+                        awaited.push((index, taken));
+                    }
+                    continue;
+                }
+            };
+            refused.push(v1::FleetRefused { index, why });
+        }
+        for (index, taken) in awaited {
+            if let Some(why) = taken.wait(deadline).await? {
+                refused.push(v1::FleetRefused { index, why });
+            }
+        }
+        refused.sort_by_key(|refused| refused.index);
+        Ok(Response::new(v1::FleetReportResponse {
+            header: self.context.header_now(),
+            refused,
+        }))
+    }
+
+    async fn list(
+        &self,
+        request: Request<v1::FleetListRequest>,
+    ) -> Result<Response<v1::FleetListResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let request = request.into_inner();
+        self.context.freshen(request.consistency, deadline).await?;
+        let range = KeyRange::prefix(request.prefix.clone());
+        let check = |_: &State, permit: &Permit| permit.list(&range);
+        self.context.permit(&caller, deadline, check).await?;
+        let state = self.context.replica.store().view();
+        let now = self.now(&state);
+        let refused = self.context.refused.all(&state, now.as_millis());
+        let listed =
+            history::on_blocking_thread(move || Ok(list(&state, &request.prefix, refused, now)));
+        let mut answer = listed.await?;
+        answer.lost_before = answer.lost_before.max(self.context.generation.revision());
+        answer.header = self.context.header_now();
+        Ok(Response::new(answer))
+    }
+
+    async fn forget(
+        &self,
+        request: Request<v1::FleetForgetRequest>,
+    ) -> Result<Response<v1::FleetForgetResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let request = request.into_inner();
+        self.context.barrier(deadline).await?;
+        if request.identity != **caller.author() {
+            let range = KeyRange::prefix(request.prefix.clone());
+            let check = |_: &State, permit: &Permit| permit.delete(&range);
+            self.context.permit(&caller, deadline, check).await?;
+        }
+        let state = self.context.replica.store().view();
+        let keys = chosen(&state, &request, self.now(&state));
+        let body = Body::FleetForget(log::FleetForget {
+            reports: keys.iter().map(key_to_wire).collect(),
+        });
+        let proposal = Proposal {
+            request: request.request,
+            author: caller.author().to_string(),
+            note: String::new(),
+            body,
+        };
+        let reply = self.context.propose(proposal, deadline).await?.into_wire();
+        let forgotten = match reply.body {
+            Some(reply::Body::Delete(result)) => result.deleted,
+            _ => 0,
+        };
+        Ok(Response::new(v1::FleetForgetResponse {
+            header: self.context.header(reply.revision),
+            forgotten,
+        }))
+    }
+
+    async fn administrators(
+        &self,
+        request: Request<v1::FleetAdministratorsRequest>,
+    ) -> Result<Response<v1::FleetAdministratorsResponse>, Status> {
+        self.context
+            .barrier(deadline::of(request.metadata()))
+            .await?;
+        let state = self.context.replica.store().view();
+        let administrators = state.access().administrators(self.now(&state));
+        Ok(Response::new(v1::FleetAdministratorsResponse {
+            header: self.context.header_now(),
+            identities: administrators.iter().map(ToString::to_string).collect(),
+        }))
+    }
+}
+
+impl FleetService {
+    /// Selects the reports that the caller may make. Refusals are confirmed with the newest policy.
+    async fn may_report<E>(
+        &self,
+        caller: &Caller,
+        reports: &[Result<Report, E>],
+        deadline: Instant,
+    ) -> Result<Vec<Result<(), Denied>>, Status> {
+        let look = |state: &State| {
+            let permit = caller.permit(state);
+            let may = |report: &Result<Report, E>| match report {
+                Ok(report) if report.prefix() == AGENTS => Ok(()),
+                Ok(report) => permit.read(&KeyRange::prefix(report.prefix().clone())),
+                Err(_) => Ok(()),
+            };
+            reports.iter().map(may).collect::<Vec<_>>()
+        };
+        let looked = self.context.read(look);
+        if looked.iter().all(Result::is_ok) {
+            return Ok(looked);
+        }
+        self.context.barrier(deadline).await?;
+        Ok(self.context.read(look))
+    }
+
+    /// Returns cluster time. The state's clock lags while there are no writes.
+    fn now(&self, state: &State) -> Timestamp {
+        let now = Timestamp::from_millis(self.context.replica.now_ms());
+        now.max(state.clock())
+    }
+}
+
+/// The reason why a client is refused replaces the detail of its last report.
+fn list(
+    state: &State,
+    prefix: &[u8],
+    refused: Vec<v1::RefusedClient>,
+    now: Timestamp,
+) -> v1::FleetListResponse {
+    let refused = Refused::new(state, refused, now);
+    let reports = state.fleet().reports(prefix).map(|(key, reported)| {
+        let mut entry = reported.to_wire(&key.identity);
+        let why = refused.since_report(&key.identity, reported);
+        let why = why.or_else(|| refused.denial(key));
+        if let Some((report, why)) = entry.report.as_mut().zip(why) {
+            report.set_state(v1::FleetState::Applied);
+            report.detail = why;
+        }
+        entry
+    });
+    let mut entries: Vec<_> = reports.collect();
+    if prefix.is_empty() {
+        entries.extend(refused.without_report().map(|client| v1::FleetEntry {
+            report: Some(v1::FleetReport {
+                instance: client.host,
+                state: v1::FleetState::Applied.into(),
+                revision: state.revision(),
+                detail: client.why,
+                ..v1::FleetReport::default()
+            }),
+            identity: client.identity,
+            heard_at_ms: now.as_millis(),
+            since_ms: client.at_ms,
+            ..v1::FleetEntry::default()
+        }));
+    }
+    let reports = state.fleet().reports(prefix);
+    let prefixes: BTreeSet<&Bytes> = reports.map(|(key, _)| &key.prefix).collect();
+    let prefixes = prefixes.into_iter().map(|prefix| v1::FleetPrefix {
+        prefix: prefix.clone(),
+        newest: state.last_change(&KeyRange::prefix(prefix.clone())),
+    });
+    v1::FleetListResponse {
+        header: None,
+        entries,
+        now_ms: now.as_millis(),
+        prefixes: prefixes.collect(),
+        lost_before: state
+            .get(ACCEPTED_KEY.as_bytes())
+            .map_or(0, |entry| entry.meta.revision.get()),
+    }
+}
+
+/// Selects the reports to delete.
+fn chosen(state: &State, request: &v1::FleetForgetRequest, now: Timestamp) -> Vec<ReportKey> {
+    let is_meant = |key: &ReportKey| {
+        (request.identity.is_empty() || request.identity == *key.identity)
+            && request.set.as_ref().is_none_or(|set| **set == *key.set)
+            && request
+                .instance
+                .as_ref()
+                .is_none_or(|instance| **instance == *key.instance)
+    };
+    let reports = state.fleet().reports(&request.prefix);
+    let meant = reports
+        .filter(|(key, reported)| is_meant(key) && (!request.stale || reported.is_stale(now)));
+    meant.map(|(key, _)| key.clone()).collect()
+}
+
+fn key_to_wire(key: &ReportKey) -> log::FleetKey {
+    log::FleetKey {
+        identity: key.identity.to_string(),
+        prefix: key.prefix.clone(),
+        set: key.set.to_string(),
+        instance: key.instance.to_string(),
+    }
+}

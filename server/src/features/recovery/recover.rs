@@ -1,0 +1,257 @@
+//! `kvd recover`: makes a stopped survivor the only voter of its cluster, with everything in its log.
+//!
+//! ```no_run
+//! use holdfast_server::Embedded;
+//!
+//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! let replica = Embedded::new("/var/lib/shop/store");
+//! let recovery = replica.recover().await?;
+//! println!("{recovery}"); // what it has, and what may be missing
+//! recovery.apply().await?;
+//! let node = replica.start().await?;
+//! # Ok(()) }
+//! ```
+//!
+//! Invariant: the data is unchanged until [`Recovery::apply`] replaces it, in one step as far as a later start can tell.
+
+mod error;
+pub(crate) mod generation;
+mod report;
+pub(crate) mod survey;
+
+use std::{
+    fs::File,
+    io::{BufReader, BufWriter, Write as _},
+    path::{Path, PathBuf},
+    time::{Duration, Instant, SystemTime},
+};
+
+use holdfast_core::{State, Survivor};
+use holdfast_proto::{NodeId, v1};
+use holdfast_raft::Salvaged;
+
+pub use self::error::RecoverError;
+use self::{
+    generation::NewGeneration,
+    survey::{Peer, Survey},
+};
+use crate::{
+    audit::{self, Entry},
+    context::instance::Instance,
+    dir::{NodeDir, files, node_key, replace_data::Workspace},
+    features::backup::Content,
+    keyring::{Keys, lineage},
+};
+
+/// A survivor that was examined. Its `Display` is the report for the operator.
+pub struct Recovery {
+    survivor: Examined,
+    peers: Vec<Peer>,
+    /// Its own generation, then the later one that has stopped it.
+    generations: Vec<v1::Generation>,
+    asked_at: Instant,
+    lock_delay: Option<Duration>,
+}
+
+/// A completed recovery.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// Revisions continue after this one.
+    pub revision: u64,
+    /// Leases and locks are granted from then on.
+    pub leases_from: SystemTime,
+    /// The folder with the data from before.
+    pub old_data: PathBuf,
+}
+
+/// The fields are dropped in this order.
+struct Examined {
+    log: Salvaged,
+    state: State,
+    workspace: Workspace,
+    dir: NodeDir,
+}
+
+impl Recovery {
+    /// Reads the node's whole log and asks the other members. Refuses if the cluster can do better without a recovery.
+    pub async fn examine(dir: NodeDir) -> Result<Self, RecoverError> {
+        let survivor = Examined::read(dir).await?;
+        let Examined { state, dir, .. } = &survivor;
+        let id = dir.configuration().id;
+        if state.member(id).is_none_or(|own| own.removed) {
+            return Err(RecoverError::NotMember);
+        }
+        let opened = survivor.keys()?.map_or(0, |keys| keys.epoch());
+        if opened != state.newest_epoch().map_or(0, |newest| newest.epoch) {
+            return Err(RecoverError::KeyringClosed);
+        }
+        let known = [dir.generation()?].into_iter().chain(dir.superseded_by()?);
+        let generations: Vec<_> = known.map(|known| known.content).collect();
+        Ok(Self {
+            peers: survivor.ask_others(&generations).await?,
+            asked_at: Instant::now(),
+            generations,
+            lock_delay: None,
+            survivor,
+        })
+    }
+
+    /// False if the node is the only voter already, as after a recovery.
+    pub fn is_needed(&self) -> bool {
+        !self.survivor.is_quorum_with(&[], &self.generations)
+    }
+
+    /// How long no lease or lock is granted, because a client may still hold one that this node does not know. Default:
+    /// the longest time to live of the known locks, and at least 30 s.
+    #[must_use]
+    pub fn lock_delay(mut self, delay: Duration) -> Self {
+        self.lock_delay = Some(delay);
+        self
+    }
+
+    /// Makes the node the only voter of a new generation. The other nodes stop for good when they learn of it.
+    pub async fn apply(self) -> Result<Recovered, RecoverError> {
+        let job = self.survivor.log.snapshot().await;
+        // Other nodes may have been started while the operator was reading the report.
+        if self.asked_at.elapsed() > MAX_ANSWER_AGE {
+            self.survivor.ask_others(&self.generations).await?;
+        }
+        blocking(move || {
+            let Examined {
+                log,
+                state,
+                workspace,
+                dir,
+            } = &self.survivor;
+            let (configuration, signer) = (dir.configuration(), dir.signing_identity()?);
+            let survivor = Survivor {
+                id: configuration.id,
+                name: configuration.name.clone(),
+                address: configuration.advertise.as_str().into(),
+                public_key: signer.key.public_key().der().clone(),
+            };
+            let new = NewGeneration::new(
+                state,
+                survivor,
+                &self.generations,
+                self.lock_delay,
+                log.term(),
+            );
+
+            let path = workspace.path().join("snapshot");
+            let failed = |what| files::failed(what, &path);
+            let mut file = BufWriter::new(File::create(&path).map_err(failed("could not create"))?);
+            job.write_to(&mut file)?;
+            file.flush().map_err(failed("could not write"))?;
+            let file = BufReader::new(File::open(&path).map_err(failed("could not read"))?);
+            let data = workspace.new_data();
+            let restored = holdfast_raft::restore(&path, file, &data, |state| {
+                Ok::<_, RecoverError>((new.state(state), new.node()))
+            })?;
+            new.begin(&data, &restored, &signer.key, &signer.certificate)?;
+
+            dir.forget_moved_peers()?;
+            let v1::Generation {
+                revision,
+                leases_from_ms,
+                ..
+            } = new.content;
+            let entry = Entry::by(format!("node/{}", configuration.name), audit::RECOVER)
+                .target(format!("the cluster, from revision {}", state.revision()))
+                .reason("records of the lost members that this node had not copied are missing");
+            audit::record_stopped(
+                dir.audit(),
+                configuration.id,
+                entry,
+                generation::now().as_millis(),
+            );
+            Ok(Recovered {
+                old_data: workspace.commit(dir, revision)?,
+                revision,
+                leases_from: SystemTime::UNIX_EPOCH + Duration::from_millis(leases_from_ms),
+            })
+        })
+        .await
+    }
+}
+
+/// Writes a backup of everything that a stopped node has into `file`, which is at `path`. Returns its revision.
+pub async fn save(dir: NodeDir, path: &Path, file: File) -> Result<u64, RecoverError> {
+    let survivor = Examined::read(dir).await?;
+    let (job, path) = (survivor.log.snapshot().await, path.to_owned());
+    blocking(move || {
+        let content = Content {
+            job,
+            keyring: survivor
+                .keys()?
+                .and_then(|keys| keys.opened(&survivor.state).ok()),
+            at_ms: generation::now().as_millis(),
+            scheduled: false,
+        };
+        // A backup is valid only with a certificate that is valid.
+        survivor.dir.tls(SystemTime::now())?;
+        content.write(&survivor.dir, &path, file)?;
+        Ok(survivor.state.revision())
+    })
+    .await
+}
+
+impl Examined {
+    async fn read(dir: NodeDir) -> Result<Self, RecoverError> {
+        if dir.configuration().witness {
+            return Err(RecoverError::Witness);
+        }
+        if dir.is_first_start() {
+            return Err(RecoverError::NotMember);
+        }
+        let data = dir.data();
+        let workspace = blocking(move || Ok(Workspace::create(&data)?)).await?;
+        let log = Salvaged::open(&workspace.copy(), dir.configuration().id).await?;
+        Ok(Self {
+            state: log.state(),
+            log,
+            workspace,
+            dir,
+        })
+    }
+
+    /// Refuses if those that answer can do better.
+    async fn ask_others(&self, generations: &[v1::Generation]) -> Result<Vec<Peer>, RecoverError> {
+        let instance = Instance::new(self.dir.tls(SystemTime::now())?, generations[0].revision);
+        let own = Some(self.dir.configuration().id);
+        let survey = Survey::of(&self.state, own, generations.get(1), &instance).await;
+        let is_alone = self.is_quorum_with(&[], generations);
+        survey.check(self.log.last(), |answering| {
+            !is_alone && self.is_quorum_with(answering, generations)
+        })
+    }
+
+    /// A node that a later generation has stopped does not count itself.
+    fn is_quorum_with(&self, others: &[NodeId], generations: &[v1::Generation]) -> bool {
+        let own = (generations.len() == 1).then_some(self.dir.configuration().id);
+        self.log.is_quorum(&[others, own.as_slice()].concat())
+    }
+
+    /// With the keyring, if this node can open it. `None` without a node key.
+    fn keys(&self) -> Result<Option<Keys>, RecoverError> {
+        if !node_key::exists(&self.dir) {
+            return Ok(None);
+        }
+        let keys = Keys::of(&self.dir)?;
+        if let Some(lineage) = lineage(&self.state) {
+            let epochs: Vec<_> = self.state.epochs().cloned().collect();
+            drop(keys.open(self.dir.configuration().id, &lineage, &epochs));
+        }
+        Ok(Some(keys))
+    }
+}
+
+async fn blocking<R: Send + 'static>(
+    work: impl FnOnce() -> Result<R, RecoverError> + Send + 'static,
+) -> Result<R, RecoverError> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
+const MAX_ANSWER_AGE: Duration = Duration::from_secs(1);

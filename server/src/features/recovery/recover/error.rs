@@ -1,0 +1,84 @@
+//! Why a cluster was not recovered.
+
+use crate::{
+    dir::{DirError, NodeKeyFileError},
+    features::backup::BackupError,
+    identity::KeyError,
+};
+
+/// Why a cluster was not recovered. Nothing was changed, unless the disk failed while the data was replaced; repeat the
+/// recovery then.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum RecoverError {
+    /// The folder is that of a witness.
+    #[error(
+        "this node is a witness, which has no keys and cannot serve clients; nothing was changed; recover another \
+         survivor, or use `kvd restore --keep-identity`"
+    )]
+    Witness,
+    /// The node has never served, or was removed.
+    #[error(
+        "this node has not received the data yet, or was removed from the cluster; nothing was changed; recover \
+         another survivor, or use `kvd restore --keep-identity`"
+    )]
+    NotMember,
+    /// The secrets would be lost.
+    #[error(
+        "this node cannot open the keyring, so the secrets would be lost; nothing was changed; put keyring/node.key \
+         back, or write a backup with `kvd recover --save FILE`, and give it to `kvd restore --keep-identity` with the recovery shares"
+    )]
+    KeyringClosed,
+    /// Enough voters are left.
+    #[error(
+        "the cluster still has a quorum with {answering}, and needs no recovery; nothing was changed; start its \
+         nodes, and remove lost ones with `kvctl member remove`; if they have only just failed, repeat this"
+    )]
+    QuorumAnswers {
+        /// The names of the members that answer.
+        answering: String,
+    },
+    /// Another survivor would lose less.
+    #[error(
+        "{node} answers and has newer data, up to revision {revision}; nothing was changed; stop {node}, and run `kvd \
+         recover` there"
+    )]
+    NewerLog {
+        /// Its name.
+        node: String,
+        /// Its revision.
+        revision: u64,
+    },
+    /// A later generation runs.
+    #[error(
+        "the cluster was recovered on {node} at {at}, and answers; nothing was changed; empty this folder, and join \
+         that cluster with a new token"
+    )]
+    AlreadyRecovered {
+        /// Where.
+        node: String,
+        /// When, for people.
+        at: String,
+    },
+    /// The log or the snapshot cannot be read.
+    #[error(
+        "the data of this node cannot be read; nothing was changed; recover another survivor, or use `kvd restore \
+         --keep-identity`"
+    )]
+    Damaged(#[from] holdfast_raft::StartError),
+    /// The new data could not be written.
+    #[error(transparent)]
+    Snapshot(#[from] holdfast_disk::SnapshotError),
+    /// The backup could not be written.
+    #[error(transparent)]
+    Backup(#[from] BackupError),
+    /// The folder cannot be used.
+    #[error(transparent)]
+    Dir(#[from] DirError),
+    /// The node key cannot be opened.
+    #[error(transparent)]
+    NodeKey(#[from] NodeKeyFileError),
+    /// The generation could not be signed.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+}

@@ -1,0 +1,41 @@
+//! Lists the members next to the contexts in the node's folder, so that they work while this node is down.
+
+use std::{sync::Arc, time::Duration};
+
+use holdfast_client::MemberFile;
+use holdfast_core::Role;
+
+use crate::{
+    context::NodeContext,
+    dir::{CONTEXT, NodeDir},
+};
+
+/// Runs until the node stops.
+pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
+    let mut saved = Vec::new();
+    let mut ticks = crate::tasks::ticks(INTERVAL);
+    loop {
+        let addresses: Vec<String> = context.read(|state| {
+            let serving = state
+                .members()
+                .filter(|member| !member.removed && member.role != Role::Witness);
+            serving.map(|member| member.address.to_string()).collect()
+        });
+        if addresses != saved {
+            saved.clone_from(&addresses);
+            let (cluster, folder) = (context.cluster.clone(), dir.path().join(CONTEXT));
+            let saving = tokio::task::spawn_blocking(move || {
+                MemberFile::new(&cluster, folder.is_dir().then_some(folder)).save(&addresses);
+            });
+            // Fails only if the runtime shuts down.
+            let _ = saving.await;
+        }
+        tokio::select! {
+            _ = ticks.tick() => {}
+            () = context.closing.cancelled() => return,
+        }
+    }
+}
+
+/// About as long as a new member takes to start.
+const INTERVAL: Duration = Duration::from_millis(200);
