@@ -19,12 +19,12 @@ mod caller;
 mod denied;
 mod lease;
 mod permit;
-pub(crate) mod table;
+pub(crate) mod required;
 mod transaction;
 
 pub(crate) use self::{
     caller::Caller,
     denied::Denied,
     permit::{CachedRights, Permit},
-    table::Required,
+    required::Required,
 };

@@ -34,11 +34,11 @@ use holdfast_model::{certificate::CertificateName, record::Record, rollout};
 use holdfast_proto::{Backoff, Key, KeyRange, log, v1};
 use tonic::Status;
 
+use self::review::Verdict;
 pub(crate) use self::{
-    change::Change,
+    change::{Change, Step},
     proposal::{Body, Failure, Proposal},
 };
-use self::{change::Step, review::Verdict};
 use crate::{
     access::{Caller, Denied},
     cluster_version,
@@ -135,20 +135,18 @@ impl Write {
 
     /// Whether a rule may depend on the result of this write.
     fn needs_review(&self, context: &NodeContext) -> bool {
-        let schemas = context.schemas.published(context.replica.store());
-        let mut steps = self.change.steps().into_iter();
-        steps.any(|step| match step {
-            Step::Put(put) => {
-                Record::possible_at(&put.key).is_some() || schemas.cover_key(&put.key)
-            }
+        let steps = self.change.steps();
+        let may_change_record = |step: &Step<'_>| match step {
+            Step::Put(put) => Record::possible_at(&put.key).is_some(),
             Step::Delete(range) => match range.as_single() {
-                Some(key) => Record::possible_at(key).is_some() || schemas.cover_key(key),
-                None => {
-                    schemas.cover(&range) || context.read(|state| records::may_be_in(state, &range))
-                }
+                Some(key) => Record::possible_at(key).is_some(),
+                None => context.read(|state| records::may_be_in(state, range)),
             },
             Step::Compare(_) => false,
-        })
+        };
+        let (store, mut features) = (context.replica.store(), context.features.iter());
+        steps.iter().any(may_change_record)
+            || features.any(|feature| feature.needs_review(store, &steps))
     }
 
     fn into_command(self) -> log::v1::Command {

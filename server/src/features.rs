@@ -1,12 +1,31 @@
-//! The features of a node.
+//! The features of a node. Each has one folder or file with its API, rules, tasks, findings and state.
 
 pub(crate) mod alerts;
 pub mod backup;
 pub(crate) mod certificates;
 pub(crate) mod changes;
 pub(crate) mod escrow;
-pub(crate) mod fleet;
+mod fleet;
 pub(crate) mod recovery;
-pub(crate) mod services;
-pub(crate) mod syslog;
-pub(crate) mod transit;
+mod services;
+mod syslog;
+mod transit;
+
+use std::sync::Arc;
+
+use crate::{audit, dir::NodeDir, feature::Feature};
+
+/// All features of a running node. They review a write in this order.
+pub(crate) fn all(dir: &Arc<NodeDir>, audit: &audit::Settings) -> Vec<Box<dyn Feature>> {
+    vec![
+        Box::new(backup::Backup::new(dir)),
+        Box::new(fleet::Fleet),
+        Box::new(changes::Changes::default()),
+        Box::new(certificates::Certificates),
+        Box::new(services::Services),
+        Box::new(transit::Transit),
+        Box::new(alerts::Alerts::default()),
+        Box::new(escrow::Escrow),
+        Box::new(syslog::Syslog::new(audit)),
+    ]
+}

@@ -1,331 +1,300 @@
-//! The layer around all services: authentication, access control, fencing, tracing and metrics.
+//! The gate that every request of both APIs passes: authentication, the rule of its method, the audit log and metrics.
+//!
+//! A [`Protocol`] provides the table of [methods](Method), and what is special about its API.
 
 pub(crate) mod authentication;
 pub(crate) mod ca_rotation;
-pub(crate) mod generation;
-pub(crate) mod in_flight;
-pub(crate) mod witness;
+mod counts;
+mod generation;
+pub(crate) mod method;
+pub(crate) mod native;
+mod witness;
 
 use std::{
-    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     time::{Duration, Instant},
 };
 
-use futures::future::Either;
-use tonic::{Status, body::Body};
+use futures::future::{BoxFuture, Either};
+use http::HeaderMap;
+use tonic::{Code, Status, body::Body};
 use tower::{Layer, Service};
-use tracing::Instrument as _;
+use tracing::{Instrument as _, Span};
 
-use self::in_flight::InFlight;
+use self::{counts::Counts, method::Method};
 use crate::{
-    access::{Caller, Required, table::METHODS},
-    audit::Class,
+    access::{Caller, Required},
     context::NodeContext,
-    status::Reason,
 };
 
-/// Metadata with which a client names its cluster.
-pub const CLUSTER: &str = "holdfast-cluster";
+type Request = http::Request<Body>;
+type Response = http::Response<Body>;
 
-/// Metadata of every response: the member id of the leader according to this node.
-pub const LEADER: &str = "holdfast-leader";
+/// What differs between Holdfast's API and etcd's.
+#[allow(unused_variables, reason = "the names document the arguments")]
+pub(crate) trait Protocol: Send + Sync + 'static {
+    /// Every method of the API.
+    const METHODS: &'static [Method];
 
-/// Wraps the services of one node.
-#[derive(Clone)]
-pub(crate) struct Observe {
+    /// What stands for a path that is not in the table. Callers therefore cannot create new names of metrics.
+    fn unlisted(path: &str) -> &'static Method;
+
+    /// Why a caller is refused before it is authenticated, if it is.
+    fn early_refusal(&self, caller: &Caller, headers: &HeaderMap) -> Option<Status> {
+        None
+    }
+
+    /// Why an authenticated caller is refused regardless of its rights, if it is.
+    fn refusal(&self, method: &Method, headers: &HeaderMap) -> Option<Status>;
+
+    /// Whether a request has to wait for [`Self::confirm`] even if the caller has the rights.
+    fn must_wait(&self, headers: &HeaderMap) -> bool {
+        false
+    }
+
+    /// Decides about a request that cannot pass at once. It refuses a caller only by the newest policy.
+    fn confirm(
+        &self,
+        caller: &Caller,
+        required: Required,
+        headers: &HeaderMap,
+    ) -> impl Future<Output = Result<(), Status>> + Send;
+
+    /// The span of a request in the log.
+    fn span(method: &Method, caller: &Caller) -> Span {
+        Span::none()
+    }
+
+    /// Adds metadata to a response. `is_served`: the request has passed the gate.
+    fn describe(&self, response: &mut HeaderMap, is_served: bool) {}
+}
+
+/// Wraps the services of one API.
+pub(crate) struct Gate<P>(Arc<Shared<P>>);
+
+struct Shared<P> {
+    protocol: P,
     context: Arc<NodeContext>,
-    in_flight: InFlight,
+    counts: Counts,
 }
 
-impl Observe {
-    pub(crate) fn new(context: Arc<NodeContext>, in_flight: InFlight) -> Self {
-        Self { context, in_flight }
+/// A service behind a [`Gate`].
+pub(crate) struct Gated<P, S> {
+    gate: Arc<Shared<P>>,
+    inner: S,
+}
+
+/// One request at the gate.
+struct Call {
+    method: &'static Method,
+    /// The place of the method in the table.
+    index: Option<usize>,
+    caller: Caller,
+}
+
+impl<P: Protocol> Gate<P> {
+    pub(crate) fn new(protocol: P, context: Arc<NodeContext>) -> Self {
+        Self::with(protocol, context, Counts::default())
     }
 
-    /// Returns why the request is refused regardless of the caller's rights, if it is.
-    fn refusal(
-        &self,
-        request: &http::Request<Body>,
-        caller: &Caller,
-        method: &Method,
-    ) -> Option<Status> {
-        let (path, cluster) = (request.uri().path(), &*self.context.cluster);
-        if let Some(refusal) = generation::refusal(&self.context, caller, request.headers()) {
-            return Some(refusal);
-        }
-        let is_removed = |key: &[u8]| {
-            self.context.is_removed(key) && !(is_consensus(path) && self.context.is_voter(key))
-        };
-        if let Err(refusal) = authentication::admit(method.required, caller, cluster, is_removed) {
-            return Some(refusal);
-        }
-        if method.required != Required::Open
-            && let Some(refusal) = ca_rotation::refusal(&self.context, path, caller)
-        {
-            return Some(refusal);
-        }
-        if let Some(why) = self.context.fence.reason()
-            && !method.served_when_fenced
-        {
-            return Some(Reason::Fenced.status(why.to_string()));
-        }
-        if let Some(meant) = request.headers().get(CLUSTER)
-            && meant.as_bytes() != cluster.as_bytes()
-        {
-            return Some(Reason::WrongCluster.status(format!(
-                "this node belongs to cluster {cluster}, not to the requested one; use a context or endpoints \
-                 of that cluster"
-            )));
-        }
-        (self.context.is_witness && witness::is_closed(path))
-            .then(|| witness::refusal(&self.context))
+    /// A gate that looks up the metrics of all methods now, instead of for each request.
+    pub(crate) fn with_registered_metrics(protocol: P, context: Arc<NodeContext>) -> Self {
+        Self::with(protocol, context, Counts::registered(P::METHODS))
     }
 
-    /// Records and counts a refusal, and returns the response.
-    async fn refuse(
-        &self,
-        request: http::Request<Body>,
-        caller: &Caller,
-        method: &Method,
-        refusal: &Status,
-    ) -> http::Response<Body> {
-        let audit = &self.context.audit;
-        audit.note_unread(caller.who(), request, refusal).await;
-        self.context.note_if_refused(caller);
-        count(method.name, refusal.code());
-        let mut response = refusal.clone().into_http();
-        generation::name(&self.context, response.headers_mut());
-        response
+    fn with(protocol: P, context: Arc<NodeContext>, counts: Counts) -> Self {
+        Self(Arc::new(Shared {
+            protocol,
+            context,
+            counts,
+        }))
     }
+}
 
-    fn name_leader(&self, response: &mut http::Response<Body>) {
-        if let Some(leader) = self.context.leadership().leader {
-            response.headers_mut().insert(LEADER, leader.0.into());
+impl<P> Clone for Gate<P> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<P, S: Clone> Clone for Gated<P, S> {
+    fn clone(&self) -> Self {
+        Self {
+            gate: Arc::clone(&self.gate),
+            inner: self.inner.clone(),
         }
     }
 }
 
-impl<S> Layer<S> for Observe {
-    type Service = Observed<S>;
+impl<P, S> Layer<S> for Gate<P> {
+    type Service = Gated<P, S>;
 
     fn layer(&self, inner: S) -> Self::Service {
-        Observed {
-            observe: self.clone(),
+        Gated {
+            gate: Arc::clone(&self.0),
             inner,
         }
     }
 }
 
-/// A service wrapped by [`Observe`].
-#[derive(Clone)]
-pub(crate) struct Observed<S> {
-    observe: Observe,
-    inner: S,
-}
-
-impl<S> Service<http::Request<Body>> for Observed<S>
+impl<P: Protocol, S> Service<Request> for Gated<P, S>
 where
-    S: Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + 'static,
-    S::Future: Send + 'static,
-    S::Error: Send + 'static,
+    S: Service<Request, Response = Response, Future: Send, Error: Send> + Clone + Send + 'static,
 {
-    type Response = S::Response;
+    type Response = Response;
     type Error = S::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<S::Response, S::Error>> + Send>>;
+    type Future = BoxFuture<'static, Result<Response, S::Error>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let method = Method::of(request.uri().path());
-        let caller = Caller::among(request.extensions());
-        if let Some(refusal) = self.observe.refusal(&request, &caller, &method) {
-            let observe = self.observe.clone();
-            return Box::pin(async move {
-                Ok(observe.refuse(request, &caller, &method, &refusal).await)
-            });
+    fn call(&mut self, request: Request) -> Self::Future {
+        let (call, gate) = (Call::of::<P>(&request), &self.gate);
+        if let Some(refusal) = gate.refusal(&call, &request) {
+            let gate = Arc::clone(gate);
+            return Box::pin(async move { Ok(gate.refuse(&call, request, refusal).await) });
         }
-        let context = &self.observe.context;
-        if !method.required.is_of_the_policy()
-            || caller.permit_now(context).meets(method.required).is_ok()
-        {
-            return self.serve(method, caller, request);
+        let required = call.method.required;
+        let is_allowed = !required.is_of_the_policy()
+            || call
+                .caller
+                .permit_now(&gate.context)
+                .meets(required)
+                .is_ok();
+        if is_allowed && !gate.protocol.must_wait(request.headers()) {
+            return self.serve(call, request);
         }
-        // Calls the clone that `poll_ready` was called on.
-        let next = self.clone();
-        let mut observed = std::mem::replace(self, next);
+        let mut this = self.take_ready();
         Box::pin(async move {
-            let context = observed.observe.context.clone();
-            let required = method.required;
-            let met = context.permit(&caller, Instant::now() + POLICY_TIMEOUT, |_, permit| {
-                permit.meets(required)
-            });
-            match met.await {
-                Ok(()) => observed.serve(method, caller, request).await,
-                Err(refusal) => {
-                    let observe = observed.observe;
-                    Ok(observe.refuse(request, &caller, &method, &refusal).await)
-                }
+            let gate = Arc::clone(&this.gate);
+            let confirmed = gate
+                .protocol
+                .confirm(&call.caller, required, request.headers());
+            match confirmed.await {
+                Ok(()) => this.serve(call, request).await,
+                Err(refusal) => Ok(gate.refuse(&call, request, refusal).await),
             }
         })
     }
 }
 
-impl<S> Observed<S>
+impl<P: Protocol, S> Gated<P, S>
 where
-    S: Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + 'static,
-    S::Future: Send + 'static,
-    S::Error: Send + 'static,
+    S: Service<Request, Response = Response, Future: Send, Error: Send> + Clone + Send + 'static,
 {
-    /// Calls the service and records metrics of its response.
+    /// The service that `poll_ready` was called on, for a later call. A clone takes its place.
+    fn take_ready(&mut self) -> Self {
+        let next = self.clone();
+        std::mem::replace(self, next)
+    }
+
+    /// Calls the service, and records its response.
     fn serve(
         &mut self,
-        method: Method,
-        caller: Caller,
-        request: http::Request<Body>,
-    ) -> <Self as Service<http::Request<Body>>>::Future {
-        if !method.counted {
+        call: Call,
+        request: Request,
+    ) -> BoxFuture<'static, Result<Response, S::Error>> {
+        let Call { method, .. } = call;
+        if !method.is_counted {
             return Box::pin(self.inner.call(request));
         }
-        let span = tracing::info_span!("request", method = method.name, author = %caller.author());
-        self.observe.context.traffic.count(method.name);
-        let ticket = self.observe.in_flight.enter();
-        let begun = Instant::now();
-        let observe = self.observe.clone();
-        let response = match Class::of(request.uri().path()) {
-            Class::Other => Either::Left(self.inner.call(request)),
-            class => {
-                // See `call`.
-                let next = self.inner.clone();
-                let mut inner = std::mem::replace(&mut self.inner, next);
-                let (context, who) = (observe.context.clone(), caller.who());
-                let rule = caller.permit_now(&context).rule(method.required);
-                Either::Right(async move {
-                    let (request, entry) =
-                        match context.audit.admit(class, &who, rule, request).await {
-                            Ok(admitted) => admitted,
-                            Err(refusal) => return Ok(refusal.into_http()),
-                        };
-                    let response = inner.call(request).await?;
-                    let status = Status::from_header_map(response.headers());
-                    match entry.zip(status.filter(|status| status.code() != tonic::Code::Ok)) {
-                        Some((entry, status)) => {
-                            Ok(context.audit.note_failure(entry, status).into_http())
-                        }
-                        None => Ok(response),
-                    }
-                })
-            }
+        let (gate, span) = (Arc::clone(&self.gate), P::span(method, &call.caller));
+        gate.context.traffic.count(method.traffic);
+        let (ticket, begun) = (gate.context.in_flight.enter(), Instant::now());
+        let response = match method.class.is_recorded_first() {
+            false => Either::Left(self.inner.call(request)),
+            true => Either::Right(self.take_ready().call_audited(&call, request)),
         };
         let answer = async move {
             let mut response = response.await;
             if let Ok(response) = &mut response {
-                observe.name_leader(response);
-                generation::name(&observe.context, response.headers_mut());
+                gate.protocol.describe(response.headers_mut(), true);
                 let status = Status::from_header_map(response.headers());
-                let code = status.as_ref().map_or(tonic::Code::Ok, Status::code);
-                count(method.name, code);
+                gate.counts
+                    .add(&call, status.as_ref().map_or(Code::Ok, Status::code));
                 if let Some(status) = status {
-                    let audit = &observe.context.audit;
-                    audit.note_refusal(|| caller.who(), method.name, &status);
+                    let audit = &gate.context.audit;
+                    audit.note_refusal(|| call.caller.who(), method.name, &status);
                 }
             }
-            metrics::histogram!("holdfast_request_seconds", "method" => method.name)
-                .record(begun.elapsed());
+            gate.counts.add_time(&call, begun.elapsed());
             drop(ticket);
             response
         };
         Box::pin(answer.instrument(span))
     }
-}
 
-/// Whether a method only elects or follows a leader. A removed voter may use these until the quorum no longer
-/// counts it: it may have the longest log, and then nobody else can be elected to complete its removal.
-fn is_consensus(path: &str) -> bool {
-    path.strip_prefix(RAFT)
-        .is_some_and(|method| !["Forward", "ReadIndex"].contains(&method))
-}
-
-fn count(method: &'static str, code: tonic::Code) {
-    let code = code_name(code);
-    metrics::counter!("holdfast_requests_total", "method" => method, "code" => code).increment(1);
-}
-
-pub(crate) fn code_name(code: tonic::Code) -> &'static str {
-    use tonic::Code;
-    match code {
-        Code::Ok => "ok",
-        Code::Cancelled => "cancelled",
-        Code::InvalidArgument => "invalid_argument",
-        Code::DeadlineExceeded => "deadline_exceeded",
-        Code::NotFound => "not_found",
-        Code::AlreadyExists => "already_exists",
-        Code::PermissionDenied => "permission_denied",
-        Code::ResourceExhausted => "resource_exhausted",
-        Code::FailedPrecondition => "failed_precondition",
-        Code::Aborted => "aborted",
-        Code::OutOfRange => "out_of_range",
-        Code::Unimplemented => "unimplemented",
-        Code::Internal => "internal",
-        Code::Unavailable => "unavailable",
-        Code::DataLoss => "data_loss",
-        Code::Unauthenticated => "unauthenticated",
-        Code::Unknown => "unknown",
-    }
-}
-
-/// A method with its metric name.
-struct Method {
-    name: &'static str,
-    /// What the caller needs.
-    required: Required,
-    /// Raft messages are counted elsewhere.
-    counted: bool,
-    /// A fenced node still reports its status.
-    served_when_fenced: bool,
-}
-
-impl Method {
-    /// Metric names come from a fixed list, so that callers cannot create new ones.
-    fn of(path: &str) -> Self {
-        let row = METHODS
-            .iter()
-            .find(|(name, _)| path.strip_prefix('/') == Some(name));
-        match row {
-            Some(&(name, required)) => Self {
-                name,
-                required,
-                counted: true,
-                served_when_fenced: name.ends_with("/Status") || name.ends_with("/Health"),
-            },
-            None if path.starts_with(RAFT) => Self {
-                name: "holdfast.peer.v1.Raft",
-                required: Required::Node,
-                counted: false,
-                // A removed node may be needed for the change that removes it, and a node with a
-                // diverged state has stopped its replica.
-                served_when_fenced: true,
-            },
-            None => {
-                let is_grpc = path.starts_with("/grpc.");
-                Self {
-                    name: "other",
-                    required: match is_grpc {
-                        true => Required::Open,
-                        // Unknown methods are reported as not found.
-                        false => Required::Certificate,
-                    },
-                    counted: true,
-                    served_when_fenced: is_grpc,
-                }
-            }
+    /// Records a request before its service sees it, and corrects the record if the service refuses it.
+    fn call_audited(
+        mut self,
+        call: &Call,
+        request: Request,
+    ) -> impl Future<Output = Result<Response, S::Error>> + use<P, S> {
+        let (method, who) = (call.method, call.caller.who());
+        let rule = call
+            .caller
+            .permit_now(&self.gate.context)
+            .rule(method.required);
+        async move {
+            let audit = &self.gate.context.audit;
+            let admitted = audit.admit(method.name, method.class, &who, rule, request);
+            let (request, entry) = match admitted.await {
+                Ok(admitted) => admitted,
+                Err(refusal) => return Ok(refusal.into_http()),
+            };
+            let response = self.inner.call(request).await?;
+            let status = Status::from_header_map(response.headers());
+            Ok(
+                match entry.zip(status.filter(|status| status.code() != Code::Ok)) {
+                    Some((entry, status)) => audit.note_failure(entry, status).into_http(),
+                    None => response,
+                },
+            )
         }
     }
 }
 
-const RAFT: &str = "/holdfast.peer.v1.Raft/";
+impl<P: Protocol> Shared<P> {
+    /// Why a request is refused regardless of the caller's rights, if it is.
+    fn refusal(&self, call: &Call, request: &Request) -> Option<Status> {
+        let (protocol, headers) = (&self.protocol, request.headers());
+        let path = request.uri().path();
+        protocol
+            .early_refusal(&call.caller, headers)
+            .or_else(|| authentication::admit(&self.context, call.method, path, &call.caller).err())
+            .or_else(|| protocol.refusal(call.method, headers))
+    }
+
+    /// Records and counts a refusal, and returns the response.
+    async fn refuse(&self, call: &Call, request: Request, refusal: Status) -> Response {
+        let (audit, who) = (&self.context.audit, call.caller.who());
+        audit
+            .note_unread(call.method.class, who, request, &refusal)
+            .await;
+        self.context.note_if_refused(&call.caller);
+        self.counts.add(call, refusal.code());
+        let mut response = refusal.into_http();
+        self.protocol.describe(response.headers_mut(), false);
+        response
+    }
+}
+
+impl Call {
+    fn of<P: Protocol>(request: &Request) -> Self {
+        let path = request.uri().path();
+        let name = path.strip_prefix('/');
+        let index = P::METHODS
+            .iter()
+            .position(|method| Some(method.name) == name);
+        Self {
+            method: index.map_or_else(|| P::unlisted(path), |index| &P::METHODS[index]),
+            index,
+            caller: Caller::among(request.extensions()),
+        }
+    }
+}
+
 /// Limits how long a node confirms that it has the newest policy before it refuses a request.
-const POLICY_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const POLICY_TIMEOUT: Duration = Duration::from_secs(2);

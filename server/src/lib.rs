@@ -60,6 +60,7 @@ mod cli;
 mod cluster_version;
 mod context;
 mod etcd;
+mod feature;
 mod features;
 mod gate;
 mod health;
@@ -84,5 +85,5 @@ pub use setup::{init, join, operator};
 
 /// Metadata of requests and responses.
 pub mod observe {
-    pub use crate::gate::{CLUSTER, LEADER};
+    pub use crate::gate::native::{CLUSTER, LEADER};
 }

@@ -19,7 +19,7 @@ pub(crate) enum Change {
 }
 
 /// A part of a change.
-pub(super) enum Step<'a> {
+pub(crate) enum Step<'a> {
     Put(&'a v1::PutOperation),
     Delete(KeyRange),
     Compare(KeyRange),

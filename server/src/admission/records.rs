@@ -1,11 +1,14 @@
 //! Finds the records in a range, which bulk commands leave out unless the range names them.
 
+pub(crate) mod staged;
+
 use holdfast_core::{State, ValueLocation};
 use holdfast_disk::Store;
-use holdfast_model::record::{Record, Stored};
+use holdfast_model::{
+    escrow,
+    record::{Record, Stored},
+};
 use holdfast_proto::{Key, KeyRange, Revision, Value};
-
-use crate::features::changes::rollouts;
 
 /// The kind of record that a key holds.
 pub(crate) fn kind(state: &State, key: &Key) -> Option<Record> {
@@ -69,7 +72,7 @@ pub(crate) fn count_left_out(state: &State, range: &KeyRange) -> u64 {
     let stored = folders_in(range).flat_map(|folder| state.range(&folder).map(|(key, _)| key));
     let stored = stored.filter(|key| Record::possible_at(key.as_bytes()) != Some(Record::Staged));
     let stored = stored.filter(|key| is_left_out(state, range, key)).count();
-    let staged = rollouts::staged_keys(state)
+    let staged = staged::keys(state)
         .filter(|key| range.as_single().is_none() && range.contains(key.as_bytes()));
     (stored + staged.count()) as u64
 }
@@ -77,7 +80,7 @@ pub(crate) fn count_left_out(state: &State, range: &KeyRange) -> u64 {
 /// Whether a range may contain a record.
 pub(super) fn may_be_in(state: &State, range: &KeyRange) -> bool {
     folders_in(range).next().is_some()
-        || rollouts::staged_keys(state).any(|key| range.contains(key.as_bytes()))
+        || staged::keys(state).any(|key| range.contains(key.as_bytes()))
 }
 
 /// The parts of a range that are in the folders of records.
@@ -140,4 +143,14 @@ pub(super) fn spared(state: &State, deletions: &[KeyRange]) -> Vec<KeyRange> {
         }
     }
     spared
+}
+
+/// Whether a key was deposited by a machine. A rollback or a restore of this range leaves it, since disks do not go back with the store.
+pub(crate) fn is_deposited(state: &State, range: &KeyRange, key: &Key) -> bool {
+    let secret = escrow::marked(key.as_bytes()).unwrap_or(key.as_bytes());
+    range.as_single().is_none()
+        && escrow::parts(secret).is_some()
+        && state
+            .get(secret)
+            .is_some_and(|entry| &*entry.meta.note == escrow::NOTE)
 }

@@ -2,18 +2,14 @@
 
 use holdfast_core::{Command, Context, Guard, State, apply};
 use holdfast_model::record::{Record, Violation, require};
-use holdfast_proto::{Key, KeyRange, Timestamp};
+use holdfast_proto::{Key, KeyRange, Timestamp, limits};
 use tonic::Status;
 
 use super::{Actor, Change, Failure, Write, change::Step, proposal, records};
 use crate::{
     context::NodeContext,
-    features::{
-        alerts, certificates,
-        changes::{proposals, rollouts, schemas},
-    },
     keyring::Keys,
-    status::invalid,
+    status::{Reason, invalid},
 };
 
 /// The result of a write, for the rules of features.
@@ -22,10 +18,19 @@ pub(crate) struct Review<'a> {
     pub(crate) after: &'a State,
     /// The keys that it puts or deletes, in order.
     pub(crate) changed: &'a [Key],
+    /// The ranges that it may delete.
+    pub(crate) deletions: &'a [KeyRange],
     pub(crate) actor: &'a Actor,
     pub(crate) keys: &'a Keys,
     pub(crate) now: Timestamp,
     relied_on: Vec<KeyRange>,
+}
+
+/// Something that a service would not accept.
+pub(crate) struct Objection {
+    /// The name and version of the service.
+    pub(crate) service: String,
+    pub(crate) message: String,
 }
 
 /// How a write that has passed is proposed.
@@ -53,7 +58,7 @@ impl<'a> Review<'a> {
         })
     }
 
-    fn check_records(&mut self) -> Result<(), Failure> {
+    fn check_records(&mut self, context: &NodeContext) -> Result<(), Failure> {
         for key in self.changed {
             let is_leased = self
                 .after
@@ -66,13 +71,15 @@ impl<'a> Review<'a> {
             })
             .map_err(broken(key))?;
         }
-        proposals::review(self)?;
-        rollouts::review(self)?;
-        schemas::review_records(self)?;
-        certificates::rules::review(self)?;
-        crate::features::services::review(self)?;
-        crate::features::transit::review(self)?;
-        alerts::rules::review(self)
+        let mut features = context.features.iter();
+        features.try_for_each(|feature| feature.review(self))
+    }
+
+    fn objections(&mut self, context: &NodeContext) -> Vec<Objection> {
+        let (store, features) = (context.replica.store(), context.features.iter());
+        features
+            .flat_map(|feature| feature.objections(store, self))
+            .collect()
     }
 }
 
@@ -83,10 +90,9 @@ pub(crate) fn broken(key: &Key) -> impl Fn(Violation) -> Failure {
 
 /// Checks a write against the rules of records and against schemas. Blocks.
 pub(super) fn review(context: &NodeContext, write: &Write) -> Result<Verdict, Failure> {
-    with_result(context, write, |review, schemas, spared| {
-        review.check_records()?;
-        let problems = schemas.problems(review);
-        let note = schemas::judge(&problems, write)?;
+    with_result(context, write, |review, spared| {
+        review.check_records(context)?;
+        let note = judge(&review.objections(context), write)?;
         let relied_on = outermost(std::mem::take(&mut review.relied_on));
         Ok(Verdict {
             spares: !spared.is_empty(),
@@ -94,6 +100,42 @@ pub(super) fn review(context: &NodeContext, write: &Write) -> Result<Verdict, Fa
             note,
         })
     })
+}
+
+/// Refuses a write with objections, unless it ignores schemas. Returns its note, which then says so.
+fn judge(objections: &[Objection], write: &Write) -> Result<String, Status> {
+    let Some(first) = objections.first() else {
+        return Ok(write.note.clone());
+    };
+    if write.ignores_schemas {
+        return Ok(with_remark(
+            &write.note,
+            &format!("{FORCED} {}", first.service),
+        ));
+    }
+    let shown: Vec<&str> = objections
+        .iter()
+        .take(MAX_SHOWN)
+        .map(|objection| objection.message.as_str())
+        .collect();
+    let more = match objections.len() - shown.len() {
+        0 => String::new(),
+        more => format!("; and {more} more"),
+    };
+    Err(Reason::Schema.status(format!(
+        "{}{more}; correct the values, or use `kvctl` with --force to write them anyway",
+        shown.join("; ")
+    )))
+}
+
+/// Appends a remark to a note, which is shortened if both do not fit.
+pub(crate) fn with_remark(note: &str, remark: &str) -> String {
+    let separator = if note.is_empty() { "" } else { "; " };
+    let room = limits::NOTE_BYTES.saturating_sub(separator.len() + remark.len());
+    format!(
+        "{}{separator}{remark}",
+        &note[..note.floor_char_boundary(room)]
+    )
 }
 
 /// Leaves out the ranges that another one contains.
@@ -105,26 +147,26 @@ fn outermost(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
 
 /// Why a review would refuse a write. Blocks.
 pub(super) fn objections(context: &NodeContext, write: &Write) -> Result<Vec<String>, Failure> {
-    with_result(context, write, |review, schemas, _| {
+    with_result(context, write, |review, _| {
         let broken = review
-            .check_records()
+            .check_records(context)
             .err()
             .map(|failure| Status::from(failure).message().to_owned());
-        let problems = schemas.problems(review).into_iter();
-        let problems = problems.map(|problem| format!("{problem}; --force writes it anyway"));
-        Ok(broken.into_iter().chain(problems).collect())
+        let objections = review.objections(context).into_iter();
+        let objections = objections.map(|it| format!("{}; --force writes it anyway", it.message));
+        Ok(broken.into_iter().chain(objections).collect())
     })
 }
 
 fn with_result<T>(
     context: &NodeContext,
     write: &Write,
-    check: impl FnOnce(&mut Review<'_>, &schemas::Published, Vec<KeyRange>) -> Result<T, Failure>,
+    check: impl FnOnce(&mut Review<'_>, Vec<KeyRange>) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let (before, schemas) = context.schemas.current(context.replica.store());
+    let before = context.replica.store().view();
     // With its request id: a repeated request changes nothing, so it is not refused after it was applied.
     let command = proposal::parse(write.clone().into_command())?;
-    let (relied_on, deletions) = inputs(write, &schemas);
+    let (relied_on, deletions) = inputs(write);
     let spared = records::spared(&before, &deletions);
     let command = Command {
         guard: Some(Box::new(Guard::new(&before, [], spared.clone()))),
@@ -153,16 +195,17 @@ fn with_result<T>(
         before: &before,
         after: &after,
         changed: &changed,
+        deletions: &deletions,
         actor: &write.actor,
         keys: &context.keys,
         now,
         relied_on,
     };
-    check(&mut review, &schemas, spared)
+    check(&mut review, spared)
 }
 
-/// The keys that decide what a write does to records and configurations, and the ranges that it deletes.
-fn inputs(write: &Write, schemas: &schemas::Published) -> (Vec<KeyRange>, Vec<KeyRange>) {
+/// The keys that decide what a write does to records, and the ranges that it deletes.
+fn inputs(write: &Write) -> (Vec<KeyRange>, Vec<KeyRange>) {
     let (mut relied_on, mut deletions) = (Vec::new(), Vec::new());
     for step in write.change.steps() {
         match step {
@@ -182,9 +225,7 @@ fn inputs(write: &Write, schemas: &schemas::Published) -> (Vec<KeyRange>, Vec<Ke
             Step::Delete(range) => {
                 match range.as_single() {
                     Some(_) => relied_on.push(range.clone()),
-                    None => {
-                        relied_on.extend(records::folders_in(&range).chain(schemas.covered(&range)))
-                    }
+                    None => relied_on.extend(records::folders_in(&range)),
                 }
                 deletions.push(range);
             }
@@ -192,3 +233,8 @@ fn inputs(write: &Write, schemas: &schemas::Published) -> (Vec<KeyRange>, Vec<Ke
     }
     (relied_on, deletions)
 }
+
+/// Begins the remark in the note of a write that ignored a schema.
+pub(crate) const FORCED: &str = "forced, against the schema of";
+/// More objections are only counted.
+const MAX_SHOWN: usize = 5;

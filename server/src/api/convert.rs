@@ -53,3 +53,11 @@ pub(crate) fn key(bytes: bytes::Bytes) -> Result<Key, Status> {
 pub(crate) fn lease(number: u64) -> Result<LeaseId, Status> {
     LeaseId::new(number).ok_or_else(|| invalid("the request has no lease; grant one first"))
 }
+
+/// The result has the wrong type, because the request id was used for two requests.
+pub(crate) fn unexpected() -> Status {
+    Reason::Invalid.status(
+        "this request id was already used for another kind of request; use a new sequence number for \
+         each request",
+    )
+}

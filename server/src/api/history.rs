@@ -14,15 +14,18 @@ use crate::{
     admission::records,
     api::convert,
     context::NodeContext,
-    features::certificates::stored,
     status::{self, Reason, invalid},
 };
+
+/// Says whether the chain in a part of a certificate is revoked.
+pub(crate) type IsRevoked = fn(&State, &str) -> bool;
 
 /// `Kv.History`.
 pub(super) async fn history(
     context: &Arc<NodeContext>,
     request: v1::HistoryRequest,
     caller: &Caller,
+    is_revoked: IsRevoked,
     deadline: Instant,
 ) -> Result<v1::HistoryResponse, Status> {
     let key = convert::key(request.key.clone())?;
@@ -35,7 +38,8 @@ pub(super) async fn history(
     context.permit(caller, deadline, check).await?;
     let state = context.replica.store().view();
     let store = context.replica.store().clone();
-    let mut answer = on_blocking_thread(move || versions(&state, &store, &key, &request)).await?;
+    let mut answer =
+        on_blocking_thread(move || versions(&state, &store, &key, &request, is_revoked)).await?;
     answer.header = context.header_now();
     Ok(answer)
 }
@@ -45,6 +49,7 @@ fn versions(
     store: &Store,
     key: &Key,
     request: &v1::HistoryRequest,
+    is_revoked: IsRevoked,
 ) -> Result<v1::HistoryResponse, Status> {
     let mut answer = v1::HistoryResponse::default();
     let mut bytes = 0;
@@ -69,9 +74,7 @@ fn versions(
         };
         let withdrawn = match &value {
             Some(Value::Sealed(_)) => state.wrap(key.as_bytes(), meta.revision).is_none(),
-            Some(Value::Text(pem)) if certificate::of_part(key).is_some() => {
-                stored::has_revoked(state, pem)
-            }
+            Some(Value::Text(pem)) if certificate::of_part(key).is_some() => is_revoked(state, pem),
             _ => false,
         };
         let entry = convert::version(key, &meta, value);
@@ -170,9 +173,7 @@ pub(super) fn changed(
         .map_err(|error| status::not_readable(&error))?;
     let is_record = |key: &Key| {
         let was_left_out = |at| records::was_left_out(store, state, range, key, at);
-        was_left_out(from)
-            || was_left_out(to)
-            || crate::features::escrow::is_spared(state, range, key)
+        was_left_out(from) || was_left_out(to) || records::is_deposited(state, range, key)
     };
     changed.retain(|difference| !(without_records && is_record(&difference.key)));
     Ok(changed)

@@ -11,12 +11,12 @@ use holdfast_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{history, range, rollback};
+use super::{convert::unexpected, history, range, rollback};
 use crate::{
     access::Caller,
     admission::{Actor, Body, Change, Proposal, Write},
     context::{NodeContext, deadline},
-    features::changes::proposals,
+    features::{certificates::stored, changes::proposals},
     status::Reason,
 };
 
@@ -149,9 +149,15 @@ impl Kv for KvService {
         request: Request<v1::HistoryRequest>,
     ) -> Result<Response<v1::HistoryResponse>, Status> {
         let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        history::history(&self.context, request.into_inner(), &caller, deadline)
-            .await
-            .map(Response::new)
+        history::history(
+            &self.context,
+            request.into_inner(),
+            &caller,
+            stored::has_revoked,
+            deadline,
+        )
+        .await
+        .map(Response::new)
     }
 
     async fn diff(
@@ -292,12 +298,4 @@ pub(super) fn refuse_sealed(transaction: &v1::Transaction) -> Result<(), Status>
         }
     }
     Ok(())
-}
-
-/// The result has the wrong type, because the request id was used for two requests.
-pub(super) fn unexpected() -> Status {
-    Reason::Invalid.status(
-        "this request id was already used for another kind of request; use a new sequence number for \
-         each request",
-    )
 }

@@ -20,8 +20,8 @@ use crate::{
     context::{NodeContext, deadline, leader::not_leader},
     dir::configuration::is_wildcard,
     features::{
-        alerts::api as monitoring,
-        backup::{api as backup, api::Parts},
+        alerts,
+        backup::api::{self as backup, Parts},
     },
     health,
     identity::authority::host_of,
@@ -152,7 +152,9 @@ impl Node for PeerService {
     ) -> Result<Response<peer::AlertLedger>, Status> {
         let peer::AlertLedger { receiver, json } = request.into_inner();
         let name = receiver.parse().map_err(invalid)?;
-        Ok(Response::new(self.context.ledgers.exchange(&name, &json)))
+        Ok(Response::new(
+            alerts::ledgers(&self.context).exchange(&name, &json),
+        ))
     }
 
     async fn test_alert(
@@ -164,7 +166,7 @@ impl Node for PeerService {
             .barrier(deadline::of(request.metadata()))
             .await?;
         Ok(Response::new(
-            monitoring::test_here(&self.context, &name).await,
+            alerts::api::test_here(&self.context, &name).await,
         ))
     }
 

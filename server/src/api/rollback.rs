@@ -14,7 +14,7 @@ use holdfast_proto::{
 };
 use tonic::Status;
 
-use super::{history, kv::unexpected};
+use super::{convert::unexpected, history};
 use crate::{
     access::{Caller, Permit},
     admission::{Actor, Change, Write},

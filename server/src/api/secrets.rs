@@ -22,7 +22,7 @@ use crate::{
     access::{Caller, Permit},
     admission::{Actor, Change, Failure, Write},
     api::{convert, history, kv},
-    audit::Entry,
+    audit::{Entry, REVEAL},
     context::{
         NodeContext,
         deadline::{self, pause},
@@ -136,7 +136,7 @@ impl Secrets for SecretsService {
         };
         let reply = self.write(&secrets, deadline, write).await?.into_wire();
         let Some(reply::Body::Transact(result)) = reply.body else {
-            return Err(kv::unexpected());
+            return Err(convert::unexpected());
         };
         Ok(Response::new(v1::TransactResponse {
             header: self.context.header(reply.revision),
@@ -387,7 +387,6 @@ fn parse(key: bytes::Bytes, plaintext: bytes::Bytes) -> Result<(Key, SecretBytes
     Ok((convert::key(key)?, SecretBytes::new(plaintext.to_vec())))
 }
 
-pub(crate) const REVEAL: &str = "holdfast.v1.Secrets/Reveal";
 /// Sixteen of these take less than a second at 10 Mbit/s.
 const SMALL_BYTES: u32 = 64 * 1024;
 

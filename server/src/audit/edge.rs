@@ -9,7 +9,7 @@ use tonic::{Code, Status, body::Body, metadata::MetadataValue};
 
 use super::{
     Audit, Entry,
-    acts::{Act, Class},
+    acts::{Class, Describe},
 };
 use crate::status::invalid;
 
@@ -41,6 +41,7 @@ impl Audit {
     /// entry of an administrative act, for [`Audit::note_failure`].
     pub(crate) async fn admit(
         &self,
+        act: &str,
         class: Class,
         who: &Who,
         rule: Option<String>,
@@ -48,20 +49,22 @@ impl Audit {
     ) -> Result<(http::Request<Body>, Option<Entry>), Status> {
         let rule = rule.unwrap_or_else(|| CERTIFICATE.to_owned());
         match class {
-            Class::Other => Ok((request, None)),
-            Class::BestEffort(act) => {
+            Class::Other | Class::Described(_) => Ok((request, None)),
+            Class::BestEffort => {
                 self.note(who.entry(act).allowed(rule));
                 Ok((request, None))
             }
-            Class::Admin(act) => self.admit_act(act, who, rule, request).await,
+            Class::Admin(describe) => {
+                self.admit_act(who.entry(act).allowed(rule), describe, request)
+                    .await
+            }
         }
     }
 
     async fn admit_act(
         &self,
-        act: Act,
-        who: &Who,
-        rule: String,
+        entry: Entry,
+        describe: Describe,
         request: http::Request<Body>,
     ) -> Result<(http::Request<Body>, Option<Entry>), Status> {
         let (parts, body) = request.into_parts();
@@ -69,9 +72,8 @@ impl Audit {
         let bytes = body
             .map_err(|error| invalid(format!("could not read the request: {error}")))?
             .to_bytes();
-        let entry = who.entry(act.name).allowed(rule);
         let entry = match message_of(&bytes) {
-            Some(message) => act.tell(entry, message),
+            Some(message) => describe(entry, message),
             None => entry,
         };
         self.record(entry.clone()).await?;
@@ -82,14 +84,16 @@ impl Audit {
     /// Like [`Audit::note_refusal`], for a request that no service has read. Says what an important one asked for.
     pub(crate) async fn note_unread(
         &self,
+        class: Class,
         who: Who,
         request: http::Request<Body>,
         status: &Status,
     ) {
         let (parts, body) = request.into_parts();
         let path = parts.uri.path();
-        let act = Act::describing(path).filter(|_| status.code() == Code::PermissionDenied);
-        let Some(act) = act else {
+        let (Class::Admin(describe) | Class::Described(describe), Code::PermissionDenied) =
+            (class, status.code())
+        else {
             return self.note_refusal(|| who, path, status);
         };
         let reading = Limited::new(body, 2 * limits::VALUE_BYTES).collect();
@@ -97,7 +101,10 @@ impl Audit {
         let message = read
             .ok()
             .and_then(|body| message_of(&body.ok()?.to_bytes()));
-        let entry = act.tell(who.entry(act.name), message.unwrap_or_default());
+        let entry = describe(
+            who.entry(path.trim_start_matches('/')),
+            message.unwrap_or_default(),
+        );
         self.note_denied(entry.denied(why(status)));
     }
 

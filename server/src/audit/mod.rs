@@ -6,11 +6,11 @@
 //!
 //! * An [`Entry`] becomes a record in the [`format`]. [`journal`] writes [`segment`]s, and [`commit`] syncs many
 //!   records at once.
-//! * [`acts`] lists what is recorded, and [`edge`] records it for every service in one place.
+//! * [`acts`] describes requests, and [`edge`] records it for every service in one place.
 //! * [`verify`] checks a chain against its anchors, [`read`] streams records, and [`search`] selects them from all logs.
 //! * Each node has a [`copy`] of the others' logs, which [`exchange`] keeps current and [`mend`] complete. [`backup`] puts
 //!   all into a backup.
-//! * [`settings`] decide about the [`retention`] and about [`syslog`], which a [`follower`] feeds.
+//! * [`settings`] decide about the [`retention`] and about syslog, which a [`follower`] feeds.
 //!
 //! Not here: the service ([`crate::api::audit`]), and the tasks that anchor, copy and forward ([`crate::tasks`]).
 //!
@@ -24,7 +24,7 @@
 //!   and any node can find it with [`verify`].
 //! * **No value, token or key is recorded.** Names and reasons are, truncated to a bounded size.
 
-mod acts;
+pub(crate) mod acts;
 pub(crate) mod backup;
 mod commit;
 mod copy;
@@ -41,8 +41,7 @@ pub(crate) mod read;
 mod retention;
 pub(crate) mod search;
 pub(crate) mod segment;
-mod settings;
-pub(crate) mod syslog;
+pub(crate) mod settings;
 pub(crate) mod verify;
 
 use std::{
@@ -63,7 +62,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tonic::Status;
 
 pub(crate) use self::{
-    acts::Class,
+    acts::{Class, Describe},
     edge::{WHY, Who, with_target},
     entry::Entry,
     follower::Follower,
@@ -297,3 +296,6 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests;
+
+/// The act of revealing a secret.
+pub(crate) const REVEAL: &str = "holdfast.v1.Secrets/Reveal";

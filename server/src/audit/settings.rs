@@ -1,11 +1,17 @@
 //! `audit.toml` in the node's folder. It is a file of the node, so that no client can shorten the log or redirect it.
 
-use std::{io, path::Path};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use serde::Deserialize;
 
-use super::{retention::Retention, syslog::Receiver};
-use crate::dir::{DirError, files};
+use super::retention::Retention;
+use crate::{
+    dir::{DirError, files},
+    identity::authority::host_of,
+};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -15,7 +21,31 @@ pub(crate) struct Settings {
     /// MiB for each member's log on this node; at least 16. Default: 1,024, about five million records.
     max_mib: u32,
     /// Receives this node's records. Default: none.
-    pub(crate) syslog: Option<Receiver>,
+    pub(crate) syslog: Option<SyslogReceiver>,
+}
+
+/// Where records are sent.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) enum SyslogReceiver {
+    Unix(PathBuf),
+    Udp(String),
+    Tcp(String),
+}
+
+impl TryFrom<String> for SyslogReceiver {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        match text.split_once("://") {
+            None if text.starts_with('/') => Ok(Self::Unix(text.into())),
+            Some(("udp", address)) if host_of(address).is_some() => Ok(Self::Udp(address.into())),
+            Some(("tcp", address)) if host_of(address).is_some() => Ok(Self::Tcp(address.into())),
+            _ => Err(
+                "write the path of a socket such as /dev/log, udp://HOST:PORT or tcp://HOST:PORT",
+            ),
+        }
+    }
 }
 
 impl Default for Settings {

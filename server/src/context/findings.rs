@@ -3,8 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_model::finding::Severity;
+use holdfast_model::{finding::Severity, record::Violation};
+use holdfast_proto::{Key, v1};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 /// Something that needs attention. Id and subject together identify it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +35,11 @@ pub(crate) enum Visibility {
 
 /// The latest findings.
 #[derive(Default)]
-pub(crate) struct Findings(Mutex<Arc<[Finding]>>);
+pub(crate) struct Findings {
+    latest: Mutex<Arc<[Finding]>>,
+    /// The result of each regular check.
+    pub(crate) checks: watch::Sender<(v1::StatusResponse, Arc<[Finding]>)>,
+}
 
 impl Finding {
     /// The subject of findings about no particular node.
@@ -75,7 +81,7 @@ impl Finding {
 impl Findings {
     /// Stores a new list and returns it. Findings that continue keep their start.
     pub(crate) fn replace(&self, mut current: Vec<Finding>, now_ms: u64) -> Arc<[Finding]> {
-        let mut latest = self.0.lock();
+        let mut latest = self.latest.lock();
         for finding in &mut current {
             let known = latest
                 .iter()
@@ -86,8 +92,34 @@ impl Findings {
         latest.clone()
     }
 
-    #[cfg(feature = "programs")]
     pub(crate) fn latest(&self) -> Arc<[Finding]> {
-        self.0.lock().clone()
+        self.latest.lock().clone()
+    }
+}
+
+/// The finding for a record that an earlier release has stored, or whose author has lost a right.
+pub(crate) fn invalid_record(key: &Key, why: &Violation) -> Finding {
+    let description = format!("the record {key} has no effect: {why}");
+    let solution = format!("kvctl delete {}", quoted(&key.to_string()));
+    let finding = Finding::new(
+        "record-invalid",
+        Severity::Warning,
+        key.to_string(),
+        description,
+        solution,
+    );
+    finding.visible_to(Visibility::Prefix(key.to_bytes()))
+}
+
+/// A word for the shell. Users choose the names in the commands of findings.
+pub(crate) fn quoted(word: &str) -> String {
+    let is_plain =
+        |character: char| character.is_ascii_alphanumeric() || "/._-".contains(character);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!(
+            "'{}'",
+            word.replace('\'', r"'\''").replace(char::is_control, "?")
+        ),
     }
 }

@@ -11,6 +11,7 @@ pub(crate) mod failures;
 pub(crate) mod fence;
 pub(crate) mod findings;
 pub(crate) mod generation;
+pub(crate) mod in_flight;
 pub(crate) mod instance;
 pub(crate) mod leader;
 pub(crate) mod outage;
@@ -40,15 +41,16 @@ use tonic::{Status, transport::Channel};
 
 use self::{
     ca_keys::CaKeys, clocks::Clocks, clones::RefusedClones, failures::Failures, fence::Fence,
-    findings::Findings, instance::Instance, outage::Outage, peers::Peers, renewals::Renewals,
-    session::Session, stalls::Stalls, traffic::Traffic,
+    findings::Findings, in_flight::InFlight, instance::Instance, outage::Outage, peers::Peers,
+    renewals::Renewals, session::Session, stalls::Stalls, traffic::Traffic,
 };
 use crate::{
     audit::Audit,
-    features::{alerts::UnrecordedLedgers, backup::Backups, changes::schemas::Schemas},
+    dir::NodeDir,
+    feature::Feature,
     identity::{
         CertificateAuthority,
-        tls::{PeerAddresses, Trust},
+        tls::{PeerAddresses, PeerDialer, Trust},
     },
     keyring::Keys,
     status::{self, Reason, invalid},
@@ -57,6 +59,8 @@ use crate::{
 /// Shared by all services of one node.
 pub(crate) struct NodeContext {
     pub(crate) replica: Replica,
+    pub(crate) dir: Arc<NodeDir>,
+    pub(crate) features: Vec<Box<dyn Feature>>,
     pub(crate) cluster: Arc<str>,
     pub(crate) id: NodeId,
     pub(crate) name: NodeName,
@@ -68,7 +72,6 @@ pub(crate) struct NodeContext {
     pub(crate) clones: RefusedClones,
     pub(crate) refused: refused::RefusedClients,
     pub(crate) failures: Failures,
-    pub(crate) ledgers: UnrecordedLedgers,
     pub(crate) session: Session,
     pub(crate) renewals: Renewals,
     pub(crate) fence: Fence,
@@ -77,7 +80,6 @@ pub(crate) struct NodeContext {
     pub(crate) keys: Keys,
     /// Records reads of secrets and administration before they happen.
     pub(crate) audit: Audit,
-    pub(crate) backups: Arc<Backups>,
     /// The keys of the cluster's CA that this node holds.
     pub(crate) ca: CaKeys,
     /// The certificates that this node accepts.
@@ -98,13 +100,67 @@ pub(crate) struct NodeContext {
     pub(crate) traffic: Traffic,
     pub(crate) range_counts: range_counts::RangeCounts,
     pub(crate) reverts: reverts::Reverts,
-    /// The schemas that services published, ready to check changes.
-    pub(crate) schemas: Schemas,
+    pub(crate) in_flight: InFlight,
     /// Cancelled when the node starts to stop, which ends long waits.
     pub(crate) closing: CancellationToken,
 }
 
+/// What a node has opened before its context exists.
+pub(crate) struct Parts {
+    pub(crate) dir: Arc<NodeDir>,
+    pub(crate) features: Vec<Box<dyn Feature>>,
+    pub(crate) replica: Replica,
+    pub(crate) dialer: Arc<PeerDialer>,
+    pub(crate) trust: Arc<Trust>,
+    pub(crate) authority: Option<CertificateAuthority>,
+    pub(crate) instance: Instance,
+    pub(crate) generation: generation::Generation,
+    pub(crate) clocks: Clocks,
+    pub(crate) keys: Keys,
+    pub(crate) audit: Audit,
+    pub(crate) etcd_url: String,
+}
+
 impl NodeContext {
+    pub(crate) fn new(parts: Parts) -> Self {
+        let configuration = parts.dir.configuration();
+        Self {
+            cluster: configuration.cluster_id.as_str().into(),
+            id: configuration.id,
+            name: configuration.name.clone(),
+            is_witness: configuration.witness,
+            dir: parts.dir,
+            features: parts.features,
+            replica: parts.replica,
+            peer_addresses: parts.dialer.addresses().clone(),
+            peers: Peers::new(parts.dialer),
+            trust: parts.trust,
+            ca: CaKeys::new(parts.authority),
+            instance: parts.instance,
+            generation: parts.generation,
+            clocks: parts.clocks,
+            keys: parts.keys,
+            audit: parts.audit,
+            etcd: parts.etcd_url.into(),
+            clones: RefusedClones::default(),
+            refused: refused::RefusedClients::default(),
+            failures: Failures::default(),
+            session: Session::new(),
+            renewals: Renewals::default(),
+            fence: Fence::down(),
+            quorum: watch::Sender::new(false),
+            outage: Outage::default(),
+            members_version: AtomicU64::new(0),
+            stalls: Stalls::default(),
+            findings: Findings::default(),
+            traffic: Traffic::default(),
+            range_counts: range_counts::RangeCounts::default(),
+            reverts: reverts::Reverts::default(),
+            in_flight: InFlight::default(),
+            closing: CancellationToken::new(),
+        }
+    }
+
     /// Returns the header of a response made at `revision`.
     pub(crate) fn header(&self, revision: u64) -> Option<v1::Header> {
         Some(v1::Header {

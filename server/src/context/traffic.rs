@@ -9,15 +9,19 @@ pub(crate) struct Traffic {
     writes: AtomicU64,
 }
 
+/// What a request does with keys or secrets.
+#[derive(Clone, Copy)]
+pub(crate) enum Kind {
+    Read,
+    Write,
+}
+
 impl Traffic {
-    /// Counts a request by the path of its method, in Holdfast's or etcd's API.
-    pub(crate) fn count(&self, path: &str) {
-        let counter = match path.rsplit('/').next() {
-            Some("Range" | "History" | "Diff" | "Reveal" | "RevealFolder") => &self.reads,
-            Some(
-                "Put" | "Delete" | "DeleteRange" | "Transact" | "Txn" | "Rollback" | "Approve",
-            ) => &self.writes,
-            _ => return,
+    pub(crate) fn count(&self, kind: Option<Kind>) {
+        let counter = match kind {
+            Some(Kind::Read) => &self.reads,
+            Some(Kind::Write) => &self.writes,
+            None => return,
         };
         counter.fetch_add(1, Relaxed);
     }

@@ -143,25 +143,16 @@ const PEERS: &str = "peers.toml";
 
 #[cfg(test)]
 mod tests {
-    use std::{fs, time::SystemTime};
-
-    use holdfast_seal::Protector;
+    use std::fs;
 
     use super::*;
-    use crate::setup::init::{InitOptions, init};
+    use crate::dir::tests::make_with;
 
     fn node(path: &std::path::Path) -> NodeDir {
-        let options = InitOptions {
-            dir: path.to_owned(),
-            name: "n1".parse().unwrap(),
-            cluster_name: "main".to_owned(),
-            listen: "10.0.0.1:7101".to_owned(),
-            advertise: None,
-            http: Some("10.0.0.1:7201".to_owned()),
-            etcd: Some("127.0.0.1:7301".to_owned()),
-            key_protector: Protector::File,
-        };
-        init(&options, SystemTime::now()).unwrap()
+        make_with(path, "10.0.0.1:7101", |configuration| {
+            configuration.http = Some("10.0.0.1:7201".to_owned());
+            configuration.etcd = Some("127.0.0.1:7301".to_owned());
+        })
     }
 
     fn addresses(list: &[(&str, &str)]) -> BTreeMap<NodeName, String> {

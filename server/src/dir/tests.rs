@@ -7,20 +7,24 @@ use crate::identity::{CertificateAuthority, JoinToken, new_cluster_id};
 
 /// Creates a folder as `kvd init` does.
 fn make(path: &Path) -> NodeDir {
+    make_with(path, "127.0.0.1:7101", |_| {})
+}
+
+pub(super) fn make_with(
+    path: &Path,
+    listen: &str,
+    adjust: impl FnOnce(&mut NodeConfiguration),
+) -> NodeDir {
     let now = SystemTime::now();
     let id = new_cluster_id();
     let making = UnfinishedDir::begin(path, Maker::Init).unwrap();
     let authority = CertificateAuthority::create(&id, now).unwrap();
     let name = "n1".parse().unwrap();
-    let mut configuration = NodeConfiguration::new(&id, "main", name, NodeId(1), "127.0.0.1:7101");
+    let mut configuration = NodeConfiguration::new(&id, "main", name, NodeId(1), listen);
     configuration.founder = true;
+    adjust(&mut configuration);
     let certificate = authority
-        .sign_node(
-            &configuration.name,
-            &making.key().public_key(),
-            "127.0.0.1:7101",
-            now,
-        )
+        .sign_node(&configuration.name, &making.key().public_key(), listen, now)
         .unwrap();
     making
         .finish(

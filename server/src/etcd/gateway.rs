@@ -31,11 +31,14 @@ use prost_reflect::MethodDescriptor;
 use tonic::{Status, Streaming, body::Body, client::Grpc, metadata::MetadataMap};
 use tower::{BoxError, Service};
 
-use super::{auth_layer::NEEDS_LEADER, error};
+use super::{
+    error,
+    protocol::{NEEDS_LEADER, UNKNOWN},
+};
 use crate::{
     access::{Caller, Required},
     context::NodeContext,
-    gate::{authentication, ca_rotation},
+    gate::authentication,
 };
 
 pub(crate) use self::probes::Probes;
@@ -167,10 +170,7 @@ where
                     "requests of web pages are refused; send no Origin header",
                 ));
             }
-            authentication::admit_identity(&caller, &context.cluster, |key: &[u8]| {
-                context.is_removed(key)
-            })?;
-            ca_rotation::refusal(context, path, &caller).map_or(Ok(()), Err)?;
+            authentication::admit(context, &UNKNOWN, path, &caller)?;
             let met = caller.permit_now(context).meets(Required::Certificate);
             met.map_err(|denied| error::denied(&denied))
         };

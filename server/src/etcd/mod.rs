@@ -10,13 +10,12 @@
 //! 4. Secrets are invisible ([`secret_filter`]); other entries appear in their canonical text ([`convert`]).
 //!
 //! [`listener`] accepts connections, [`authority_filter`] repairs the headers of older clients, [`gateway`] translates
-//! HTTP and JSON, [`auth_layer`] authorizes and counts requests, [`serving`] starts the
+//! HTTP and JSON, [`protocol`] and [`methods`] configure the gate, [`serving`] starts the
 //! services. There is one module per service. [`check`] validates requests, [`range`] and [`transaction`]
 //! convert reads and transactions, [`lock_queue`] is the queue for locks and elections.
 
 mod addresses;
 mod auth;
-mod auth_layer;
 mod authority_filter;
 mod check;
 mod cluster;
@@ -31,8 +30,10 @@ mod listener;
 mod lock;
 mod lock_queue;
 mod maintenance;
+mod methods;
 mod permit;
 mod propose;
+mod protocol;
 mod range;
 mod secret_filter;
 mod serving;
@@ -40,7 +41,7 @@ mod snapshot;
 mod transaction;
 mod watch;
 
-pub(crate) use self::{gateway::Probes, serving::serve};
+pub(crate) use self::{gateway::Probes, serving::serve, snapshot::MakeBackup};
 
 use std::sync::{Arc, atomic::AtomicU64};
 
@@ -59,16 +60,18 @@ struct EtcdApi {
     /// The newest revision that this node has acknowledged to an etcd client.
     answered: AtomicU64,
     addresses: Addresses,
+    make_backup: MakeBackup,
 }
 
 impl EtcdApi {
-    fn new(context: Arc<NodeContext>) -> Self {
+    fn new(context: Arc<NodeContext>, make_backup: MakeBackup) -> Self {
         Self {
             cluster_id: cluster_number(&context.cluster),
             leadership: context.replica.leadership(),
             sessions: SessionPool::default(),
             answered: AtomicU64::new(0),
             addresses: Addresses::default(),
+            make_backup,
             context,
         }
     }

@@ -3,12 +3,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use holdfast_core::{
-    State,
-    access::Capability::{
-        AdminBackup, AdminHistory, AdminMembers, Delete, List, Lock, Read, Write,
-    },
-};
+use holdfast_core::State;
 use holdfast_proto::{
     KeyRange,
     etcd::etcdserverpb::{
@@ -20,10 +15,7 @@ use holdfast_proto::{
 use tonic::Status;
 
 use super::{EtcdApi, convert, error, transaction::put as converted};
-use crate::access::{
-    Caller, Denied, Permit, Required,
-    table::{cluster, keys},
-};
+use crate::access::{Caller, Denied, Permit};
 
 impl EtcdApi {
     /// Like [`NodeContext::permit`](crate::context::NodeContext::permit), with etcd's errors.
@@ -103,106 +95,4 @@ pub(super) fn transaction(
 /// Returns the key range of the contenders for a lock or an election.
 pub(super) fn contenders(name: &[u8]) -> KeyRange {
     KeyRange::prefix([name, b"/"].concat())
-}
-
-/// Every method and what it requires, the most frequent ones first.
-pub(super) const METHODS: &[(&str, Required)] = &[
-    ("/etcdserverpb.KV/Range", keys(&[List, Read])),
-    ("/etcdserverpb.KV/Put", keys(&[Write])),
-    ("/etcdserverpb.KV/Txn", keys(&[List, Read, Write, Delete])),
-    ("/etcdserverpb.KV/DeleteRange", keys(&[Delete])),
-    ("/etcdserverpb.Watch/Watch", keys(&[Read])),
-    ("/etcdserverpb.Lease/LeaseKeepAlive", keys(&[Write, Lock])),
-    ("/etcdserverpb.Lease/LeaseGrant", keys(&[Write, Lock])),
-    (
-        "/etcdserverpb.Lease/LeaseRevoke",
-        keys(&[Write, Delete, Lock]),
-    ),
-    (
-        "/etcdserverpb.Lease/LeaseTimeToLive",
-        keys(&[List, Write, Lock]),
-    ),
-    ("/etcdserverpb.Lease/LeaseLeases", keys(&[List])),
-    ("/etcdserverpb.KV/Compact", cluster(AdminHistory)),
-    ("/v3lockpb.Lock/Lock", keys(&[Lock])),
-    ("/v3lockpb.Lock/Unlock", keys(&[Lock, Delete])),
-    ("/v3electionpb.Election/Campaign", keys(&[Lock])),
-    ("/v3electionpb.Election/Proclaim", keys(&[Lock, Write])),
-    ("/v3electionpb.Election/Leader", keys(&[Lock, Read])),
-    ("/v3electionpb.Election/Observe", keys(&[Lock, Read])),
-    ("/v3electionpb.Election/Resign", keys(&[Lock, Delete])),
-    ("/etcdserverpb.Cluster/MemberList", Required::Certificate),
-    ("/etcdserverpb.Cluster/MemberAdd", cluster(AdminMembers)),
-    ("/etcdserverpb.Cluster/MemberRemove", cluster(AdminMembers)),
-    ("/etcdserverpb.Cluster/MemberUpdate", cluster(AdminMembers)),
-    ("/etcdserverpb.Cluster/MemberPromote", cluster(AdminMembers)),
-    ("/etcdserverpb.Maintenance/Alarm", Required::Certificate),
-    ("/etcdserverpb.Maintenance/Status", Required::Certificate),
-    (
-        "/etcdserverpb.Maintenance/Defragment",
-        cluster(AdminHistory),
-    ),
-    ("/etcdserverpb.Maintenance/Hash", keys(&[List, Read])),
-    ("/etcdserverpb.Maintenance/HashKV", keys(&[List, Read])),
-    ("/etcdserverpb.Maintenance/Snapshot", cluster(AdminBackup)),
-    (
-        "/etcdserverpb.Maintenance/MoveLeader",
-        cluster(AdminMembers),
-    ),
-    ("/etcdserverpb.Maintenance/Downgrade", cluster(AdminMembers)),
-    // Only the status is supported; the other methods return an error that names the replacement.
-    ("/etcdserverpb.Auth/AuthEnable", Required::Certificate),
-    ("/etcdserverpb.Auth/AuthDisable", Required::Certificate),
-    ("/etcdserverpb.Auth/AuthStatus", Required::Certificate),
-    ("/etcdserverpb.Auth/Authenticate", Required::Certificate),
-    ("/etcdserverpb.Auth/UserAdd", Required::Certificate),
-    ("/etcdserverpb.Auth/UserGet", Required::Certificate),
-    ("/etcdserverpb.Auth/UserList", Required::Certificate),
-    ("/etcdserverpb.Auth/UserDelete", Required::Certificate),
-    (
-        "/etcdserverpb.Auth/UserChangePassword",
-        Required::Certificate,
-    ),
-    ("/etcdserverpb.Auth/UserGrantRole", Required::Certificate),
-    ("/etcdserverpb.Auth/UserRevokeRole", Required::Certificate),
-    ("/etcdserverpb.Auth/RoleAdd", Required::Certificate),
-    ("/etcdserverpb.Auth/RoleGet", Required::Certificate),
-    ("/etcdserverpb.Auth/RoleList", Required::Certificate),
-    ("/etcdserverpb.Auth/RoleDelete", Required::Certificate),
-    (
-        "/etcdserverpb.Auth/RoleGrantPermission",
-        Required::Certificate,
-    ),
-    (
-        "/etcdserverpb.Auth/RoleRevokePermission",
-        Required::Certificate,
-    ),
-];
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_method_has_an_access_rule() {
-        let mut listed: Vec<&str> = METHODS
-            .iter()
-            .map(|(path, _)| path.trim_start_matches('/'))
-            .collect();
-        listed.sort_unstable();
-        assert_eq!(
-            holdfast_proto::descriptors::methods(holdfast_proto::etcd::DESCRIPTORS),
-            listed
-        );
-    }
-
-    #[test]
-    fn every_method_requires_a_client_certificate() {
-        for (path, required) in METHODS {
-            assert!(
-                !matches!(required, Required::Open | Required::Node),
-                "{path}"
-            );
-        }
-    }
 }

@@ -21,7 +21,6 @@ use tonic::transport::Server;
 use super::{
     EtcdApi,
     auth::AuthService,
-    auth_layer::AuthLayer,
     authority_filter::MAX_PAYLOAD_BYTES,
     cluster::ClusterService,
     election::ElectionService,
@@ -31,12 +30,14 @@ use super::{
     listener::{Access, connections},
     lock::LockService,
     maintenance::MaintenanceService,
+    protocol::{Etcd, KvFirst},
+    snapshot::MakeBackup,
     watch::WatchService,
 };
 use crate::{
     api::{health, reflection::Reflection, serving::Running},
     context::NodeContext,
-    gate::in_flight::InFlight,
+    gate::Gate,
     identity::tls::NodeTls,
 };
 
@@ -45,10 +46,10 @@ pub(crate) fn serve(
     context: &Arc<NodeContext>,
     listener: TcpListener,
     tls: Option<&NodeTls>,
-    in_flight: InFlight,
+    make_backup: MakeBackup,
     probes: Arc<Probes>,
 ) -> Running {
-    let api = Arc::new(EtcdApi::new(context.clone()));
+    let api = Arc::new(EtcdApi::new(context.clone(), make_backup));
     let access = match tls {
         Some(tls) => Access::Certificates(tls),
         None => Access::Plaintext {
@@ -65,7 +66,14 @@ pub(crate) fn serve(
         .accept_http1(true)
         .max_frame_size(MAX_PAYLOAD_BYTES as u32)
         .layer(gateway)
-        .layer(AuthLayer::new(api.clone(), kv, in_flight))
+        .layer(Gate::with_registered_metrics(
+            Etcd(api.clone()),
+            context.clone(),
+        ))
+        .layer(tower::layer::layer_fn(move |router| KvFirst {
+            kv: kv.clone(),
+            router,
+        }))
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(PING_TIMEOUT))
         .max_concurrent_streams(Some(STREAMS_PER_CONNECTION))

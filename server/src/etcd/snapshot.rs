@@ -6,45 +6,24 @@
 use std::{fs::File, io::Read as _, sync::Arc};
 
 use bytes::Bytes;
-use futures::{Stream, stream};
+use futures::{Stream, future::BoxFuture, stream};
 use holdfast_proto::etcd::etcdserverpb::SnapshotResponse;
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Status};
 
 use super::EtcdApi;
-use crate::api::history::on_blocking_thread;
+use crate::{api::history::on_blocking_thread, context::NodeContext};
+
+/// Makes a backup that the node does not keep, and returns the open file with its length.
+pub(crate) type MakeBackup =
+    fn(Arc<NodeContext>) -> BoxFuture<'static, Result<(File, u64), Status>>;
 
 /// Makes a backup of the current state and streams it in chunks. The node does not keep it.
 pub(super) async fn stream(
     api: &Arc<EtcdApi>,
     version: &'static str,
 ) -> Result<impl Stream<Item = Result<SnapshotResponse, Status>> + Send + use<>, Status> {
-    let failed = |error: &dyn std::fmt::Display| {
-        Status::new(
-            Code::Unavailable,
-            format!("could not make a backup: {error}"),
-        )
-    };
-    let context = &api.context;
-    let made = context
-        .backups
-        .make(&context.replica, &context.keys, false)
-        .await;
-    let path = made.map_err(|error| failed(&error.public_message()))?;
-    let (backups, now_ms) = (context.backups.clone(), context.replica.now_ms());
-    let (file, left) = on_blocking_thread(move || {
-        let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
-        // An open file can be read after it was removed.
-        let removed = std::fs::remove_file(&path);
-        let (bytes, file) = opened.map_err(|error| failed(&error))?;
-        removed.map_err(|error| failed(&error))?;
-        // The status must not count it as a backup of this node.
-        backups
-            .refresh(now_ms)
-            .map_err(|error| failed(&error.public_message()))?;
-        Ok((file, bytes))
-    })
-    .await?;
+    let (file, left) = (api.make_backup)(api.context.clone()).await?;
     let chunks = Chunks {
         api: api.clone(),
         version,

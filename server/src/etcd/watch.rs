@@ -24,7 +24,7 @@ use holdfast_proto::etcd::etcdserverpb::{WatchRequest, WatchResponse, watch_serv
 use tonic::{Request, Response, Status, Streaming};
 
 use self::stream::Watches;
-use super::{EtcdApi, auth_layer::NEEDS_LEADER};
+use super::{EtcdApi, protocol::NEEDS_LEADER};
 use crate::access::Caller;
 
 /// `etcdserverpb.Watch` of one node.

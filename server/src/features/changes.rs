@@ -4,65 +4,58 @@
 //! formats are in [`holdfast_model`].
 
 pub(crate) mod proposals;
-pub(crate) mod rollouts;
+mod rollouts;
 pub(crate) mod schemas;
 
-use holdfast_core::{Entry, State};
-use holdfast_model::{finding::Severity, record::Violation};
-use holdfast_proto::{Key, Timestamp, limits};
+use std::sync::Arc;
 
-use crate::context::{
-    NodeContext,
-    findings::{Finding, Visibility},
+use holdfast_core::{Entry, State};
+use holdfast_disk::Store;
+use holdfast_proto::Timestamp;
+use tokio_util::task::TaskTracker;
+
+use self::schemas::Schemas;
+use crate::{
+    admission::{
+        Failure, Step,
+        review::{Objection, Review},
+    },
+    context::{NodeContext, findings::Finding},
+    feature::Feature,
+    health::Survey,
 };
 
-/// Invalid records, reverted rollouts and changes without approval.
-pub(crate) fn findings(context: &NodeContext, state: &State, now: Timestamp) -> Vec<Finding> {
-    let mut findings = schemas::findings(context);
-    findings.extend(rollouts::findings(state, now));
-    findings.extend(proposals::findings(state, now));
-    findings.extend(crate::features::alerts::rules::findings(
-        &context.keys,
-        state,
-    ));
-    findings
+#[derive(Default)]
+pub(crate) struct Changes {
+    schemas: Schemas,
 }
 
-/// The finding for a record that an earlier release has stored, or whose author has lost a right.
-pub(crate) fn invalid_record(key: &Key, why: &Violation) -> Finding {
-    let description = format!("the record {key} has no effect: {why}");
-    let solution = format!("kvctl delete {}", quoted(&key.to_string()));
-    let finding = Finding::new(
-        "record-invalid",
-        Severity::Warning,
-        key.to_string(),
-        description,
-        solution,
-    );
-    finding.visible_to(Visibility::Prefix(key.to_bytes()))
-}
-
-/// A word for the shell. Users choose the names in the commands of findings.
-fn quoted(word: &str) -> String {
-    let is_plain =
-        |character: char| character.is_ascii_alphanumeric() || "/._-".contains(character);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!(
-            "'{}'",
-            word.replace('\'', r"'\''").replace(char::is_control, "?")
-        ),
+impl Feature for Changes {
+    fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
+        tasks.spawn(rollouts::task::run(context.clone()));
     }
-}
 
-/// Appends a remark to a note, which is shortened if both do not fit.
-fn with_remark(note: &str, remark: &str) -> String {
-    let separator = if note.is_empty() { "" } else { "; " };
-    let room = limits::NOTE_BYTES.saturating_sub(separator.len() + remark.len());
-    format!(
-        "{}{separator}{remark}",
-        &note[..note.floor_char_boundary(room)]
-    )
+    fn needs_review(&self, store: &Store, steps: &[Step<'_>]) -> bool {
+        let published = self.schemas.published(store);
+        steps.iter().any(|step| published.cover(step))
+    }
+
+    fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
+        proposals::review(review)?;
+        rollouts::review(review)?;
+        schemas::review_records(review)
+    }
+
+    fn objections(&self, store: &Store, review: &mut Review<'_>) -> Vec<Objection> {
+        self.schemas.published(store).objections(review)
+    }
+
+    fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
+        let mut findings = schemas::findings(&self.schemas, survey.context.replica.store());
+        findings.extend(rollouts::findings(survey.state, survey.now));
+        findings.extend(proposals::findings(survey.state, survey.now));
+        findings
+    }
 }
 
 /// The text of a record; empty if its value has none.

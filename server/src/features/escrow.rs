@@ -19,17 +19,27 @@ use holdfast_proto::{
     v1::{self, AuditDecision, AuditRecord},
 };
 use tokio::task::JoinSet;
+use tokio_util::task::TaskTracker;
 use tonic::{Code, Status};
 
 use crate::{
     admission::{Actor, Write},
-    api::secrets::REVEAL,
-    audit::{Follower, Log, exchange},
+    audit::{Follower, Log, REVEAL, exchange},
     context::NodeContext,
+    feature::Feature,
 };
 
+/// Escrow of the keys of machines.
+pub(crate) struct Escrow;
+
+impl Feature for Escrow {
+    fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
+        tasks.spawn(run(context.clone()));
+    }
+}
+
 /// Marks the secrets that this node has revealed, and those that removed members may have left unmarked.
-pub(crate) async fn run(context: Arc<NodeContext>) {
+async fn run(context: Arc<NodeContext>) {
     let (mut followed, mut following) = (BTreeSet::new(), JoinSet::new());
     following.spawn(follow(context.clone(), context.audit.log()));
     let starting = async {
@@ -97,16 +107,6 @@ async fn mark(context: &Arc<NodeContext>, reveal: &AuditRecord) -> Result<(), St
         context.write(write, deadline).await?;
     }
     Ok(())
-}
-
-/// Whether a rollback or a restore of this range leaves a key as it is: a machine's disk does not go back with the store.
-pub(crate) fn is_spared(state: &State, range: &KeyRange, key: &Key) -> bool {
-    let secret = escrow::marked(key.as_bytes()).unwrap_or(key.as_bytes());
-    range.as_single().is_none()
-        && escrow::parts(secret).is_some()
-        && state
-            .get(secret)
-            .is_some_and(|entry| &*entry.meta.note == escrow::NOTE)
 }
 
 /// `Access.Depositors`, without the header.

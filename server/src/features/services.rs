@@ -16,11 +16,29 @@ use crate::{
         Failure, records,
         review::{Review, broken},
     },
-    context::findings::{Finding, Visibility},
-    features::changes::invalid_record,
+    context::findings::{Finding, Visibility, invalid_record},
+    feature::Feature,
+    health::Survey,
 };
 
-pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
+/// Services that fail over.
+pub(crate) struct Services;
+
+impl Feature for Services {
+    fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
+        self::review(review)
+    }
+
+    fn keeps_lease(&self, state: &State, lease: LeaseId) -> bool {
+        is_in_maintenance(state, lease)
+    }
+
+    fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
+        findings(survey.state, survey.now)
+    }
+}
+
+fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     let mut names = BTreeSet::new();
     for key in review.records(Record::Service) {
         let part = Part::of(key);
@@ -57,7 +75,7 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
 }
 
 /// Whether a lease holds a service in maintenance. It then does not expire.
-pub(crate) fn is_in_maintenance(state: &State, lease: LeaseId) -> bool {
+fn is_in_maintenance(state: &State, lease: LeaseId) -> bool {
     held_by(state, lease).any(|service| service.state.maintenance.is_some())
 }
 
@@ -81,7 +99,7 @@ fn held_by(state: &State, lease: LeaseId) -> impl Iterator<Item = Service> {
 }
 
 /// Services that do not run, could not fail over, or have moved.
-pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
+fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     let all = KeyRange::prefix(FOLDER);
     let parts = state.range(&all).filter_map(|(key, _)| Part::of(key));
     let names: BTreeSet<ServiceName> = parts.map(|(name, _)| name).collect();

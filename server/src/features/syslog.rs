@@ -1,18 +1,37 @@
 //! Forwards this node's audit records to syslog. While the receiver is away, they wait in the log.
 
+mod connection;
+
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
 use holdfast_proto::v1::AuditRecord;
+use tokio_util::task::TaskTracker;
 
+use self::connection::Connection;
 use crate::{
-    audit::{
-        Follower,
-        syslog::{Connection, Receiver},
-    },
+    audit::{Follower, Settings, settings::SyslogReceiver},
     context::NodeContext,
+    feature::Feature,
 };
 
-pub(crate) async fn run(context: Arc<NodeContext>, receiver: Receiver) {
+/// The receiver of the settings, if there is one.
+pub(crate) struct Syslog(Option<SyslogReceiver>);
+
+impl Syslog {
+    pub(crate) fn new(settings: &Settings) -> Self {
+        Self(settings.syslog.clone())
+    }
+}
+
+impl Feature for Syslog {
+    fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
+        if let Some(receiver) = self.0.clone() {
+            tasks.spawn(run(context.clone(), receiver));
+        }
+    }
+}
+
+async fn run(context: Arc<NodeContext>, receiver: SyslogReceiver) {
     let forwarding = async {
         let mut follower = Follower::start(context.audit.log(), "syslog").await;
         let mut connection = None;
@@ -48,14 +67,14 @@ async fn next(follower: &mut Follower, connection: &mut Option<Connection>) -> V
 
 async fn send(
     context: &NodeContext,
-    receiver: &Receiver,
+    receiver: &SyslogReceiver,
     connection: &mut Option<Connection>,
     record: &AuditRecord,
 ) -> io::Result<()> {
     let node = (context.id, context.name.as_str());
     let mut open = match connection.take() {
         Some(open) => open,
-        None => tokio::time::timeout(TIMEOUT, receiver.connect()).await??,
+        None => tokio::time::timeout(TIMEOUT, Connection::open(receiver)).await??,
     };
     // Another connection to a receiver that does not read would only swallow more records.
     let stalled = async {

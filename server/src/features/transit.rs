@@ -14,6 +14,7 @@ use holdfast_model::{
     transit::{FOLDER, KEY_BYTES, KeyVersions, TransitName},
 };
 use holdfast_proto::{KeyRange, Timestamp, ValueKind};
+use tokio_util::task::TaskTracker;
 
 use crate::{
     admission::{
@@ -22,15 +23,31 @@ use crate::{
     },
     context::{
         NodeContext,
-        findings::{Finding, Visibility},
+        findings::{Finding, Visibility, invalid_record},
     },
-    features::{
-        certificates::{activation, stored::secret},
-        changes::invalid_record,
-    },
+    feature::Feature,
+    features::certificates::{activation, stored::secret},
+    health::Survey,
 };
 
-pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
+/// Named keys.
+pub(crate) struct Transit;
+
+impl Feature for Transit {
+    fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
+        tasks.spawn(run(context.clone()));
+    }
+
+    fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
+        self::review(review)
+    }
+
+    fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
+        findings(survey.state, survey.now)
+    }
+}
+
+fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     let mut names = BTreeSet::new();
     for key in review.records(Record::Transit) {
         let part = TransitName::of_key(key);
@@ -66,7 +83,7 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
 }
 
 /// On the leader, activates each new version that all who decrypt have. Runs until the node stops.
-pub(crate) async fn run(context: Arc<NodeContext>) {
+async fn run(context: Arc<NodeContext>) {
     let activating = async {
         loop {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -99,7 +116,7 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
 }
 
 /// Keys that cannot encrypt, and rotations that do not end.
-pub(crate) fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
+fn findings(state: &State, now: Timestamp) -> Vec<Finding> {
     let of = |(name, key): (TransitName, Result<KeyVersions, Violation>)| {
         let key = match key {
             Ok(key) => key,

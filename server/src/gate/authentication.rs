@@ -1,38 +1,40 @@
 //! Authentication by the certificate of the connection.
 //!
 //! Joining, health and reflection need no certificate. Peer methods are only for nodes. Removed nodes are
-//! refused. What clients may do is decided by the policy ([`crate::api::access`]).
+//! refused. What clients may do is decided by the policy ([`crate::access`]).
 
 use tonic::Status;
 
+use super::{ca_rotation, method::Method, native::is_consensus};
 use crate::{
     access::{Caller, Required},
-    context::refused,
+    context::{NodeContext, refused},
     identity::Identity,
     status::Reason,
 };
 
-/// Checks that a caller may use a kind of method on a node of `cluster`. `is_removed` returns whether a
-/// public key belongs to a removed member.
+/// Checks that the certificate of a caller is good for the method at `path`.
 pub(crate) fn admit(
-    required: Required,
+    context: &NodeContext,
+    method: &Method,
+    path: &str,
     caller: &Caller,
-    cluster: &str,
-    is_removed: impl FnOnce(&[u8]) -> bool,
 ) -> Result<(), Status> {
-    if required == Required::Open {
+    if method.required == Required::Open {
         return Ok(());
     }
-    let identity = admit_identity(caller, cluster, is_removed)?;
-    if matches!(identity, Identity::Client { .. }) && required == Required::Node {
+    let is_removed =
+        |key: &[u8]| context.is_removed(key) && !(is_consensus(path) && context.is_voter(key));
+    let identity = admit_identity(caller, &context.cluster, is_removed)?;
+    if matches!(identity, Identity::Client { .. }) && method.required == Required::Node {
         return Err(Reason::NotAllowed
             .status("only nodes of the cluster may call this method; use the public API"));
     }
-    Ok(())
+    ca_rotation::refusal(context, method, caller).map_or(Ok(()), Err)
 }
 
 /// Checks that a caller has a certificate of `cluster` and is not a removed member.
-pub(crate) fn admit_identity<'a>(
+fn admit_identity<'a>(
     caller: &'a Caller,
     cluster: &str,
     is_removed: impl FnOnce(&[u8]) -> bool,

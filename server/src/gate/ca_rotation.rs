@@ -7,14 +7,15 @@
 
 use tonic::Status;
 
+use super::method::Method;
 use crate::{
     access::Caller, audit::Class, context::NodeContext, identity::tls::CertificateStatus,
     status::Reason,
 };
 
-/// Returns why the caller may not use the method at `path`, if so. Not for methods that are open to
+/// Returns why the caller may not use a method, if so. Not for methods that are open to
 /// everyone.
-pub(crate) fn refusal(context: &NodeContext, path: &str, caller: &Caller) -> Option<Status> {
+pub(super) fn refusal(context: &NodeContext, method: &Method, caller: &Caller) -> Option<Status> {
     match caller.certificate_status(&context.trust) {
         CertificateStatus::Valid => None,
         CertificateStatus::Retired => Some(Reason::Unauthenticated.status(RETIRED)),
@@ -25,8 +26,7 @@ pub(crate) fn refusal(context: &NodeContext, path: &str, caller: &Caller) -> Opt
         CertificateStatus::FromOldCa => {
             let id = caller.certificate().map_or(0, |one| one.shown.id);
             context.ca.note_client_to_renew(caller.author(), id);
-            let is_admin =
-                matches!(Class::of(path), Class::Admin(_)) && !REPEATABLE.contains(&path);
+            let is_admin = matches!(method.class, Class::Admin(_)) && !method.is_repeatable;
             is_admin.then(|| Reason::NotAllowed.status(LEAVING))
         }
     }
@@ -38,8 +38,3 @@ pub(crate) const LEAVING: &str = "the cluster CA is being replaced: administrati
     and issues others with `kvctl identity issue`";
 pub(crate) const RETIRED: &str = "the CA that issued this certificate was replaced and is retired; ask an operator for a \
     new certificate (`kvctl identity issue`)";
-/// The services check who repeats them.
-const REPEATABLE: [&str; 2] = [
-    "/holdfast.v1.Cluster/Remove",
-    "/holdfast.v1.Cluster/ReplaceAuthority",
-];

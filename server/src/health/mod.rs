@@ -18,16 +18,25 @@ use std::{
     sync::Arc,
 };
 
-use holdfast_proto::v1;
+use holdfast_core::State;
+use holdfast_proto::{Timestamp, v1};
 use tonic::Status;
 
-use crate::{
-    context::{
-        NodeContext,
-        findings::{Finding, Visibility},
-    },
-    features::{alerts, certificates, changes},
+use crate::context::{
+    NodeContext,
+    findings::{Finding, Visibility},
 };
+
+/// What findings are made from.
+#[derive(Clone, Copy)]
+pub(crate) struct Survey<'a> {
+    pub(crate) context: &'a NodeContext,
+    pub(crate) state: &'a State,
+    /// With the reports of all reachable nodes.
+    pub(crate) status: &'a v1::StatusResponse,
+    /// Cluster time.
+    pub(crate) now: Timestamp,
+}
 
 /// Asks all nodes, and returns the status with the findings, most severe first.
 pub(crate) async fn check(
@@ -42,27 +51,24 @@ pub(crate) async fn check(
         findings.extend(nodes::risks(&status));
         findings.extend(replication::risks(&status, now));
         findings.extend(time::finding(&state, context.replica.now_ms()));
-        findings.extend(crate::features::backup::findings::findings(&status, now));
         findings.extend(state.recovery().and_then(|key| {
             cluster::recovery(key.verified_at.map(|at| state.corrected_time(at)), now)
         }));
-        findings.extend(crate::features::fleet::findings::reverted(&status));
         findings.extend(expiry::findings(&context, &state));
-        context.refused.observe(&status);
-        let refused = context.refused.all(&state, now.as_millis());
-        findings.extend(crate::features::fleet::findings::findings(
-            &state,
-            refused,
-            now,
-            *context.quorum.borrow(),
-        ));
         findings.extend(processes::findings(&status));
         findings.extend(capacity::findings(&state));
-        findings.extend(changes::findings(&context, &state, now));
-        findings.extend(certificates::rules::findings(&context.keys, &state));
-        findings.extend(alerts::findings(&context, &state));
-        findings.extend(crate::features::services::findings(&state, now));
-        findings.extend(crate::features::transit::findings(&state, now));
+        let survey = Survey {
+            context: &context,
+            state: &state,
+            status: &status,
+            now,
+        };
+        findings.extend(
+            context
+                .features
+                .iter()
+                .flat_map(|feature| feature.findings(&survey)),
+        );
         let findings = context.findings.replace(limited(findings), now.as_millis());
         (status, findings)
     });

@@ -254,7 +254,7 @@ fn own_row(
         (None, ReplicaRole::Stopped) => "its replica has stopped; see its log".to_owned(),
         _ => context.clocks.problem().unwrap_or_default(),
     };
-    v1::MemberStatus {
+    let mut row = v1::MemberStatus {
         member: Some(as_it_votes(member, replica)),
         leader: replica.leader == Some(context.id),
         reachable: true,
@@ -271,16 +271,19 @@ fn own_row(
         keyring_epoch: context.keys.epoch(),
         keyring_opened_at_ms: context.keys.verified_at_ms(),
         keyring_problem: context.keys.problem(),
-        backup_at_ms: context.backups.newest_at_ms(),
-        backup_problem: context.backups.problem(),
         clients_to_renew: context.read(|state| context.ca.clients_to_renew(state)),
         commands_version: COMMANDS_VERSION,
         report: Some(own_report(context)),
+        ..v1::MemberStatus::default()
+    };
+    for feature in &context.features {
+        feature.report(&mut row);
     }
+    row
 }
 
 fn own_report(context: &NodeContext) -> v1::NodeReport {
-    let (replica, dir) = (&context.replica, context.backups.dir());
+    let (replica, dir) = (&context.replica, &context.dir);
     let (disk_bytes, disk_free_bytes) = rustix::fs::statvfs(dir.data()).map_or((0, 0), |disk| {
         let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
         (bytes(disk.f_blocks), bytes(disk.f_bavail))
@@ -316,12 +319,6 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         disk_bytes,
         disk_free_bytes,
         sync_ms: replica.sync_time().unwrap_or_default().as_millis() as u64,
-        backup_every_ms: dir
-            .configuration()
-            .backup
-            .every_seconds
-            .saturating_mul(1_000),
-        backup_drilled_at_ms: context.backups.drilled_at_ms(),
         lost_revision: context.read(|state| context.reverts.lost_revision(state)),
         lacks_authority: context.ca.newest().is_none(),
         recovered_elsewhere: context.generation.rival().unwrap_or_default(),
@@ -332,6 +329,7 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         exposes_context: dir.exposes_context(),
         reads: context.traffic.reads(),
         writes: context.traffic.writes(),
+        ..v1::NodeReport::default()
     }
 }
 

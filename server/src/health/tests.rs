@@ -15,12 +15,9 @@ fn healthy(voters: u64) -> v1::StatusResponse {
             ..v1::Member::default()
         }),
         reachable: true,
-        backup_at_ms: NOW_MS,
         report: Some(v1::NodeReport {
             disk_bytes: 1_000 << 30,
             disk_free_bytes: 6 << 30,
-            backup_every_ms: DAY_MS,
-            backup_drilled_at_ms: NOW_MS,
             ..v1::NodeReport::default()
         }),
         ..v1::MemberStatus::default()
@@ -37,16 +34,8 @@ fn healthy(voters: u64) -> v1::StatusResponse {
 fn ids(voters: u64, changed: usize, change: fn(&mut v1::MemberStatus)) -> Vec<&'static str> {
     let mut status = healthy(voters);
     status.members.iter_mut().take(changed).for_each(change);
-    let backups =
-        crate::features::backup::findings::findings(&status, Timestamp::from_millis(NOW_MS));
     let replication = replication::risks(&status, Timestamp::from_millis(NOW_MS));
-    let all = [
-        nodes::problems(&status),
-        nodes::risks(&status),
-        replication,
-        backups,
-    ]
-    .concat();
+    let all = [nodes::problems(&status), nodes::risks(&status), replication].concat();
     let mut ids: Vec<_> = all.iter().map(|finding| finding.id).collect();
     ids.dedup();
     ids
@@ -158,21 +147,6 @@ fn observations_of_a_replica_are_reported_from_their_thresholds() {
         ["history-forked"]
     );
     assert!(one(|row| report(row).forked_from = vec![9]).is_empty());
-}
-
-#[test]
-fn a_recent_tested_backup_on_one_node_is_enough() {
-    assert!(ids(3, 2, |row| row.backup_at_ms = 0).is_empty());
-    assert!(ids(3, 3, |row| row.backup_at_ms -= DAY_MS).is_empty());
-    assert_eq!(ids(3, 3, |row| row.backup_at_ms = 0), ["backup-missing"]);
-    assert_eq!(
-        ids(3, 3, |row| row.backup_at_ms -= 2 * DAY_MS),
-        ["backup-old"]
-    );
-    assert_eq!(
-        ids(3, 3, |row| report(row).backup_drilled_at_ms = 0),
-        ["backup-untested"]
-    );
 }
 
 #[test]

@@ -7,28 +7,19 @@ mod bootstrap;
 mod clones;
 mod connection;
 mod health;
-pub(crate) mod member_file;
+mod member_file;
 mod metric_help;
 mod runtime;
 mod services;
 
-use std::{
-    io,
-    net::SocketAddr,
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
-};
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use holdfast_client::Client;
 use holdfast_proto::NodeName;
 use holdfast_raft::{Replica, ReplicaOptions, Timing};
 use holdfast_seal::NodeKey;
-use tokio::{
-    net::TcpListener,
-    sync::{mpsc, watch},
-    task::JoinHandle,
-};
-use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tokio::{net::TcpListener, sync::mpsc, task::JoinHandle};
+use tokio_util::task::TaskTracker;
 use tonic::transport::Channel;
 
 use self::{runtime::NodeRuntime, services::Serving};
@@ -36,16 +27,10 @@ use crate::{
     access::Caller,
     api::serving::Running,
     audit::{self, Audit},
-    context::{
-        NodeContext, ca_keys::CaKeys, clocks::Clocks, clones::RefusedClones, failures::Failures,
-        fence::Fence, findings::Findings, generation::Generation, instance::Instance,
-        outage::Outage, peers::Peers, range_counts::RangeCounts, renewals::Renewals,
-        session::Session, stalls::Stalls, traffic::Traffic,
-    },
-    dir::{DirError, NodeDir, commands::Commands, configuration::NodeConfiguration},
+    context::{NodeContext, Parts, clocks::Clocks, generation::Generation, instance::Instance},
+    dir::{DirError, NodeDir, configuration::NodeConfiguration},
     etcd,
-    features::{alerts::UnrecordedLedgers, backup::Backups, changes::schemas::Schemas},
-    gate::in_flight::InFlight,
+    features::{self, backup},
     identity::tls::PeerDialer,
     keyring::Keys,
     tasks::{self, membership},
@@ -61,7 +46,6 @@ pub struct Node {
     context: Arc<NodeContext>,
     dir: Arc<NodeDir>,
     address: SocketAddr,
-    in_flight: InFlight,
     serving: Serving,
     etcd: Option<EtcdApi>,
     local: mpsc::Sender<connection::Local>,
@@ -172,7 +156,6 @@ impl Node {
         })
         .await?;
         let dir = Arc::new(dir);
-        let backups = Arc::new(Backups::new(dir.clone()));
         let clock = clocks.clock();
         let audit = Audit::start(
             dir.audit(),
@@ -181,54 +164,33 @@ impl Node {
             move || clock.wall_ms(),
         )
         .map_err(|error| StartError::Services(error.to_string()))?;
-        let context = Arc::new(NodeContext {
+        let context = Arc::new(NodeContext::new(Parts {
+            dir: dir.clone(),
+            features: features::all(&dir, &audit_settings),
             replica,
-            cluster: configuration.cluster_id.as_str().into(),
-            id: configuration.id,
-            name: configuration.name.clone(),
-            peer_addresses: dial.addresses().clone(),
-            peers: Peers::new(dial),
+            dialer: dial,
+            trust: tls.trust().clone(),
+            authority,
             instance,
             generation,
-            clones: RefusedClones::default(),
-            refused: Default::default(),
-            failures: Failures::default(),
-            ledgers: UnrecordedLedgers::default(),
-            session: Session::new(),
-            renewals: Renewals::default(),
-            fence: Fence::down(),
             clocks,
             keys,
             audit,
-            is_witness: configuration.witness,
-            ca: CaKeys::new(authority),
-            trust: tls.trust().clone(),
-            backups: backups.clone(),
-            etcd: etcd
+            etcd_url: etcd
                 .as_ref()
-                .map_or_else(String::new, |(_, address)| configuration.etcd_url(*address))
-                .into(),
-            quorum: watch::Sender::new(false),
-            outage: Outage::default(),
-            members_version: AtomicU64::new(0),
-            stalls: Stalls::default(),
-            findings: Findings::default(),
-            traffic: Traffic::default(),
-            range_counts: RangeCounts::default(),
-            reverts: Default::default(),
-            schemas: Schemas::default(),
-            closing: CancellationToken::new(),
-        });
+                .map_or_else(String::new, |(_, address)| configuration.etcd_url(*address)),
+        }));
         // Before the first connection, so that members are recognised by their keys.
         context.trust.follow(&context.replica.store().view());
-        let in_flight = InFlight::default();
         let (local, locals) = mpsc::channel(MAX_PENDING_LOCAL_CONNECTIONS);
         let connections = connection::all(listener, &tls, locals);
-        let serving = Serving::begin(&context, in_flight.clone(), connections);
+        let serving = Serving::begin(&context, connections);
         let etcd = etcd.map(|(listener, address)| {
             let tls = (!configuration.etcd_plaintext).then_some(&tls);
             let probes = Arc::new(Health::of(context.clone()).into_probes());
-            let serving = etcd::serve(&context, listener, tls, in_flight.clone(), probes.clone());
+            let make_backup: etcd::MakeBackup =
+                |context| Box::pin(backup::api::create_unlisted(context));
+            let serving = etcd::serve(&context, listener, tls, make_backup, probes.clone());
             EtcdApi {
                 serving,
                 address,
@@ -246,38 +208,13 @@ impl Node {
             }
         }
         let tasks = TaskTracker::new();
-        tasks.spawn(tasks::leader::run(context.clone()));
-        tasks.spawn(tasks::audit_anchor::run(context.clone()));
-        tasks.spawn(tasks::audit_copies::run(context.clone()));
-        if let Some(receiver) = audit_settings.syslog {
-            tasks.spawn(crate::features::syslog::run(context.clone(), receiver));
-        }
-        tasks.spawn(crate::features::escrow::run(context.clone()));
-        tasks.spawn(tasks::membership::run(context.clone()));
-        tasks.spawn(tasks::quorum::run(context.clone()));
-        tasks.spawn(tasks::addresses::run(context.clone(), dir.clone()));
-        tasks.spawn(tasks::clocks::run(context.clone()));
         tasks.spawn(member_file::run(context.clone(), dir.clone()));
-        tasks.spawn(tasks::keyring::run(context.clone()));
-        tasks.spawn(crate::features::backup::task::run(context.clone(), backups));
-        tasks.spawn(tasks::monitoring::run(context.clone()));
-        tasks.spawn(crate::features::changes::rollouts::task::run(
-            context.clone(),
-        ));
-        tasks.spawn(crate::cluster_version::run(context.clone()));
-        tasks.spawn(crate::features::transit::run(context.clone()));
-        tasks.spawn(crate::features::certificates::task::run(
-            context.clone(),
-            Commands::issuers(dir.path()),
-        ));
-        tasks.spawn(tasks::divergence::run(context.clone(), dir.clone()));
-        tasks.spawn(tasks::generation::run(context.clone(), dir.clone()));
         let bootstrap = tokio::spawn(bootstrap::run(
             context.clone(),
             dir.clone(),
             tls.identity().clone(),
         ));
-        tasks.spawn(tasks::certificates::run(context.clone(), dir.clone(), tls));
+        tasks::start(&context, tls, &tasks);
         tasks.close();
         tracing::info!(node = %context.name, id = %context.id, %address, "the node is listening");
         Ok(Self {
@@ -285,7 +222,6 @@ impl Node {
             context,
             dir,
             address,
-            in_flight,
             serving,
             etcd,
             local,
@@ -411,7 +347,7 @@ impl Node {
         if let Some(etcd) = &self.etcd {
             etcd.serving.stop_accepting();
         }
-        if tokio::time::timeout(DRAIN_TIMEOUT, self.in_flight.drained())
+        if tokio::time::timeout(DRAIN_TIMEOUT, self.context.in_flight.drained())
             .await
             .is_err()
         {

@@ -7,14 +7,12 @@ use holdfast_proto::{
     DESCRIPTORS, limits,
     peer::v1::node_server::NodeServer,
     v1::{
-        access_server::AccessServer, audit_server::AuditServer, backup_server::BackupServer,
-        certificates_server::CertificatesServer, cluster_server::ClusterServer,
-        fleet_server::FleetServer, keyring_server::KeyringServer, kv_server::KvServer,
-        lease_server::LeaseServer, lock_server::LockServer, monitoring_server::MonitoringServer,
-        secrets_server::SecretsServer, watch_server::WatchServer,
+        access_server::AccessServer, audit_server::AuditServer, cluster_server::ClusterServer,
+        keyring_server::KeyringServer, kv_server::KvServer, lease_server::LeaseServer,
+        lock_server::LockServer, secrets_server::SecretsServer, watch_server::WatchServer,
     },
 };
-use tonic::{server::NamedService, transport::Server};
+use tonic::{server::NamedService, service::RoutesBuilder, transport::Server};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::connection::Connection;
@@ -26,11 +24,7 @@ use crate::{
         watch::WatchService,
     },
     context::NodeContext,
-    features::{
-        alerts::api::MonitoringService, backup::api::BackupService,
-        certificates::api::CertificatesService, fleet::api::FleetService,
-    },
-    gate::{Observe, in_flight::InFlight},
+    gate::{Gate, native::Native},
 };
 
 /// The running services of one node.
@@ -43,47 +37,21 @@ impl Serving {
     /// Starts serving `connections`.
     pub(super) fn begin(
         context: &Arc<NodeContext>,
-        in_flight: InFlight,
         connections: impl Stream<Item = io::Result<Connection>> + Send + 'static,
     ) -> Self {
         let (health, health_service) = tonic_health::server::health_reporter();
+        let mut routes = kernel_routes(context);
+        routes.add_service(health_service);
+        for feature in &context.features {
+            feature.serve(context, &mut routes);
+        }
         let router = Server::builder()
-            .layer(Observe::new(context.clone(), in_flight))
+            .layer(Gate::new(Native(context.clone()), context.clone()))
             .http2_keepalive_interval(Some(KEEP_ALIVE))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_pending_accept_reset_streams(Some(CANCELLED_STREAMS))
             .max_concurrent_streams(Some(STREAMS_PER_CONNECTION))
-            .add_service(
-                KvServer::new(KvService::new(context.clone()))
-                    .max_decoding_message_size(limits::MESSAGE_BYTES),
-            )
-            .add_service(WatchServer::new(WatchService::new(context.clone())))
-            .add_service(LeaseServer::new(LeaseService::new(context.clone())))
-            .add_service(
-                LockServer::new(LockService::new(context.clone()))
-                    .max_decoding_message_size(limits::MESSAGE_BYTES),
-            )
-            .add_service(ClusterServer::new(ClusterService::new(context.clone())))
-            .add_service(KeyringServer::new(KeyringService::new(context.clone())))
-            .add_service(
-                SecretsServer::new(SecretsService::new(context.clone()))
-                    .max_decoding_message_size(limits::MESSAGE_BYTES),
-            )
-            .add_service(
-                CertificatesServer::new(CertificatesService::new(context.clone()))
-                    .max_decoding_message_size(limits::MESSAGE_BYTES),
-            )
-            .add_service(AuditServer::new(AuditService::new(context.clone())))
-            .add_service(BackupServer::new(BackupService::new(context.clone())))
-            .add_service(AccessServer::new(AccessService::new(context.clone())))
-            .add_service(FleetServer::new(FleetService::new(context.clone())))
-            .add_service(MonitoringServer::new(MonitoringService::new(
-                context.clone(),
-            )))
-            .add_service(NodeServer::new(PeerService::new(context.clone())))
-            .add_service(context.replica.service())
-            .add_service(health_service)
-            .add_service(Reflection::new(DESCRIPTORS));
+            .add_routes(routes.routes());
         let services = match context.is_witness {
             true => &WITNESS_SERVICES[..],
             false => &SERVICES[..],
@@ -114,6 +82,34 @@ impl Serving {
     pub(super) async fn ended(&self) {
         self.running.ended().await;
     }
+}
+
+/// The services that every node has.
+fn kernel_routes(context: &Arc<NodeContext>) -> RoutesBuilder {
+    let mut routes = RoutesBuilder::default();
+    routes
+        .add_service(
+            KvServer::new(KvService::new(context.clone()))
+                .max_decoding_message_size(limits::MESSAGE_BYTES),
+        )
+        .add_service(WatchServer::new(WatchService::new(context.clone())))
+        .add_service(LeaseServer::new(LeaseService::new(context.clone())))
+        .add_service(
+            LockServer::new(LockService::new(context.clone()))
+                .max_decoding_message_size(limits::MESSAGE_BYTES),
+        )
+        .add_service(ClusterServer::new(ClusterService::new(context.clone())))
+        .add_service(KeyringServer::new(KeyringService::new(context.clone())))
+        .add_service(
+            SecretsServer::new(SecretsService::new(context.clone()))
+                .max_decoding_message_size(limits::MESSAGE_BYTES),
+        )
+        .add_service(AuditServer::new(AuditService::new(context.clone())))
+        .add_service(AccessServer::new(AccessService::new(context.clone())))
+        .add_service(NodeServer::new(PeerService::new(context.clone())))
+        .add_service(context.replica.service())
+        .add_service(Reflection::new(DESCRIPTORS));
+    routes
 }
 
 const SERVICES: [&str; 8] = [

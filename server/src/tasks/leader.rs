@@ -84,9 +84,12 @@ impl LeaderTasks {
         let Some((term, due)) = self.context.renewals.due(now, MAX_EXPIRIES) else {
             return;
         };
-        let (kept, due): (Vec<_>, Vec<_>) = due
-            .into_iter()
-            .partition(|(lease, _)| crate::features::services::is_in_maintenance(&state, *lease));
+        let (kept, due): (Vec<_>, Vec<_>) = due.into_iter().partition(|(lease, _)| {
+            self.context
+                .features
+                .iter()
+                .any(|feature| feature.keeps_lease(&state, *lease))
+        });
         if !kept.is_empty() {
             self.context.renewals.settled(term, &kept);
         }

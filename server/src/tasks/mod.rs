@@ -18,9 +18,36 @@ pub(crate) mod monitoring;
 pub(crate) mod quorum;
 pub(crate) mod witness;
 
-use std::{sync::LazyLock, time::Duration};
+use std::{
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
+use tokio_util::task::TaskTracker;
+
+use crate::{cluster_version, context::NodeContext, identity::tls::NodeTls};
+
+/// Starts the tasks of the kernel and of all features.
+pub(crate) fn start(context: &Arc<NodeContext>, tls: NodeTls, tasks: &TaskTracker) {
+    let dir = &context.dir;
+    tasks.spawn(leader::run(context.clone()));
+    tasks.spawn(audit_anchor::run(context.clone()));
+    tasks.spawn(audit_copies::run(context.clone()));
+    tasks.spawn(membership::run(context.clone()));
+    tasks.spawn(quorum::run(context.clone()));
+    tasks.spawn(addresses::run(context.clone(), dir.clone()));
+    tasks.spawn(clocks::run(context.clone()));
+    tasks.spawn(keyring::run(context.clone()));
+    tasks.spawn(monitoring::run(context.clone()));
+    tasks.spawn(cluster_version::run(context.clone()));
+    tasks.spawn(divergence::run(context.clone(), dir.clone()));
+    tasks.spawn(generation::run(context.clone(), dir.clone()));
+    tasks.spawn(certificates::run(context.clone(), dir.clone(), tls));
+    for feature in &context.features {
+        feature.start(context, tasks);
+    }
+}
 
 /// Ticks at once, and then together with the other tasks: waking up costs an idle node more than their work.
 pub(crate) fn ticks(period: Duration) -> Interval {

@@ -7,8 +7,13 @@ use holdfast_model::layer::{Layer, split_name};
 use holdfast_proto::{Key, KeyRange, limits, v1};
 use tonic::Status;
 
-use super::{REVEAL, SecretsService};
-use crate::{access::Caller, api::range, audit::Entry, status::invalid};
+use super::SecretsService;
+use crate::{
+    access::Caller,
+    api::range,
+    audit::{Entry, REVEAL},
+    status::invalid,
+};
 
 pub(super) async fn reveal(
     service: &SecretsService,

@@ -5,16 +5,15 @@
 
 use std::time::Instant;
 
-use holdfast_client::forward::refusal;
 use holdfast_core::{RESTORE_REVISION_GAP, State};
 use holdfast_proto::{KeyRange, Revision, revert::version_digest, v1::WatchSeen};
-use tonic::{Code, Status};
+use tonic::{Status, metadata::MetadataValue};
 
 use crate::{
     access::Caller,
     api::history,
     context::{NodeContext, reverts},
-    status::{FOUND, invalid},
+    status::{FOUND, REASON, invalid},
 };
 
 /// How the client's history relates to the cluster's.
@@ -56,15 +55,14 @@ pub(super) async fn verify(
                 let client = caller.author();
                 tracing::warn!(%client, revision, "a client has seen a history that the cluster no longer has");
             }
-            let mut status = refusal(
-                Code::FailedPrecondition,
-                "reverted",
-                format!(
-                    "the cluster no longer has the history that this client saw up to revision {revision}, as after a return \
+            let mut status = Status::failed_precondition(format!(
+                "the cluster no longer has the history that this client saw up to revision {revision}, as after a return \
                  of all nodes to snapshots; to use its present state, save what only clients have (see `kvctl status`), then run \
                  `kvctl fleet accept-revert`"
-                ),
-            );
+            ));
+            status
+                .metadata_mut()
+                .insert(REASON, MetadataValue::from_static("reverted"));
             status.metadata_mut().insert(FOUND, accepted_at_ms.into());
             Err(status)
         }

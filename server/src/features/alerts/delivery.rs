@@ -47,7 +47,7 @@ pub(super) async fn send(
     let sending = async move {
         match receiver.kind {
             ReceiverKind::Command => {
-                let commands = Commands::alerts(context.backups.dir().path());
+                let commands = Commands::alerts(context.dir.path());
                 let (title, input) = (notification.title(), format!("{}\n", notification.json()));
                 commands
                     .run(&receiver.target, ("HOLDFAST_ALERT", &title), &input)

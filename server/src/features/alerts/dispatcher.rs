@@ -14,6 +14,7 @@ use holdfast_raft::PeerNode;
 use super::{
     delivery,
     ledger::{Absences, Ledger},
+    ledgers,
     notification::{Alert, Change, Notification},
     sender,
     stored::{self, Outcome},
@@ -55,7 +56,7 @@ impl Dispatcher {
         if context.fence.reason().is_some() {
             return;
         }
-        context.read(|state| context.ledgers.forget_recorded(state));
+        context.read(|state| ledgers(context).forget_recorded(state));
         let names = context.read(stored::names).into_iter();
         self.routes = names
             .map(|name| {
@@ -93,7 +94,7 @@ impl Round<'_> {
         let may_retry = route
             .tried_at
             .is_none_or(|at| at.elapsed() >= STORE_INTERVAL);
-        if has_sent || (may_retry && self.context.ledgers.contains(self.name)) {
+        if has_sent || (may_retry && ledgers(self.context).contains(self.name)) {
             // Peers first, since the write may hang.
             self.share().await;
             let (ledger, read_at) = self.ledger();
@@ -123,7 +124,7 @@ impl Round<'_> {
             }
         }
         ledger.record(&notification.alerts, result, context.id, self.now_ms());
-        context.ledgers.add(name, ledger);
+        ledgers(context).add(name, ledger);
         true
     }
 
@@ -154,7 +155,7 @@ impl Round<'_> {
         match stored::replace_ledger(self.context, self.name, read_at, &claimed).await {
             Outcome::Written => Some(claimed),
             Outcome::Failed if [&known, &claimed].contains(&&self.ledger().0) => {
-                self.context.ledgers.add(self.name, claimed.clone());
+                ledgers(self.context).add(self.name, claimed.clone());
                 self.share().await;
                 Some(claimed)
             }
@@ -168,7 +169,7 @@ impl Round<'_> {
 
     fn ledger(&self) -> (Ledger, Option<Revision>) {
         self.context
-            .read(|state| self.context.ledgers.merged(state, self.name))
+            .read(|state| ledgers(self.context).merged(state, self.name))
     }
 
     fn now_ms(&self) -> u64 {

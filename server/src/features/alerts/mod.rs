@@ -24,18 +24,65 @@ use std::sync::Arc;
 use holdfast_client::{AlertReceiver, ReceiverName};
 use holdfast_core::State;
 use holdfast_model::finding::Severity;
-use holdfast_proto::v1;
+use holdfast_proto::v1::{self, monitoring_server::MonitoringServer};
+use tokio_util::task::TaskTracker;
+use tonic::service::RoutesBuilder;
 
-use self::notification::Notification;
-use crate::context::{
-    NodeContext,
-    findings::{Finding, Visibility},
+use self::{dispatcher::Dispatcher, notification::Notification, unrecorded::UnrecordedLedgers};
+use crate::{
+    admission::{Failure, review::Review},
+    context::{
+        NodeContext,
+        findings::{Finding, Visibility},
+    },
+    feature::Feature,
+    health::Survey,
 };
 
-pub(crate) use self::{dispatcher::Dispatcher, unrecorded::UnrecordedLedgers};
+#[derive(Default)]
+pub(crate) struct Alerts {
+    ledgers: UnrecordedLedgers,
+}
+
+impl Feature for Alerts {
+    fn serve(&self, context: &Arc<NodeContext>, routes: &mut RoutesBuilder) {
+        routes.add_service(MonitoringServer::new(api::MonitoringService::new(
+            context.clone(),
+        )));
+    }
+
+    fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
+        tasks.spawn(notify(context.clone()));
+    }
+
+    fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
+        rules::review(review)
+    }
+
+    fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
+        let mut all = rules::findings(&survey.context.keys, survey.state);
+        all.extend(findings(survey.context, survey.state));
+        all
+    }
+}
+
+/// The ledgers in the memory of a running node.
+pub(crate) fn ledgers(context: &NodeContext) -> &UnrecordedLedgers {
+    &context.feature::<Alerts>().ledgers
+}
+
+/// Sends the alerts that are due after each check, until the node stops.
+async fn notify(context: Arc<NodeContext>) {
+    let (mut dispatcher, mut checks) = (Dispatcher::default(), context.findings.checks.subscribe());
+    // A delivery is not cancelled: the next sender would repeat one that is not recorded.
+    while let Some(Ok(())) = context.closing.run_until_cancelled(checks.changed()).await {
+        let (status, findings) = checks.borrow_and_update().clone();
+        dispatcher.notify(&context, &status, &findings).await;
+    }
+}
 
 /// Receivers that get no notifications, or not the intended ones.
-pub(crate) fn findings(context: &NodeContext, state: &State) -> impl Iterator<Item = Finding> {
+fn findings(context: &NodeContext, state: &State) -> impl Iterator<Item = Finding> {
     stored::names(state).into_iter().filter_map(|name| {
         let description = format!("alerts to {name}: {}", problem(context, state, &name)?);
         let solution = format!("kvctl alert test {name}");
@@ -63,7 +110,7 @@ pub(crate) fn list(context: &NodeContext) -> Vec<v1::ReceiverStatus> {
                 .unwrap_or_default(),
             secret: stored::text(&state, &name.receiver_key()).is_none(),
             rule: stored::rule(&state, &name).unwrap_or_default().to_json(),
-            delivered_at_ms: context.ledgers.merged(&state, &name).0.delivered_at_ms,
+            delivered_at_ms: ledgers(context).merged(&state, &name).0.delivered_at_ms,
             silenced_until_ms: stored::silenced_until_ms(&state, &name, context.replica.now_ms())
                 .unwrap_or(0),
             problem: receiver
@@ -80,11 +127,11 @@ pub(crate) async fn test(context: &Arc<NodeContext>, name: &ReceiverName) -> Res
     delivery::send(context, name, &Notification::test(context))
         .await
         .map_err(|error| error.why)?;
-    let (mut ledger, revision) = context.read(|state| context.ledgers.merged(state, name));
+    let (mut ledger, revision) = context.read(|state| ledgers(context).merged(state, name));
     if context.leadership().is_self_ready && ledger.failure.is_some() {
         ledger.forget_failure(context.replica.now_ms());
         stored::replace_ledger(context, name, revision, &ledger).await;
-        context.ledgers.add(name, ledger);
+        ledgers(context).add(name, ledger);
     }
     Ok(())
 }
@@ -100,5 +147,5 @@ fn problem(context: &NodeContext, state: &State, name: &ReceiverName) -> Option<
             "the default rule applies until `kvctl alert rule {name}` replaces the invalid one: {why}"
         ));
     }
-    Some(context.ledgers.merged(state, name).0.failure?.why)
+    Some(ledgers(context).merged(state, name).0.failure?.why)
 }

@@ -11,8 +11,8 @@ use crate::{
         Actor, Failure,
         review::{Review, broken},
     },
-    context::findings::Finding,
-    features::{certificates::stored::secret, changes::invalid_record},
+    context::findings::{Finding, invalid_record},
+    features::certificates::stored::secret,
     keyring::Keys,
 };
 

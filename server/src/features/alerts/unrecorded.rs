@@ -8,7 +8,7 @@ use holdfast_proto::{Revision, peer::v1::AlertLedger};
 use holdfast_raft::PeerNode;
 use parking_lot::Mutex;
 
-use super::{ledger::Ledger, stored};
+use super::{ledger::Ledger, ledgers, stored};
 use crate::context::{NodeContext, peers::request_within};
 
 /// This node's copies.
@@ -66,7 +66,7 @@ impl UnrecordedLedgers {
 pub(super) async fn share(context: &NodeContext, name: &ReceiverName, peers: &[PeerNode]) {
     let exchanges = peers.iter().map(|peer| async move {
         let mut client = context.peers.client(peer).ok()?;
-        let request = request_within(context.ledgers.to_wire(name), TIMEOUT);
+        let request = request_within(ledgers(context).to_wire(name), TIMEOUT);
         let answer = tokio::time::timeout(TIMEOUT, client.exchange_ledger(request)).await;
         serde_json::from_str(&answer.ok()?.ok()?.get_ref().json).ok()
     });
@@ -75,7 +75,7 @@ pub(super) async fn share(context: &NodeContext, name: &ReceiverName, peers: &[P
         .into_iter()
         .flatten()
     {
-        context.ledgers.add(name, ledger);
+        ledgers(context).add(name, ledger);
     }
 }
 

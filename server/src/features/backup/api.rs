@@ -3,6 +3,7 @@
 mod restore;
 
 use std::{
+    fs::File,
     io::Read as _,
     path::Path,
     pin::Pin,
@@ -24,11 +25,12 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     access::Caller,
+    api::history::on_blocking_thread,
     context::{
         NodeContext, deadline,
         peers::{request_until, request_within},
     },
-    features::backup::{BackupError, BackupReader, backups::blocking, folder::Listed},
+    features::backup::{self, BackupError, BackupReader, backups::blocking, folder::Listed},
     health,
     status::Reason,
 };
@@ -157,8 +159,7 @@ pub(crate) async fn create(context: &Arc<NodeContext>) -> Result<v1::CreateBacku
     context.founded()?;
     let (begun, making) = (Instant::now(), context.clone());
     let made = tokio::spawn(async move {
-        making
-            .backups
+        backup::of(&making)
             .make(&making.replica, &making.keys, false)
             .await
     });
@@ -174,9 +175,34 @@ pub(crate) async fn create(context: &Arc<NodeContext>) -> Result<v1::CreateBacku
     })
 }
 
+/// Makes a backup that the node does not keep, and returns the open file with its length.
+pub(crate) async fn create_unlisted(context: Arc<NodeContext>) -> Result<(File, u64), Status> {
+    let failed = |error: &dyn std::fmt::Display| {
+        Status::unavailable(format!("could not make a backup: {error}"))
+    };
+    let made = backup::of(&context)
+        .make(&context.replica, &context.keys, false)
+        .await;
+    let path = made.map_err(|error| failed(&error.public_message()))?;
+    let (backups, now_ms) = (backup::of(&context).clone(), context.replica.now_ms());
+    on_blocking_thread(move || {
+        let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
+        // An open file can be read after it was removed.
+        let removed = std::fs::remove_file(&path);
+        let (bytes, file) = opened.map_err(|error| failed(&error))?;
+        removed.map_err(|error| failed(&error))?;
+        // The status must not count it as a backup of this node.
+        backups
+            .refresh(now_ms)
+            .map_err(|error| failed(&error.public_message()))?;
+        Ok((file, bytes))
+    })
+    .await
+}
+
 /// Lists the backups of this node, newest first.
 pub(crate) async fn list(context: &Arc<NodeContext>) -> Result<v1::ListBackupsResponse, Status> {
-    let folder = context.backups.folder().clone();
+    let folder = backup::of(context).folder().clone();
     let listed = blocking(move || folder.list()).await.map_err(failed)?;
     Ok(v1::ListBackupsResponse {
         header: context.header_now(),
@@ -193,14 +219,12 @@ pub(crate) async fn check(
     context: &Arc<NodeContext>,
     request: v1::VerifyBackupRequest,
 ) -> Result<v1::VerifyBackupResponse, Status> {
-    let _exclusive = context.backups.exclusive().await;
+    let _exclusive = backup::of(context).exclusive().await;
     let (begun, checking) = (Instant::now(), context.clone());
     let checked = blocking(move || {
-        let path = checking.backups.folder().find(&request.name)?;
+        let path = backup::of(&checking).folder().find(&request.name)?;
         let drilled_at_ms = request.drill.then(|| checking.replica.now_ms());
-        let found = checking
-            .backups
-            .test(&path, &checking.keys, drilled_at_ms)?;
+        let found = backup::of(&checking).test(&path, &checking.keys, drilled_at_ms)?;
         let read = BackupReader::open(&path);
         Ok((describe(&checking, &Listed { path, read }), found))
     });
@@ -220,7 +244,7 @@ pub(crate) async fn fetch(
     context: &Arc<NodeContext>,
     request: v1::FetchBackupRequest,
 ) -> Result<Parts, Status> {
-    let folder = context.backups.folder().clone();
+    let folder = backup::of(context).folder().clone();
     let opened = blocking(move || {
         let path = folder.find(&request.name)?;
         let file = std::fs::File::open(&path);

@@ -68,3 +68,44 @@ const CREATE: &str = "kvctl backup create";
 /// How late a scheduled backup may be.
 const GRACE_MS: u64 = 60 * MINUTE_MS;
 const MAX_UNSCHEDULED_AGE_MS: u64 = 7 * DAY_MS;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: u64 = 20_000 * DAY_MS;
+
+    /// The findings after a change of the first `changed` of three nodes with new, tested backups.
+    fn ids(changed: usize, change: fn(&mut v1::MemberStatus)) -> Vec<&'static str> {
+        let row = v1::MemberStatus {
+            member: Some(v1::Member::default()),
+            reachable: true,
+            backup_at_ms: NOW_MS,
+            report: Some(v1::NodeReport {
+                backup_every_ms: DAY_MS,
+                backup_drilled_at_ms: NOW_MS,
+                ..v1::NodeReport::default()
+            }),
+            ..v1::MemberStatus::default()
+        };
+        let mut status = v1::StatusResponse {
+            keys: 1,
+            members: vec![row; 3],
+            ..v1::StatusResponse::default()
+        };
+        status.members.iter_mut().take(changed).for_each(change);
+        let found = findings(&status, Timestamp::from_millis(NOW_MS));
+        found.iter().map(|finding| finding.id).collect()
+    }
+
+    #[test]
+    fn a_recent_tested_backup_on_one_node_is_enough() {
+        assert!(ids(2, |row| row.backup_at_ms = 0).is_empty());
+        assert!(ids(3, |row| row.backup_at_ms -= DAY_MS).is_empty());
+        assert_eq!(ids(3, |row| row.backup_at_ms = 0), ["backup-missing"]);
+        assert_eq!(ids(3, |row| row.backup_at_ms -= 2 * DAY_MS), ["backup-old"]);
+        let untest =
+            |row: &mut v1::MemberStatus| row.report.as_mut().unwrap().backup_drilled_at_ms = 0;
+        assert_eq!(ids(3, untest), ["backup-untested"]);
+    }
+}

@@ -5,7 +5,7 @@
 //! members' node keys, the keyring and the recovery shares. Without a keyring there are no secrets, and only the file mode
 //! (0600) protects the file.
 //!
-//! Not here: the schedule (`crate::features::backup::task`), the service (`crate::features::backup::api`), and `kvd restore`.
+//! Not here: `kvd restore`, which is a recovery.
 //!
 //! Invariants: (1) Making a backup never blocks `apply`: it is written from a clone of the state. (2) A file under a
 //! backup's name is complete: it is synced before it is renamed. (3) Nothing in a backup is used before its signature
@@ -23,9 +23,22 @@ pub(crate) mod task;
 #[cfg(test)]
 mod tests;
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use holdfast_disk::SnapshotError;
+use holdfast_proto::v1::{self, backup_server::BackupServer};
+use tokio_util::task::TaskTracker;
+use tonic::service::RoutesBuilder;
+
+use crate::{
+    context::{NodeContext, findings::Finding},
+    dir::NodeDir,
+    feature::Feature,
+    health::Survey,
+};
 
 pub(crate) use self::{backups::Backups, content::Content};
 pub use self::{
@@ -34,6 +47,49 @@ pub use self::{
     signature::Trust,
 };
 pub use crate::dir::configuration::BackupSettings;
+
+/// The backups of this node.
+pub(crate) struct Backup(Arc<Backups>);
+
+impl Backup {
+    pub(crate) fn new(dir: &Arc<NodeDir>) -> Self {
+        Self(Arc::new(Backups::new(dir.clone())))
+    }
+}
+
+/// The backups of a running node.
+fn of(context: &NodeContext) -> &Arc<Backups> {
+    &context.feature::<Backup>().0
+}
+
+impl Feature for Backup {
+    fn serve(&self, context: &Arc<NodeContext>, routes: &mut RoutesBuilder) {
+        routes.add_service(BackupServer::new(api::BackupService::new(context.clone())));
+    }
+
+    fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
+        tasks.spawn(task::run(context.clone(), self.0.clone()));
+    }
+
+    fn report(&self, status: &mut v1::MemberStatus) {
+        status.backup_at_ms = self.0.newest_at_ms();
+        status.backup_problem = self.0.problem();
+        if let Some(report) = &mut status.report {
+            report.backup_every_ms = self
+                .0
+                .dir()
+                .configuration()
+                .backup
+                .every_seconds
+                .saturating_mul(1_000);
+            report.backup_drilled_at_ms = self.0.drilled_at_ms();
+        }
+    }
+
+    fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
+        findings::findings(survey.status, survey.now)
+    }
+}
 
 /// A backup could not be made or read. Nothing was changed.
 #[derive(Debug, thiserror::Error)]

@@ -15,7 +15,7 @@ use crate::{
     context::NodeContext,
     dir::{commands::Commands, files},
     features::{
-        backup::{BackupError, BackupReader, Backups, backups::blocking},
+        backup::{self, BackupError, BackupReader, Backups, backups::blocking},
         certificates::stored,
         transit,
     },
@@ -279,7 +279,8 @@ impl Schedule {
         }
         let _exclusive = self.backups.exclusive().await;
         let (context, path) = (self.context.clone(), newest.path().to_owned());
-        let tested = blocking(move || context.backups.test(&path, &context.keys, Some(now_ms)));
+        let tested =
+            blocking(move || backup::of(&context).test(&path, &context.keys, Some(now_ms)));
         tested.await.map(drop).map_err(|error| {
             let why = format!("a test restore failed: {}", error.public_message());
             self.failed_test = Some((at_ms, why.clone()));

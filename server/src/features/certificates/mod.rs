@@ -15,15 +15,15 @@
 //! | [`change`] | writes plaintext and secrets in one revision |
 //! | [`rules`] | what every write must leave of a certificate |
 //! | [`renewal`] | when a certificate is due |
-//!
-//! Not here: signing ([`crate::features::certificates::signing`]), requests of clients ([`crate::features::certificates::api`]), the loop
-//! that renews ([`crate::features::certificates::task`]).
+//! | [`signing`] | the service CA |
+//! | [`api`], [`task`], [`findings`] | requests of clients, the loop that renews, what needs attention |
 
 pub(crate) mod activation;
 pub(crate) mod api;
 pub(crate) mod approval;
 pub(crate) mod change;
 pub(crate) mod copies;
+mod findings;
 pub(crate) mod history;
 pub(crate) mod plan;
 pub(crate) mod renewal;
@@ -31,3 +31,60 @@ pub(crate) mod rules;
 pub(crate) mod signing;
 pub(crate) mod stored;
 pub(crate) mod task;
+
+use std::{sync::Arc, time::SystemTime};
+
+use holdfast_core::State;
+use holdfast_proto::{limits, v1::certificates_server::CertificatesServer};
+use tokio_util::task::TaskTracker;
+use tonic::service::RoutesBuilder;
+
+use crate::{
+    admission::{Failure, review::Review},
+    context::{NodeContext, findings::Finding},
+    dir::commands::Commands,
+    feature::Feature,
+    health::{Survey, expiry::Expiring},
+};
+
+/// Certificates of services.
+pub(crate) struct Certificates;
+
+impl Feature for Certificates {
+    fn serve(&self, context: &Arc<NodeContext>, routes: &mut RoutesBuilder) {
+        let service = CertificatesServer::new(api::CertificatesService::new(context.clone()));
+        routes.add_service(service.max_decoding_message_size(limits::MESSAGE_BYTES));
+    }
+
+    fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
+        tasks.spawn(task::run(
+            context.clone(),
+            Commands::issuers(context.dir.path()),
+        ));
+    }
+
+    fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
+        rules::review(review)
+    }
+
+    fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
+        let state = survey.state;
+        findings::not_renewed(state)
+            .chain(findings::next_ca(state))
+            .chain(rules::findings(&survey.context.keys, state))
+            .collect()
+    }
+
+    fn expiring(&self, state: &State, now: SystemTime) -> Vec<Expiring> {
+        let names = stored::names(state).into_iter();
+        names
+            .filter_map(|name| findings::expiring(state, &name, now))
+            .collect()
+    }
+
+    fn notices(&self, state: &State) -> Vec<String> {
+        findings::not_renewed(state)
+            .map(|finding| finding.description)
+            .collect()
+    }
+}

@@ -14,13 +14,13 @@ use holdfast_model::{
 use holdfast_proto::{Key, KeyRange, Revision, Timestamp};
 
 pub(crate) use self::approve::approve;
-use super::{invalid_record, is_recent, quoted, text};
+use super::{is_recent, text};
 use crate::{
     admission::{
         Actor, Failure, records,
         review::{Review, broken},
     },
-    context::findings::{Finding, Visibility},
+    context::findings::{Finding, Visibility, invalid_record, quoted},
 };
 
 /// Parses a proposal. An open one is valid only as it was first written, and while its author may propose its keys.

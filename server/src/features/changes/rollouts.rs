@@ -17,42 +17,22 @@ use holdfast_model::{
 };
 use holdfast_proto::{Key, KeyRange, Timestamp, ValueKind};
 
-use super::{invalid_record, is_recent, proposals, quoted, text};
+use super::{is_recent, proposals, text};
 use crate::{
     admission::{
-        Actor, Failure, records,
+        Actor, Failure,
+        records::{
+            self,
+            staged::{self, active, active_at, keys_of},
+        },
         review::{Review, broken},
     },
-    context::findings::{Finding, Visibility},
+    context::findings::{Finding, Visibility, invalid_record, quoted},
 };
-
-/// The running and paused rollouts, without invalid ones.
-fn active(state: &State) -> impl Iterator<Item = (Rollout, &Arc<Entry>)> {
-    let records = state.range(&KeyRange::prefix(Rollout::PREFIX));
-    records.filter_map(|(key, entry)| Some((active_at(state, key)?, entry)))
-}
-
-fn active_at(state: &State, key: &Key) -> Option<Rollout> {
-    let rollout = Rollout::stored_at(key, text(state.get(key.as_bytes())?));
-    rollout.ok().filter(|rollout| rollout.state.is_active())
-}
-
-/// The stored keys that belong to active rollouts, besides their records.
-pub(crate) fn staged_keys(state: &State) -> impl Iterator<Item = String> {
-    let all = active(state).flat_map(|(rollout, _)| keys_of(&rollout));
-    all.filter(|key| state.get(key.as_bytes()).is_some())
-}
-
-fn keys_of(rollout: &Rollout) -> Vec<String> {
-    rollout
-        .staged_keys()
-        .chain([rollout.instances_key()])
-        .collect()
-}
 
 /// The staged values under a prefix that belong to no active rollout. Data from before cluster version 2 can have some.
 fn leftovers(state: &State, prefix: &str) -> Vec<Key> {
-    let owned: BTreeSet<String> = staged_keys(state).collect();
+    let owned: BTreeSet<String> = staged::keys(state).collect();
     let keys = state
         .range(&KeyRange::prefix(prefix.to_owned()))
         .map(|(key, _)| key);
@@ -76,7 +56,7 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     if unexplained.is_empty() {
         return Ok(());
     }
-    let owned = staged_keys(review.before).collect();
+    let owned = staged::keys(review.before).collect();
     unexplained
         .into_iter()
         .try_for_each(|key| check_leftover(review, &owned, key))

@@ -1,4 +1,4 @@
-//! Schemas: who may publish and read them, and what follows if a write violates one.
+//! Schemas: who may publish and read them, and which writes violate one.
 
 mod index;
 mod problems;
@@ -7,22 +7,20 @@ use holdfast_core::{
     State,
     access::{Capability, Rights, Target},
 };
+use holdfast_disk::Store;
 use holdfast_model::{
     record::{Record, Violation, require},
     schema::ConfigSchema,
 };
 use holdfast_proto::{Key, KeyRange};
-use tonic::Status;
 
-use self::problems::Problem;
-use super::{invalid_record, proposals, text, with_remark};
+use super::{proposals, text};
 use crate::{
     admission::{
-        Failure, Write, records,
+        Failure, records,
         review::{Review, broken},
     },
-    context::{NodeContext, findings::Finding},
-    status::Reason,
+    context::findings::{Finding, invalid_record},
 };
 
 pub(crate) use self::index::{Published, Schemas};
@@ -149,34 +147,8 @@ pub(crate) fn may_read(
     !is_denied && !is_own_key && rights.allow(capability, Target::Range(&keys))
 }
 
-/// Refuses a write with problems, unless it ignores schemas. Returns its note, which then says so.
-pub(crate) fn judge(problems: &[Problem], write: &Write) -> Result<String, Status> {
-    let Some(first) = problems.first() else {
-        return Ok(write.note.clone());
-    };
-    if write.ignores_schemas {
-        return Ok(with_remark(
-            &write.note,
-            &format!("{FORCED} {}", first.service),
-        ));
-    }
-    let shown: Vec<String> = problems
-        .iter()
-        .take(MAX_SHOWN)
-        .map(ToString::to_string)
-        .collect();
-    let more = match problems.len() - shown.len() {
-        0 => String::new(),
-        more => format!("; and {more} more"),
-    };
-    Err(Reason::Schema.status(format!(
-        "{}{more}; correct the values, or use `kvctl` with --force to write them anyway",
-        shown.join("; ")
-    )))
-}
-
-pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
-    let (state, published) = context.schemas.current(context.replica.store());
+pub(super) fn findings(schemas: &Schemas, store: &Store) -> Vec<Finding> {
+    let (state, published) = schemas.current(store);
     let invalid = published.all().filter_map(|(key, prepared)| {
         let checked = prepared
             .clone()
@@ -187,8 +159,3 @@ pub(super) fn findings(context: &NodeContext) -> Vec<Finding> {
     });
     invalid.collect()
 }
-
-/// Begins the remark in the note of a write that ignored a schema.
-pub(super) const FORCED: &str = "forced, against the schema of";
-/// More problems are only counted.
-const MAX_SHOWN: usize = 5;

@@ -155,3 +155,21 @@ async fn a_follower_of_the_audit_log_receives_each_record_once() {
     assert_eq!(sequences, [1, 2, 3, 4, 5]);
     nodes.shutdown().await;
 }
+
+#[tokio::test]
+async fn a_refused_etcd_call_does_not_stay_allowed() {
+    let nodes = Nodes::one_plain().await;
+    let node = &nodes.all[0];
+    let compaction = crate::etcd::compact(1_000_000);
+    crate::etcd::kv(node).compact(compaction).await.unwrap_err();
+    let denied = || async {
+        let records = records(node, 1).await;
+        records.iter().any(|record| {
+            record.act == "etcdserverpb.KV/Compact"
+                && record.decision() == v1::AuditDecision::Denied
+        })
+    };
+    let corrected = async { while !denied().await {} };
+    tokio::time::timeout(PATIENCE, corrected).await.unwrap();
+    nodes.shutdown().await;
+}

@@ -25,7 +25,7 @@ fn plain(node: &Node) -> Channel {
         .connect_lazy()
 }
 
-fn kv(node: &Node) -> KvClient<Channel> {
+pub(crate) fn kv(node: &Node) -> KvClient<Channel> {
     KvClient::new(plain(node))
 }
 
@@ -60,7 +60,7 @@ fn delete(key: &str) -> DeleteRangeRequest {
     }
 }
 
-fn compact(revision: i64) -> CompactionRequest {
+pub(crate) fn compact(revision: i64) -> CompactionRequest {
     CompactionRequest {
         revision,
         physical: true,

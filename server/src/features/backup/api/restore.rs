@@ -25,7 +25,7 @@ use crate::{
     },
     audit::Entry as AuditEntry,
     context::{NodeContext, deadline},
-    features::backup::{BackupError, BackupReader, Lock, Trust, backups::blocking, verify},
+    features::backup::{self, BackupError, BackupReader, Lock, Trust, backups::blocking, verify},
     keyring::envelopes,
     status::{Reason, invalid},
 };
@@ -112,8 +112,11 @@ async fn receive(
     first: Bytes,
     mut parts: Streaming<v1::RestoreBackupRequest>,
 ) -> Result<State, Status> {
-    let _exclusive = context.backups.exclusive().await;
-    let (folder, now_ms) = (context.backups.folder().clone(), context.replica.now_ms());
+    let _exclusive = backup::of(context).exclusive().await;
+    let (folder, now_ms) = (
+        backup::of(context).folder().clone(),
+        context.replica.now_ms(),
+    );
     let scratch = blocking(move || folder.prepare().and_then(|()| folder.scratch(now_ms)));
     let scratch = scratch.await.map_err(failed)?;
     // Errors call it "the backup file".
@@ -191,8 +194,7 @@ impl Planner {
             wanted.map(|(key, entry)| Ok((key, self.put(state, key, entry)?.map(Operation::Put))));
         let added = state.range(&self.range).filter(is_included);
         let added = added.filter(|(key, _)| self.sync && self.backup.get(key.as_bytes()).is_none());
-        let added =
-            added.filter(|(key, _)| !crate::features::escrow::is_spared(state, &self.range, key));
+        let added = added.filter(|(key, _)| !records::is_deposited(state, &self.range, key));
         let deletions = added.map(|(key, _)| {
             let deletion = v1::DeleteOperation {
                 range: Some(KeyRange::single(key).into()),

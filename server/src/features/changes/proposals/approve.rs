@@ -17,11 +17,10 @@ use tonic::Status;
 
 use crate::{
     access::Caller,
-    admission::{Actor, Write, records},
+    admission::{Actor, Write, records, review::with_remark},
     audit::Entry,
     cluster_version,
     context::NodeContext,
-    features::changes::with_remark,
     status::{Reason, invalid},
 };
 

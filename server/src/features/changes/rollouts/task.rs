@@ -23,10 +23,9 @@ use super::{
     leftovers, obstacle, time,
 };
 use crate::{
-    admission::{Actor, Write},
+    admission::{Actor, Write, review::FORCED},
     cluster_version,
     context::NodeContext,
-    features::changes::schemas::FORCED,
     status::{self, Reason, invalid},
     tasks,
 };

@@ -11,7 +11,10 @@ use holdfast_model::{
 use holdfast_proto::{Key, KeyRange, Revision};
 use parking_lot::Mutex;
 
-use crate::{admission::records, features::changes::text};
+use crate::{
+    admission::{Step, records},
+    features::changes::text,
+};
 
 /// Follows the changes below `schemas/`. Every write asks it, however many other keys are in that folder.
 #[derive(Default)]
@@ -111,18 +114,21 @@ impl Published {
             .filter_map(|(key, prepared)| Some((key, &**prepared.as_ref().ok()?)))
     }
 
-    /// Whether a key is under the prefix of a schema.
-    pub(crate) fn cover_key(&self, key: &[u8]) -> bool {
-        self.valid()
-            .any(|(_, checker)| key.starts_with(checker.schema().prefix.as_bytes()))
-    }
-
-    pub(crate) fn cover(&self, range: &KeyRange) -> bool {
-        self.covered(range).next().is_some()
+    /// Whether a step may change a key under the prefix of a schema.
+    pub(crate) fn cover(&self, step: &Step<'_>) -> bool {
+        let has_prefix = |key: &[u8]| {
+            self.valid()
+                .any(|(_, checker)| key.starts_with(checker.schema().prefix.as_bytes()))
+        };
+        match step {
+            Step::Put(put) => has_prefix(&put.key),
+            Step::Delete(range) => self.covered(range).next().is_some(),
+            Step::Compare(_) => false,
+        }
     }
 
     /// The parts of a range that are under the prefix of a schema.
-    pub(crate) fn covered(&self, range: &KeyRange) -> impl Iterator<Item = KeyRange> {
+    pub(super) fn covered(&self, range: &KeyRange) -> impl Iterator<Item = KeyRange> {
         let prefixes = self
             .valid()
             .map(|(_, checker)| KeyRange::prefix(checker.schema().prefix.clone()));

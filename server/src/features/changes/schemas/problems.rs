@@ -1,7 +1,7 @@
 //! Finds what services would refuse after a write and accept before it. A write that repairs one of two problems is
 //! therefore possible.
 
-use std::{collections::BTreeSet, fmt};
+use std::collections::BTreeSet;
 
 use holdfast_core::State;
 use holdfast_model::{
@@ -13,34 +13,37 @@ use holdfast_model::{
 use holdfast_proto::{Key, KeyRange, Timestamp, limits};
 
 use super::{Published, check_author, users};
-use crate::admission::{Actor, records, review::Review};
+use crate::admission::{
+    Actor, records,
+    review::{Objection, Review},
+};
 
-/// A value that a service does not accept.
-pub(crate) struct Problem {
-    /// Its name and version.
-    pub(super) service: String,
-    prefix: String,
-    problem: SchemaProblem,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let separator = if self.problem.field.is_empty() && !self.prefix.is_empty() {
-            ": "
-        } else {
-            ""
-        };
-        write!(
-            f,
-            "{}{separator}{} ({})",
-            self.prefix, self.problem, self.service
-        )
+fn objection(schema: &ConfigSchema, problem: &SchemaProblem) -> Objection {
+    let (prefix, service) = (
+        &schema.prefix,
+        format!("{} {}", schema.service, schema.version),
+    );
+    let separator = if problem.field.is_empty() && !prefix.is_empty() {
+        ": "
+    } else {
+        ""
+    };
+    Objection {
+        message: format!("{prefix}{separator}{problem} ({service})"),
+        service,
     }
 }
 
 impl Published {
     /// The problems that a write causes for the services in use.
-    pub(crate) fn problems(&self, review: &mut Review<'_>) -> Vec<Problem> {
+    pub(crate) fn objections(&self, review: &mut Review<'_>) -> Vec<Objection> {
+        for range in review
+            .deletions
+            .iter()
+            .filter(|it| it.as_single().is_none())
+        {
+            self.covered(range).for_each(|part| review.rely_on(part));
+        }
         let changed: Vec<&str> = review
             .changed
             .iter()
@@ -80,11 +83,7 @@ impl Published {
             found.extend(
                 caused(review, checker, &names)
                     .into_iter()
-                    .map(|problem| Problem {
-                        service: format!("{} {}", schema.service, schema.version),
-                        prefix: schema.prefix.clone(),
-                        problem,
-                    }),
+                    .map(|problem| objection(schema, &problem)),
             );
         }
         found

@@ -1,55 +1,30 @@
 //! Sends records to syslog: RFC 5424 with the facility "log audit", and one JSON object as the message.
 
-use std::{io, path::PathBuf};
+use std::io;
 
 use holdfast_proto::{NodeId, v1};
-use serde::Deserialize;
 use tokio::{
     io::AsyncWriteExt as _,
     net::{TcpStream, UdpSocket, UnixDatagram, lookup_host},
 };
 
-use crate::identity::authority::host_of;
+use crate::audit::settings::SyslogReceiver;
 
-/// Where records are sent.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(try_from = "String")]
-pub(crate) enum Receiver {
-    Unix(PathBuf),
-    Udp(String),
-    Tcp(String),
-}
-
-pub(crate) enum Connection {
+pub(super) enum Connection {
     Unix(UnixDatagram),
     Udp(UdpSocket),
     Tcp(TcpStream),
 }
 
-impl TryFrom<String> for Receiver {
-    type Error = &'static str;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        match text.split_once("://") {
-            None if text.starts_with('/') => Ok(Self::Unix(text.into())),
-            Some(("udp", address)) if host_of(address).is_some() => Ok(Self::Udp(address.into())),
-            Some(("tcp", address)) if host_of(address).is_some() => Ok(Self::Tcp(address.into())),
-            _ => Err(
-                "write the path of a socket such as /dev/log, udp://HOST:PORT or tcp://HOST:PORT",
-            ),
-        }
-    }
-}
-
-impl Receiver {
-    pub(crate) async fn connect(&self) -> io::Result<Connection> {
-        Ok(match self {
-            Self::Unix(path) => {
+impl Connection {
+    pub(super) async fn open(receiver: &SyslogReceiver) -> io::Result<Self> {
+        Ok(match receiver {
+            SyslogReceiver::Unix(path) => {
                 let socket = UnixDatagram::unbound()?;
                 socket.connect(path)?;
-                Connection::Unix(socket)
+                Self::Unix(socket)
             }
-            Self::Udp(address) => {
+            SyslogReceiver::Udp(address) => {
                 let found = lookup_host(address).await?.next();
                 let address = found.ok_or(io::ErrorKind::AddrNotAvailable)?;
                 let socket = UdpSocket::bind(if address.is_ipv4() {
@@ -59,15 +34,13 @@ impl Receiver {
                 })
                 .await?;
                 socket.connect(address).await?;
-                Connection::Udp(socket)
+                Self::Udp(socket)
             }
-            Self::Tcp(address) => Connection::Tcp(TcpStream::connect(address).await?),
+            SyslogReceiver::Tcp(address) => Self::Tcp(TcpStream::connect(address).await?),
         })
     }
-}
 
-impl Connection {
-    pub(crate) async fn send(
+    pub(super) async fn send(
         &mut self,
         node: (NodeId, &str),
         record: &v1::AuditRecord,

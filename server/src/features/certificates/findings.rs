@@ -1,0 +1,111 @@
+//! Certificates of services that expire soon, were not renewed, or get another CA.
+
+use std::time::SystemTime;
+
+use holdfast_core::State;
+use holdfast_model::{
+    certificate::{
+        CertificateName, CertificatePart, CertificatePurpose, CertificateSource, service_ca,
+    },
+    finding::Severity,
+};
+use holdfast_pki::CertificateChain;
+
+use super::{
+    activation,
+    renewal::{self, Renewal},
+    stored,
+};
+use crate::{
+    context::findings::{Finding, Visibility},
+    health::expiry::{CA_NOTICE, Expiring, NOTICE, since_1970},
+};
+
+pub(super) fn not_renewed(state: &State) -> impl Iterator<Item = Finding> {
+    stored::names(state).into_iter().filter_map(|name| {
+        let (why, command) = match stored::text(state, &name.key(CertificatePart::Problem)) {
+            _ if stored::is_revoked(state, &name) => (
+                "the version in use is revoked".to_owned(),
+                format!("kvctl certificate issue {name} --dns HOST"),
+            ),
+            why => (why?, format!("kvctl certificate renew {name}")),
+        };
+        let finding = Finding::new(
+            "certificate-not-renewed",
+            Severity::Warning,
+            name.as_str(),
+            format!("the certificate {name} could not be renewed: {why}"),
+            command,
+        );
+        Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
+    })
+}
+
+/// A certificate that the cluster stores for services. Those that it renews itself count only when that has failed.
+pub(super) fn expiring(state: &State, name: &CertificateName, now: SystemTime) -> Option<Expiring> {
+    let notice = if *name == service_ca() {
+        CA_NOTICE
+    } else {
+        NOTICE
+    };
+    // Every status request comes here for every certificate, and a chain costs several signature checks.
+    let pem = stored::text(state, &name.key(CertificatePart::Certificate))?;
+    if !CertificateChain::any_expires_before(pem.as_bytes(), now + notice) {
+        return None;
+    }
+    let settings = stored::settings(state, name)?;
+    let chain = stored::chain(state, name)?;
+    // It replaces this one in time.
+    if stored::revision(state, &name.next(CertificatePart::Key)) != 0 {
+        return None;
+    }
+    let first = chain.infos().min_by_key(|info| info.not_after)?;
+    let is_issuer = first.not_after < chain.info().not_after;
+    let renewal = renewal::of(state, name)?;
+    if !is_issuer && matches!(renewal, Renewal::Planned { overdue, .. } if now <= overdue) {
+        return None;
+    }
+    let has_key = stored::revision(state, &name.key(CertificatePart::Key)) != 0;
+    let import_ca = |name| format!("kvctl certificate import {name} --purpose ca --file FILE");
+    Some(Expiring {
+        at: since_1970(first.not_after),
+        what: match is_issuer {
+            true => format!("{} in the chain of {name}", first.subject),
+            false => name.to_string(),
+        },
+        command: match (renewal, settings.source, settings.purpose) {
+            (Renewal::AfterCa, ..) => import_ca(&service_ca()),
+            (Renewal::Manual, _, CertificatePurpose::Ca) if !has_key => {
+                format!("kvctl certificate import {name} --trust --file FILE")
+            }
+            (Renewal::Manual, _, CertificatePurpose::Ca) => import_ca(name),
+            (Renewal::Manual, CertificateSource::Import, _) => {
+                format!("kvctl certificate import {name} --file FILE")
+            }
+            _ => format!("kvctl certificate renew {name}"),
+        },
+        notice,
+        visibility: Visibility::Prefix(name.prefix().into()),
+    })
+}
+
+/// Clients that no agent supplies must get the next CA by hand.
+pub(super) fn next_ca(state: &State) -> Option<Finding> {
+    let (name, at) = (
+        service_ca(),
+        jiff::Timestamp::try_from(activation::of_ca(state)?).ok()?,
+    );
+    let description = format!(
+        "a new service CA signs from {} on; clients that do not follow the cluster have to trust it by then",
+        at.strftime("%F")
+    );
+    let solution = format!("kvctl certificate export {name}");
+    let finding = Finding::new(
+        "service-ca-changing",
+        Severity::Notice,
+        name.as_str(),
+        description,
+        solution,
+    );
+    Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
+}
