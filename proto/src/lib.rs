@@ -13,6 +13,12 @@
 pub mod access;
 pub mod backoff;
 #[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub mod bytes_codec;
+#[cfg(feature = "grpc")]
+#[doc(hidden)]
+pub mod coalescing_writer;
+#[cfg(feature = "grpc")]
 pub mod codec;
 #[cfg(feature = "grpc")]
 #[doc(hidden)]

@@ -323,8 +323,7 @@ impl fmt::Debug for Embedded {
 }
 
 fn host_name() -> String {
-    let system = rustix::system::uname();
-    let name = system.nodename().to_string_lossy().to_ascii_lowercase();
+    let name = holdfast_os::host_name().to_ascii_lowercase();
     name.split('.').next().unwrap_or_default().to_owned()
 }
 

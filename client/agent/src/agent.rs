@@ -3,10 +3,8 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use holdfast_client::{Client, ClientOptions, Context, MemberFile, Place, default_instance};
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::watch,
-};
+use holdfast_os::StopSignals;
+use tokio::sync::watch;
 
 use crate::{
     error::CommandError,
@@ -99,15 +97,12 @@ pub(crate) fn connect(
 
 /// Listens for SIGTERM and SIGINT from now on. The result waits for one, and tells systemd.
 pub(crate) fn stop_signal() -> impl Future<Output = ()> {
-    let signals = [SignalKind::terminate(), SignalKind::interrupt()].map(signal);
+    let signals = StopSignals::listen();
     async {
-        let [Ok(mut terminate), Ok(mut interrupt)] = signals else {
+        let Ok(mut signals) = signals else {
             return std::future::pending().await;
         };
-        tokio::select! {
-            _ = terminate.recv() => {}
-            _ = interrupt.recv() => {}
-        }
+        signals.received().await;
         Notifier::stopping();
     }
 }

@@ -72,7 +72,7 @@ pub(crate) use self::{
     hook::{Action, CheckSettings, HookSettings, PidFileSignal, SignalName},
     http::HttpSettings,
     mode::FileMode,
-    node::{check_name, host_name},
+    node::check_name,
     probe::ProbeSettings,
     service::{ServiceSettings, WithoutQuorum},
     set::{Layout, SetName, SetSettings, Target},
@@ -93,7 +93,7 @@ pub(crate) struct Settings {
     #[serde(default = "default_state")]
     pub(crate) state: PathBuf,
     /// Node name whose overrides (`KEY@node:NAME`) apply. Default: the host name.
-    #[serde(default = "node::host_name")]
+    #[serde(default = "holdfast_os::host_name")]
     pub(crate) node: String,
     /// Roles whose overrides (`KEY@role:NAME`) apply, in order of increasing precedence.
     #[serde(default)]

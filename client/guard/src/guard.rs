@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use holdfast_os::local_socket;
 use serde::de::DeserializeOwned;
 use tokio::{
     net::{UnixListener, UnixStream},
@@ -20,7 +21,6 @@ use tokio::{
 use crate::{
     BootTime, Cause, Deadline, Ending, Report,
     message::{self, Greeting, Order},
-    socket,
 };
 
 /// What a guard starts and stops. Every future may be dropped at a deadline.
@@ -143,7 +143,7 @@ impl Guard {
             signal(SignalKind::hangup())?,
             signal(SignalKind::interrupt())?,
         ));
-        let listener = socket::listen(socket).await?;
+        let listener = local_socket::listen(socket).await?;
         let (orders, received) = mpsc::unbounded_channel();
         let shared = Shared {
             plan: Arc::default(),
@@ -173,7 +173,7 @@ impl Guard {
 
     async fn finish(self) {
         self.accepting.abort();
-        socket::remove(&self.socket);
+        local_socket::remove(&self.socket);
         self.report.send_modify(|report| report.is_done = true);
         // A supervisor that misses the last report checks for itself that no process is left.
         let _ = timeout(FLUSH_TIMEOUT, self.report.closed()).await;
@@ -184,7 +184,7 @@ impl Shared {
     async fn accept(self, listener: UnixListener) {
         loop {
             match listener.accept().await {
-                Ok((stream, _)) if socket::peer(&stream).is_ok() => {
+                Ok((stream, _)) if local_socket::peer(&stream).is_ok() => {
                     tokio::spawn(self.clone().serve(stream));
                 }
                 _ => tokio::time::sleep(ACCEPT_DELAY).await,

@@ -2,6 +2,7 @@
 
 use std::{io, path::Path, time::Duration};
 
+use holdfast_os::local_socket;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::{
     process::Command,
@@ -14,7 +15,6 @@ use crate::{
     Cause, Deadline, Family, Report,
     guard::passes,
     message::{self, Greeting, Order, Receiver, Sender},
-    socket,
 };
 
 /// A service under a guard. Dropping this leaves the guard alone with its deadline.
@@ -45,7 +45,7 @@ impl Guarded {
     ) -> io::Result<Self> {
         let limit = Instant::now() + START_TIMEOUT;
         let (mut receiver, sender, pid) = loop {
-            match socket::connect(socket).await {
+            match local_socket::connect(socket).await {
                 Ok((stream, pid)) => {
                     let (receiver, sender) = message::split(stream);
                     break (receiver, sender, pid);
@@ -79,7 +79,7 @@ impl Guarded {
     /// Takes over the guard of an earlier supervisor, and returns its plan. One that does not answer is killed with its
     /// processes.
     pub async fn adopt<P: DeserializeOwned>(socket: &Path) -> Option<(Self, P)> {
-        let (stream, pid) = socket::connect(socket).await.ok()?;
+        let (stream, pid) = local_socket::connect(socket).await.ok()?;
         let (mut receiver, sender) = message::split(stream);
         let Ok(greeting) = timeout(START_TIMEOUT, receiver.next::<Greeting>()).await else {
             Family::of(pid).end().await;
@@ -92,7 +92,7 @@ impl Guarded {
 
     /// Whether it is certain that no guard listens at a socket.
     pub async fn is_absent(socket: &Path) -> bool {
-        let error = socket::connect(socket)
+        let error = local_socket::connect(socket)
             .await
             .err()
             .map(|error| error.kind());

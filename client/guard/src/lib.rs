@@ -20,17 +20,16 @@
 //! Not here: leases, systemd and addresses. Nothing here helps if both processes are killed at once, or if the whole machine
 //! is frozen and its clock with it.
 
-mod clock;
-mod family;
+mod deadline;
 mod guard;
 mod guarded;
 mod message;
 mod program;
-mod socket;
+
+pub use holdfast_os::{BootTime, Family};
 
 pub use self::{
-    clock::{BootTime, Deadline},
-    family::Family,
+    deadline::Deadline,
     guard::{Guard, Workload, main},
     guarded::Guarded,
     message::{Cause, Ending, Report},

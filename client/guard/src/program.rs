@@ -10,16 +10,14 @@ use std::{
     time::Duration,
 };
 
+use holdfast_os::{Stat, mark_descendants};
 use rustix::process::{
     Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
 };
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::{
-    Ending, Family, Workload,
-    family::{Stat, mark_descendants},
-};
+use crate::{Ending, Family, Workload};
 
 /// How to start a program. It inherits the rest from the guard.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

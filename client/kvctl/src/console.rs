@@ -30,7 +30,7 @@ use serde_json::json;
 use tokio::net::TcpListener;
 
 use self::{auth::Auth, state::Console};
-use crate::{error::CommandError, session::Session, signals::StopSignals};
+use crate::{error::CommandError, session::Session, signals};
 
 /// Open the web console in a browser
 ///
@@ -61,7 +61,7 @@ impl ConsoleCommand {
         let address = listener.local_addr().map_err(failed)?;
         let console = Arc::new(Console::connect(session.client()?).await?);
         let auth = Arc::new(Auth::new(address.port())?);
-        let mut signals = StopSignals::listen()?;
+        let mut signals = signals::listen()?;
 
         let (output, origin) = (&session.output, format!("http://{address}"));
         if session.is_json() {
@@ -90,7 +90,7 @@ impl ConsoleCommand {
         tokio::select! {
             served = axum::serve(listener, router).into_future() => served.map_err(failed),
             _ = background => Ok(()),
-            () = signals.next() => Ok(()),
+            _ = signals.received() => Ok(()),
         }
     }
 }

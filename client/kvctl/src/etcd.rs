@@ -25,7 +25,7 @@ use self::{
 };
 use crate::{
     command::kv::import::Import, convert::prefix::Prefix, error::CommandError, session::Session,
-    signals::StopSignals,
+    signals,
 };
 
 pub(super) async fn run(import: &Import, session: &Session) -> Result<(), CommandError> {
@@ -41,7 +41,7 @@ pub(super) async fn run(import: &Import, session: &Session) -> Result<(), Comman
     summary::warn_about_leases(session, &copied);
     // --overwrite is for the keys that were there before. A later write means that a client already uses Holdfast.
     migration.rules.overwrite = false;
-    let mut signals = StopSignals::listen()?;
+    let mut signals = signals::listen()?;
     migration.follow(copied.revision, &mut signals).await?;
 
     session.output.info("catching up and comparing all keys");
@@ -51,7 +51,7 @@ pub(super) async fn run(import: &Import, session: &Session) -> Result<(), Comman
     };
     let summary = tokio::select! {
         summary = catch_up => summary.map_err(|error| CommandError::from(error).context(NOT_READY))?,
-        () = signals.next() => {
+        _ = signals.received() => {
             return Err(CommandError::failed(format!(
                 "{NOT_READY}: the last comparison was interrupted; run the import again"
             )));

@@ -84,14 +84,9 @@ mod error;
 pub mod escrow;
 #[cfg(feature = "formats")]
 pub mod formats;
-#[doc(hidden)]
-pub mod guarded_fs;
 pub mod identity;
 mod kv;
 mod options;
-#[cfg(unix)]
-#[doc(hidden)]
-pub mod process_group;
 mod reason;
 #[doc(hidden)]
 pub mod services;
@@ -105,7 +100,7 @@ pub mod testing {
 }
 
 #[doc(hidden)]
-pub use transport::coalescing_writer;
+pub use {holdfast_os::guarded_fs, holdfast_proto::coalescing_writer};
 
 /// The last good state, for the agent's sets and commands.
 #[doc(hidden)]
@@ -128,7 +123,7 @@ pub use transport::member_file::MemberFile;
 /// The previous path of [`coalescing_writer`].
 #[doc(hidden)]
 pub mod gather {
-    pub use crate::transport::coalescing_writer::CoalescingWriter as Gathered;
+    pub use holdfast_proto::coalescing_writer::CoalescingWriter as Gathered;
 }
 
 #[cfg(feature = "schema-checks")]

@@ -1,7 +1,8 @@
 //! Gives each record of a log to a task at least once, also across restarts.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{path::PathBuf, time::Duration};
 
+use holdfast_os::Replacement;
 use holdfast_proto::v1::AuditRecord;
 
 use super::{Log, read::Tail};
@@ -43,8 +44,9 @@ impl Follower {
             records.last().map_or(0, |last| last.sequence),
         );
         let saving = tokio::task::spawn_blocking(move || {
-            let new = file.with_extension("new");
-            fs::write(&new, format!("{last}\n")).and_then(|()| fs::rename(new, file))
+            let new = Replacement::begin(file, 0o666)?;
+            new.with(format!("{last}\n").as_bytes())?
+                .commit_without_sync()
         });
         drop(saving.await);
         tokio::time::sleep(PAUSE).await;

@@ -14,12 +14,10 @@ use holdfast_client::{
     Client, Context, ContextError, NodeId,
     formats::{self, Format, FormatError, ImportPlan, PlanError},
 };
+use holdfast_os::StopSignals;
 
 use self::{check::Nodes, progress::Progress, service::Service, summary::Summary};
-use crate::cli::{
-    dev::{ClusterError, Home, LocalCluster},
-    signals::StopSignals,
-};
+use crate::cli::dev::{ClusterError, Home, LocalCluster};
 
 /// Why the demo did not complete.
 #[derive(Debug, thiserror::Error)]

@@ -13,16 +13,14 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::guarded_fs;
+use holdfast_os::StopSignals;
+use holdfast_os::guarded_fs;
 use serde::Serialize;
 use tempfile::TempDir;
 
 pub use cluster::{ClusterError, LocalCluster};
 
-use crate::{
-    cli::signals::StopSignals,
-    dir::files::{self, Mode},
-};
+use crate::dir::files::{self, Mode};
 
 /// Options of `kvd dev`.
 #[derive(Clone, Debug)]

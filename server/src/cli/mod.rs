@@ -19,8 +19,6 @@ pub mod run;
 #[cfg(feature = "programs")]
 mod service_dir;
 #[cfg(feature = "programs")]
-mod signals;
-#[cfg(feature = "programs")]
 mod systemd;
 #[cfg(feature = "programs")]
 pub mod telemetry;

@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 use nix::unistd::{self, Gid, Uid, User};
 
 use super::service_dir;

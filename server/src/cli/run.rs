@@ -2,11 +2,12 @@
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
+use holdfast_os::StopSignals;
+
 use crate::{
     cli::{
         orphan,
         owner::AsOwner,
-        signals::StopSignals,
         systemd,
         telemetry::{self, LogFormat, LogLevel, TelemetryError},
     },

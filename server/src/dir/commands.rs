@@ -10,13 +10,9 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::process_group::ProcessGroup;
+use holdfast_os::{ProcessGroup, RunError};
 use serde::Deserialize;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    process::Command,
-    time::timeout,
-};
+use tokio::process::Command;
 
 /// The commands in one file.
 pub(crate) struct Commands {
@@ -95,33 +91,19 @@ impl Commands {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit());
-        let mut group = ProcessGroup::spawn(&mut command)
+        let group = ProcessGroup::spawn(&mut command)
             .map_err(|error| format!("could not start {program} of the {noun} {name}: {error}"))?;
-        let (stdin, stdout) = (group.leader.stdin.take(), group.leader.stdout.take());
-        let conversation = async {
-            if let Some(mut stdin) = stdin {
-                // A command that does not read its input is judged by its answer.
-                drop(stdin.write_all(input.as_bytes()).await);
-            }
-            let mut answer = Vec::new();
-            if let Some(stdout) = stdout {
-                stdout.take(MAX_ANSWER).read_to_end(&mut answer).await?;
-            }
-            Ok::<_, std::io::Error>((answer, group.wait().await?))
-        };
-        match timeout(Duration::from_secs(timeout_seconds), conversation).await {
-            Ok(Ok((answer, status))) if status.success() => Ok(answer),
-            Ok(Ok((_, status))) => Err(format!(
+        let limit = Duration::from_secs(timeout_seconds);
+        let finished = group.finish(input.as_bytes(), limit).await;
+        finished.map_err(|error| match error {
+            RunError::Failed(status) => format!(
                 "{program} of the {noun} {name} failed ({status}); its messages are in the log of the node"
-            )),
-            Ok(Err(error)) => Err(format!("{program} of the {noun} {name} failed: {error}")),
-            Err(_) => {
-                group.end().await;
-                Err(format!(
-                    "{program} of the {noun} {name} did not end within {timeout_seconds} s"
-                ))
+            ),
+            RunError::Io(error) => format!("{program} of the {noun} {name} failed: {error}"),
+            RunError::TimedOut => {
+                format!("{program} of the {noun} {name} did not end within {timeout_seconds} s")
             }
-        }
+        })
     }
 
     async fn find(&self, name: &str) -> Result<Definition, String> {
@@ -146,9 +128,6 @@ fn default_timeout_seconds() -> u64 {
     300
 }
 
-/// A chain has a few kilobytes.
-const MAX_ANSWER: u64 = 1024 * 1024;
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -167,7 +146,7 @@ mod tests {
         assert!(ran.unwrap_err().contains("did not end within 2 s"));
         let lock = std::fs::File::open(lock).unwrap();
         let released = tokio::task::spawn_blocking(move || lock.lock().unwrap());
-        timeout(Duration::from_secs(20), released)
+        tokio::time::timeout(Duration::from_secs(20), released)
             .await
             .unwrap()
             .unwrap();

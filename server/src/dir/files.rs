@@ -1,10 +1,11 @@
 //! Writes small files atomically, with Unix modes.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
 };
+
+pub(crate) use holdfast_os::sync_folder;
 
 use super::DirError;
 
@@ -19,19 +20,11 @@ pub enum Mode {
 
 /// Writes and syncs a file. A crash leaves either the old or the new content.
 pub fn write_atomically(path: &Path, content: &[u8], mode: Mode) -> Result<(), DirError> {
-    let mut name = path.file_name().unwrap_or_default().to_owned();
-    name.push(".new");
-    let new = path.with_file_name(name);
-    let write = || -> io::Result<()> {
-        // A link in this place must not be followed.
-        drop(fs::remove_file(&new));
-        let mut file = options(mode).open(&new)?;
-        file.write_all(content)?;
-        file.sync_all()?;
-        fs::rename(&new, path)?;
-        sync_folder(path.parent().unwrap_or(Path::new(".")))
+    let mode = match mode {
+        Mode::Private => 0o600,
+        Mode::Public => 0o644,
     };
-    write().map_err(failed("could not write", path))
+    holdfast_os::replace_file(path, content, mode).map_err(failed("could not write", path))
 }
 
 /// Reads a text file.
@@ -64,28 +57,4 @@ pub fn remove(path: &Path) -> Result<(), DirError> {
 pub fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DirError + use<> {
     let path: PathBuf = path.to_owned();
     move |source| DirError::Io { what, path, source }
-}
-
-fn options(mode: Mode) -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.write(true).create_new(true);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(
-        &mut options,
-        match mode {
-            Mode::Private => 0o600,
-            Mode::Public => 0o644,
-        },
-    );
-    #[cfg(not(unix))]
-    let _ = mode;
-    options
-}
-
-/// Makes a rename in a folder durable.
-pub(crate) fn sync_folder(path: &Path) -> io::Result<()> {
-    if cfg!(unix) {
-        File::open(path)?.sync_all()?;
-    }
-    Ok(())
 }

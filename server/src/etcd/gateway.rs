@@ -19,7 +19,7 @@ use futures::{
     future::{BoxFuture, Either},
     stream,
 };
-use holdfast_client::forward::BytesCodec;
+use holdfast_proto::bytes_codec::BytesCodec;
 use holdfast_proto::limits;
 use http::{
     HeaderValue, Method, Request, Response, StatusCode,

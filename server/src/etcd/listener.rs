@@ -9,7 +9,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, future::Either, stream};
-use holdfast_client::coalescing_writer::CoalescingWriter;
+use holdfast_proto::coalescing_writer::CoalescingWriter;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{TcpListener, TcpStream},

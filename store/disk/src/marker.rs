@@ -2,7 +2,7 @@
 //!
 //! A folder without it is accepted only if it is empty.
 
-use std::{fs, io::Write as _, path::Path};
+use std::{fs, path::Path};
 
 use crate::error::OpenError;
 
@@ -64,12 +64,7 @@ const TEMPORARY: &str = "FORMAT.new";
 
 /// Replaces a file of one line, atomically and durably.
 pub(crate) fn write_line(dir: &Path, name: &str, line: &str) -> std::io::Result<()> {
-    let temporary = dir.join(format!("{name}.new"));
-    let mut file = fs::File::create(&temporary)?;
-    writeln!(file, "{line}")?;
-    file.sync_all()?;
-    fs::rename(&temporary, dir.join(name))?;
-    sync_folder(dir)
+    holdfast_os::replace_file(dir.join(name), format!("{line}\n").as_bytes(), 0o666)
 }
 
 fn check(dir: &Path, path: &Path, kind: Kind, line: &str) -> Result<(), OpenError> {
@@ -111,9 +106,4 @@ impl Drop for Lock {
         // Closing the file is not enough: a child process that is being started may still share it.
         drop(self.0.unlock());
     }
-}
-
-/// Makes renames and removals in `dir` durable.
-pub(crate) fn sync_folder(dir: &Path) -> std::io::Result<()> {
-    fs::File::open(dir)?.sync_all()
 }

@@ -164,7 +164,7 @@ impl Snapshots {
         let publish = || {
             temporary.file.sync_all()?;
             fs::rename(&temporary.path, &path)?;
-            marker::sync_folder(&self.dir)?;
+            holdfast_os::sync_folder(&self.dir)?;
             Ok(fs::metadata(&path)?.len())
         };
         let bytes = publish().map_err(|error| SnapshotError::io(&path, "published", error))?;

@@ -240,7 +240,10 @@ async fn kvagent_follows_no_link_of_a_user_to_files_of_root() {
         .fails(0, &["ignoring a record", "act as root"]);
 
     setup.run("chmod 600 root/file").await.success();
-    for link in ["other/records/a.new", "other/part", "other/template"] {
+    setup.link("other/records/a.json.new", "root/file");
+    setup.run(render).await.success();
+    assert!(!setup.at("other/records/a.json.new").is_symlink());
+    for link in ["other/part", "other/template"] {
         setup.link(link, "root/file");
         let refused = format!("{:?}", setup.run(render).await);
         assert!(refused.contains("root does not"), "{link}: {refused}");

@@ -16,7 +16,7 @@ use crate::{
         signals::Signals,
         watcher::{EnvironmentState, EnvironmentWatcher},
     },
-    settings::{check_name, host_name},
+    settings::check_name,
     values::MirrorPool,
 };
 
@@ -123,7 +123,7 @@ fn check_prefixes(prefixes: &[String]) -> Result<(), CommandError> {
 }
 
 fn place(exec: &Exec) -> Result<Place, CommandError> {
-    let node = exec.node.clone().unwrap_or_else(host_name);
+    let node = exec.node.clone().unwrap_or_else(holdfast_os::host_name);
     let named = exec.roles.iter().map(|role| ("--role", role));
     for (field, name) in named.chain([("--node", &node)]) {
         check_name(field, name).map_err(|invalid| {

@@ -1,15 +1,10 @@
 //! Runs the program that puts a secret to use. It gets the secret on standard input, without a newline.
 
-use std::{
-    fs::File, os::unix::fs::PermissionsExt as _, path::Path, process::Stdio, time::Duration,
-};
+use std::{fs::File, process::Stdio, time::Duration};
 
 use holdfast_client::{Key, Secret};
 use holdfast_model::escrow;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    process::Command,
-};
+use tokio::{io::AsyncReadExt as _, process::Command};
 use zeroize::Zeroizing;
 
 use crate::{reconcile::hook::program, settings::EscrowSettings};
@@ -37,10 +32,6 @@ pub(super) async fn run(
     let inherited = rustix::io::dup(&lock).map_err(|error| error.to_string())?;
     let mut child = program::spawn(name, &mut command).map_err(|error| error.to_string())?;
     drop(inherited);
-    if let Some(mut input) = child.leader.stdin.take() {
-        // It fits into the pipe. If the program has ended, its status decides.
-        drop(input.write_all(secret.expose()).await);
-    }
     let errors = child.leader.stderr.take().map(|mut errors| {
         tokio::spawn(async move {
             let mut text = Zeroizing::new(Vec::new());
@@ -54,7 +45,7 @@ pub(super) async fn run(
             text
         })
     });
-    let ended = program::wait(name, child, settings.timeout.get()).await;
+    let ended = program::wait(name, child, secret.expose(), settings.timeout.get()).await;
     // Also for what it has left running in the background.
     drop(lock.unlock());
     let Err(error) = ended else {
@@ -89,17 +80,7 @@ fn without(secret: &Secret, text: &[u8]) -> String {
 /// Says if the program does not exist.
 pub(crate) fn check(settings: &EscrowSettings) -> Option<String> {
     let name = settings.exec.first()?;
-    let is_program = |path: &Path| {
-        let metadata = path.metadata();
-        metadata
-            .is_ok_and(|metadata| metadata.is_file() && metadata.permissions().mode() & 0o111 != 0)
-    };
-    let exists = match name.contains('/') {
-        true => is_program(Path::new(name)),
-        false => std::env::split_paths(&std::env::var_os("PATH")?)
-            .any(|folder| is_program(&folder.join(name))),
-    };
-    (!exists).then(|| {
+    (!holdfast_os::is_program(name)).then(|| {
         format!(
             "{}.exec: {name} is not an executable file; install it, or give its full path",
             settings.table()

@@ -3,13 +3,14 @@
 
 use std::{
     fs::{File, TryLockError},
-    io::{self, Write as _},
+    io,
     os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
 use holdfast_client::{Key, escrow::Deposit, guarded_fs};
+use holdfast_os::replace_file;
 use serde::{Deserialize, Serialize};
 
 use crate::modes;
@@ -86,17 +87,12 @@ impl RecordFile {
     pub(super) async fn save(&self, record: Record) -> Result<(), String> {
         let path = self.0.clone();
         let written = tokio::task::spawn_blocking(move || {
-            let (folder, new) = (path.with_file_name(""), path.with_extension("new"));
-            modes::create_private_folder(&folder)?;
-            let mut options = File::options();
-            let mut file = guarded_fs::open_to_write(
-                &new,
-                options.write(true).create(true).truncate(true).mode(0o600),
-            )?;
-            file.write_all(&serde_json::to_vec(&record)?)?;
-            file.sync_all()?;
-            guarded_fs::rename(&new, &path)?;
-            File::open(folder)?.sync_all()
+            modes::create_private_folder(&path.with_file_name(""))?;
+            replace_file(
+                guarded_fs::entry(path)?,
+                &serde_json::to_vec(&record)?,
+                0o600,
+            )
         });
         let written = written
             .await

@@ -4,13 +4,13 @@
 //! ensures that only one agent manages a set.
 
 use std::{
-    fs::{File, OpenOptions, TryLockError},
-    io::{self, Write as _},
-    os::unix::fs::OpenOptionsExt as _,
+    fs::{File, TryLockError},
+    io,
     path::{Path, PathBuf},
 };
 
 use holdfast_client::guarded_fs;
+use holdfast_os::{Replacement, write_options};
 use serde::{Deserialize, Serialize};
 
 use super::DesiredSet;
@@ -197,7 +197,7 @@ impl RecordFile {
         let folder = Self::folder(state);
         modes::create_private_folder(&folder).map_err(failed(&folder, "create"))?;
         let lock_path = folder.join(format!("{set}.lock"));
-        let lock = guarded_fs::open_to_write(&lock_path, &mut private())
+        let lock = guarded_fs::open_to_write(&lock_path, write_options(0o600).create(true))
             .map_err(failed(&lock_path, "open"))?;
         match lock.try_lock() {
             Ok(()) => {}
@@ -226,20 +226,13 @@ impl RecordFile {
             format: FORMAT,
             ..record.clone()
         };
-        let new = self.path.with_extension("new");
-        let text = serde_json::to_vec_pretty(&record).map_err(io::Error::from);
-        let text = text.map_err(failed(&new, "write"))?;
-        let written =
-            guarded_fs::open_to_write(&new, private().truncate(true)).and_then(|mut file| {
-                file.write_all(&text)?;
-                file.sync_all()
-            });
-        written.map_err(failed(&new, "write"))?;
-        crate::fault::crash_at("record written");
-        guarded_fs::rename(&new, &self.path).map_err(failed(&self.path, "replace"))?;
-        let folder = self.path.parent().unwrap_or(Path::new("/"));
-        let synced = File::open(folder).and_then(|folder| folder.sync_all());
-        synced.map_err(failed(folder, "sync"))
+        let write = || {
+            let new = Replacement::begin(guarded_fs::entry(&self.path)?, 0o600)?;
+            let new = new.with(&serde_json::to_vec_pretty(&record)?)?;
+            crate::fault::crash_at("record written");
+            new.commit()
+        };
+        write().map_err(failed(&self.path, "write"))
     }
 
     fn read(path: &Path) -> Record {
@@ -283,12 +276,6 @@ impl RecordFile {
 pub(crate) fn now_ms() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     now.map_or(0, |now| now.as_millis() as u64)
-}
-
-fn private() -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.create(true).write(true).mode(0o600);
-    options
 }
 
 fn failed(path: &Path, action: &'static str) -> impl FnOnce(io::Error) -> RecordError {

@@ -9,11 +9,8 @@ use holdfast_client::Context;
 use rustix::fs::{Access, access};
 
 use super::Sandbox;
-use crate::{
-    reconcile::hook,
-    settings::{
-        Action, HealthCheck, HealthSettings, HookSettings, PasswordSource, SetSettings, Settings,
-    },
+use crate::settings::{
+    Action, HealthCheck, HealthSettings, HookSettings, PasswordSource, SetSettings, Settings,
 };
 
 pub(super) fn problems(settings: &Settings, sandbox: Option<&Sandbox>) -> Vec<String> {
@@ -47,7 +44,7 @@ fn missing_programs(settings: &Settings) -> Vec<String> {
     let is_missing = |path: &Path| {
         (path.is_absolute() || path.components().count() == 1)
             && !own.iter().any(|own| path.starts_with(own))
-            && !hook::program::exists(&path.to_string_lossy())
+            && !holdfast_os::is_program(&path.to_string_lossy())
     };
     let missing = of_sets.chain(of_services).filter(|(_, it)| is_missing(it));
     let describe = |(table, path): (String, PathBuf)| {

@@ -13,6 +13,7 @@ use std::{
 
 use holdfast_guard::{Deadline, Family, Guarded, Workload as _};
 use holdfast_model::service::ServiceName;
+use holdfast_os::Replacement;
 use tokio::fs;
 
 use super::{candidate::Complaint, guard::Plan, unit::Unit};
@@ -119,8 +120,13 @@ impl Launcher {
             let processes = guard.processes();
             if processes != noted {
                 let writing = async {
-                    fs::write(self.file("new"), serde_json::to_vec(&processes)?).await?;
-                    fs::rename(self.file("new"), self.file("processes")).await
+                    let (path, text) = (self.file("processes"), serde_json::to_vec(&processes)?);
+                    let write = move || {
+                        Replacement::begin(path, 0o666)?
+                            .with(&text)?
+                            .commit_without_sync()
+                    };
+                    tokio::task::spawn_blocking(write).await?
                 };
                 match writing.await {
                     Ok(()) => noted = processes,

@@ -2,14 +2,14 @@
 
 use std::{
     convert::Infallible,
-    fs::File,
-    io::{self, Write as _},
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use holdfast_client::guarded_fs;
 use holdfast_model::service::{Maintenance, ServiceName};
+use holdfast_os::replace_file;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 
@@ -76,17 +76,6 @@ impl Memory {
 }
 
 fn write(path: &Path, notes: &Notes) -> io::Result<()> {
-    let (folder, new) = (
-        path.parent().unwrap_or(path),
-        path.with_extension("notes-new"),
-    );
-    modes::create_private_folder(folder)?;
-    let mut file = guarded_fs::open_to_write(
-        &new,
-        File::options().write(true).create(true).truncate(true),
-    )?;
-    file.write_all(&serde_json::to_vec(notes)?)?;
-    file.sync_all()?;
-    guarded_fs::rename(new, path)?;
-    File::open(folder)?.sync_all()
+    modes::create_private_folder(path.parent().unwrap_or(path))?;
+    replace_file(guarded_fs::entry(path)?, &serde_json::to_vec(notes)?, 0o600)
 }

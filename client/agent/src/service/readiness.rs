@@ -8,7 +8,6 @@ use rustix::thread::{CapabilitySet, capabilities};
 use super::{launcher::Launcher, unit::Unit};
 use crate::{
     monitor::{SetStatus, Statuses},
-    reconcile::hook::program,
     settings::ServiceSettings,
 };
 
@@ -39,7 +38,7 @@ pub(super) async fn setup_problems(service: &ServiceSettings, launcher: &Launche
             .iter()
             .flatten()
             .next()
-            .filter(|name| !program::exists(name))
+            .filter(|name| !holdfast_os::is_program(name))
     {
         problems.push(format!(
             "there is no program {program}; install it, or correct exec"

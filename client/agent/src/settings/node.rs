@@ -2,12 +2,6 @@
 
 use super::InvalidField;
 
-/// The host name of this machine.
-pub(crate) fn host_name() -> String {
-    let name = rustix::system::uname();
-    name.nodename().to_string_lossy().into_owned()
-}
-
 /// Checks that a name can be used in an override, after `@node:` or `@role:`.
 pub(crate) fn check_name(field: &str, name: &str) -> Result<(), InvalidField> {
     match !name.is_empty() && !name.contains(['@', '/', ':']) {

@@ -1,13 +1,14 @@
 //! Tokens: each is a file that only its service can read.
 
 use std::{
-    fs::{self, OpenOptions},
-    io::{self, Read as _, Write as _},
-    os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, fchown},
+    fs,
+    io::{self, Read as _},
+    os::unix::fs::{MetadataExt as _, fchown},
     path::Path,
 };
 
 use holdfast_client::{guarded_fs, transit::TransitName};
+use holdfast_os::Replacement;
 use zeroize::Zeroizing;
 
 use crate::{install::Owner, modes, settings::TokenSettings, socket::Grants};
@@ -70,16 +71,9 @@ fn create(path: &Path, owner: Owner) -> io::Result<Zeroizing<String>> {
         guarded_fs::rename(path, &kept)?;
         tracing::warn!(to = %kept.display(), "moved a file that is not this entry's token, or has another owner or mode");
     }
-    let temporary = path.with_added_extension("new");
-    // It is left only by a crash.
-    let _ = guarded_fs::entry(&temporary).and_then(fs::remove_file);
-    let mut file = guarded_fs::open_to_write(
-        &temporary,
-        OpenOptions::new().write(true).create_new(true).mode(0o600),
-    )?;
-    fchown(&file, Some(owner.uid), None)?;
-    file.write_all(text.as_bytes())?;
-    guarded_fs::rename(&temporary, path)?;
+    let new = Replacement::begin(guarded_fs::entry(path)?, 0o600)?;
+    fchown(&new.file, Some(owner.uid), None)?;
+    new.with(text.as_bytes())?.commit()?;
     Ok(text)
 }
 

@@ -10,7 +10,7 @@ use crate::{
     convert::duration,
     error::{CommandError, Exit},
     session::Session,
-    signals::StopSignals,
+    signals::{self, StopSignals},
 };
 
 /// Run a command while holding a lock
@@ -44,10 +44,10 @@ impl Lock {
             ttl: self.ttl,
             wait: self.wait,
         };
-        let mut signals = StopSignals::listen()?;
+        let mut signals = signals::listen()?;
         let guard = tokio::select! {
             guard = client.lock(self.name.clone(), options) => guard?,
-            () = signals.next() => {
+            _ = signals.received() => {
                 return Err(CommandError::failed(format!(
                     "interrupted while waiting for the lock {}; the command was not run", self.name
                 )));
@@ -143,7 +143,7 @@ impl Lock {
                 tokio::select! {
                     _ = command.until(|report| report.ending.is_some() || report.cause.is_some()) => break,
                     () = lock.lost() => break,
-                    () = signals.next() => command.interrupt(),
+                    _ = signals.received() => command.interrupt(),
                 }
             }
             command.stop(GRACE).await

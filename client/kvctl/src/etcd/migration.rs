@@ -83,7 +83,7 @@ impl Migration<'_> {
         loop {
             let changes = tokio::select! {
                 biased;
-                () = signals.next() => return Ok(()),
+                _ = signals.received() => return Ok(()),
                 changes = feed.next(&mut self.source, output) => changes,
             };
             match changes {

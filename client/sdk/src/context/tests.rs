@@ -113,3 +113,62 @@ fn an_unknown_field_is_rejected_by_name() {
     let error = Context::load(&path).unwrap_err().to_string();
     assert!(error.contains("kay"), "{error}");
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+#[ignore = "ci: needs root"]
+fn a_context_that_others_can_change_cannot_name_files_of_root() {
+    use std::{
+        fs,
+        os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink},
+    };
+
+    const USER: u32 = 65_534;
+    let folder = tempfile::tempdir().unwrap();
+    let at = |name: &str| folder.path().join(name);
+    let set = |name: &str, owner, mode| {
+        lchown(at(name), Some(owner), Some(USER)).unwrap();
+        fs::set_permissions(at(name), fs::Permissions::from_mode(mode)).unwrap();
+    };
+    let file = |name: &str, text: &str, owner, mode| {
+        fs::write(at(name), text).unwrap();
+        set(name, owner, mode);
+        at(name)
+    };
+    let assert_refused = |result: Result<(), ContextError>| {
+        let error = format!("{:?}", result.unwrap_err());
+        assert!(error.contains("root does not"), "{error}");
+    };
+    for (name, owner) in [("", 0), ("root", 0), ("user", USER)] {
+        fs::create_dir_all(at(name)).unwrap();
+        set(name, owner, 0o755);
+    }
+    file("root/private", "root's", 0, 0o600);
+    file("root/public", "root's", 0, 0o644);
+    let (own, endpoints) = (file("user/own", "old", USER, 0o644), ["a:1".to_owned()]);
+    for (name, owner, mode) in [
+        ("user/context", USER, 0o644),
+        ("user/context", 0, 0o644),
+        ("root/context", USER, 0o644),
+        ("root/context", 0, 0o664),
+        ("root/context", 0, 0o666),
+    ] {
+        let context = |ca| {
+            let text = Context::file_text("a", &endpoints, ca, &own, &own);
+            file(name, &text, owner, mode)
+        };
+        assert_refused(Context::load(context("../root/private")).map(drop));
+        let path = context("../root/public");
+        Context::load(&path).unwrap();
+        Context::set_endpoints(&path, &endpoints).unwrap();
+        let after = path.metadata().unwrap();
+        assert_eq!((after.uid(), after.mode() & 0o777), (owner, mode));
+        assert_refused(Context::renew(&path, "new", "new"));
+        assert_eq!(fs::read(&own).unwrap(), b"old");
+    }
+    set("root/context", 0, 0o644);
+    let link = at("user/link");
+    symlink(at("root/context"), &link).unwrap();
+    assert_refused(Context::set_endpoints(link, &endpoints));
+    Context::renew(at("root/context"), "new", "new").unwrap();
+}

@@ -4,13 +4,13 @@
 //! is repeated with the same key, which uses the token once.
 
 use std::{
-    fmt, fs,
-    io::{self, Write as _},
+    fmt, fs, io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
 use holdfast_model::token::{ENROLMENT, JOIN, TokenText};
+use holdfast_os::{Replacement, host_name};
 use holdfast_proto::{Timestamp, v1};
 
 use crate::{
@@ -320,16 +320,12 @@ impl ContextFiles {
 
 /// Atomic and durable.
 fn write(path: &Path, content: &[u8], mode: u32) -> Result<(), EnrolmentError> {
-    let new = path.with_added_extension(format!("{:x}", rand::random::<u64>()));
-    let mut options = fs::File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, mode);
-    let written = guarded_fs::open_to_write(&new, options.write(true).create_new(true))
-        .and_then(|mut file| file.write_all(content).and_then(|()| file.sync_all()))
-        .and_then(|()| guarded_fs::rename(&new, path));
-    guarded_fs::sync_parent(path);
-    written
-        .inspect_err(|_| drop(guarded_fs::entry(&new).and_then(fs::remove_file)))
+    guarded_fs::entry(path)
+        .and_then(|entry| {
+            Replacement::begin_concurrently(entry, mode)?
+                .with(content)?
+                .commit()
+        })
         .map_err(unusable(path))
 }
 
@@ -338,16 +334,6 @@ fn unusable(path: &Path) -> impl FnOnce(io::Error) -> EnrolmentError {
         path: path.to_owned(),
         source,
     }
-}
-
-fn host_name() -> String {
-    #[cfg(unix)]
-    return rustix::system::uname()
-        .nodename()
-        .to_string_lossy()
-        .into_owned();
-    #[cfg(not(unix))]
-    return std::env::var("COMPUTERNAME").unwrap_or_default();
 }
 
 const CA: &str = "ca.crt";

@@ -25,9 +25,9 @@ use tonic::transport::{Channel, Endpoint};
 
 use crate::{
     ConnectError,
+    coalescing_writer::CoalescingWriter,
     options::ClientOptions,
     transport::{
-        coalescing_writer::CoalescingWriter,
         connection_pool::{ConnectionPool, Usage},
         credentials::Credentials,
         generation::{Generation, NodeGeneration, OUTDATED},

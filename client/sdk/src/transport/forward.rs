@@ -6,7 +6,6 @@
 //! 2. The result of a write (not applied, or unknown) takes all attempts of this client into
 //!    account.
 
-mod bytes_codec;
 mod stream;
 
 use std::time::Duration;
@@ -20,7 +19,6 @@ use tonic::{
     metadata::{MetadataMap, MetadataValue},
 };
 
-pub use self::bytes_codec::BytesCodec;
 use crate::{
     Client,
     error::Failure,
@@ -33,6 +31,7 @@ use crate::{
         node::{Needs, Route},
     },
 };
+pub use holdfast_proto::bytes_codec::BytesCodec;
 
 /// How to forward a call.
 #[derive(Clone, Copy, Debug)]

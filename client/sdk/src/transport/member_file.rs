@@ -5,10 +5,12 @@
 
 use std::{
     fs,
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _},
     path::{Path, PathBuf},
     time::SystemTime,
 };
+
+use holdfast_os::Replacement;
 
 use crate::{context::is_host_and_port, guarded_fs, transport::generation::Proof};
 
@@ -114,16 +116,11 @@ impl MemberFile {
 /// Atomic, also among concurrent processes.
 fn replace(path: &Path, text: &str, syncs: bool) -> io::Result<()> {
     guarded_fs::create_dir_all(&path.with_file_name(""), 0o755)?;
-    let new = path.with_extension(format!("{:x}", rand::random::<u64>()));
-    let mut file = fs::File::create_new(&new)?;
-    let written = file.write_all(text.as_bytes());
-    let written = written.and_then(|()| if syncs { file.sync_all() } else { Ok(()) });
-    let replaced = written.and_then(|()| fs::rename(&new, path));
-    replaced.inspect_err(|_| drop(fs::remove_file(&new)))?;
-    if syncs {
-        guarded_fs::sync_parent(path);
+    let new = Replacement::begin_concurrently(path, 0o666)?.with(text.as_bytes())?;
+    match syncs {
+        true => new.commit(),
+        false => new.commit_without_sync(),
     }
-    Ok(())
 }
 
 /// The extension of the file with the generation of a recovered cluster.

@@ -7,7 +7,6 @@ pub(crate) mod agent;
 pub(crate) mod attempt;
 pub(crate) mod call;
 pub(crate) mod circuit;
-pub mod coalescing_writer;
 pub(crate) mod connect;
 pub(crate) mod connection_pool;
 pub(crate) mod credentials;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use clap::Args;
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 use holdfast_proto::NodeName;
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 

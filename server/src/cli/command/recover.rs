@@ -10,7 +10,7 @@ use std::{
 };
 
 use clap::Args;
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 
 use super::{absolute, start_command};
 use crate::{

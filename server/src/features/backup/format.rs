@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 use holdfast_proto::log::v1::{BackupBody, BackupHeader, BackupSignature};
 use holdfast_seal::{
     Lineage, OsRandom, StreamOpener, StreamSealer,

@@ -3,7 +3,7 @@
 use std::{collections::HashMap, io, sync::Arc, time::Duration};
 
 use futures::future::select_ok;
-use holdfast_client::coalescing_writer::CoalescingWriter;
+use holdfast_proto::coalescing_writer::CoalescingWriter;
 use holdfast_proto::{NodeId, NodeName};
 use holdfast_raft::{Dial, DialError, PeerNode, Purpose};
 use hyper_util::rt::TokioIo;

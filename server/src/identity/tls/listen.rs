@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::Stream;
-use holdfast_client::coalescing_writer::CoalescingWriter;
+use holdfast_proto::coalescing_writer::CoalescingWriter;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},

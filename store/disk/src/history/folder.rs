@@ -47,17 +47,9 @@ impl Condition {
     }
 
     fn write(&self, dir: &Path) -> std::io::Result<()> {
-        let temporary = dir.join("CONDITION.new");
-        let mut file = fs::File::create(&temporary)?;
         let state = if self.is_clean { "clean" } else { "open" };
-        writeln!(
-            file,
-            "{state} {} {} {}",
-            self.boot, self.covered, self.generation
-        )?;
-        file.sync_all()?;
-        fs::rename(&temporary, dir.join(FILE))?;
-        marker::sync_folder(dir)
+        let line = format!("{state} {} {} {}", self.boot, self.covered, self.generation);
+        marker::write_line(dir, FILE, &line)
     }
 
     /// Ok if the history can be used as it is; else why not.

@@ -7,8 +7,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::marker;
-
 /// A file of the log.
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
@@ -48,7 +46,10 @@ pub(super) fn remove(segments: &[Segment]) -> io::Result<()> {
 }
 
 fn sync_folder_of(segment: &Segment) -> io::Result<()> {
-    segment.path.parent().map_or(Ok(()), marker::sync_folder)
+    segment
+        .path
+        .parent()
+        .map_or(Ok(()), holdfast_os::sync_folder)
 }
 
 /// The segments in `dir`, oldest first.

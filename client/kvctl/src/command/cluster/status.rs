@@ -24,7 +24,7 @@ use crate::{
     error::{CommandError, Exit},
     output::{FAINT, Output, STRONG},
     session::Session,
-    signals::StopSignals,
+    signals,
 };
 
 /// Show the state of the cluster, its nodes and limits, and any problems
@@ -87,11 +87,11 @@ impl Status {
 
 /// Prints the state repeatedly, on a terminal always at its top.
 async fn watch(session: &Session, client: &Client) -> Result<ExitCode, CommandError> {
-    let mut signals = StopSignals::listen()?;
+    let mut signals = signals::listen()?;
     loop {
         let observed = tokio::select! {
             observed = Observed::new(client) => observed,
-            () = signals.next() => return Ok(ExitCode::SUCCESS),
+            _ = signals.received() => return Ok(ExitCode::SUCCESS),
         };
         if session.output.is_terminal() {
             session.output.clear()?;
@@ -102,7 +102,7 @@ async fn watch(session: &Session, client: &Client) -> Result<ExitCode, CommandEr
             Err(error) => error.print(),
         }
         tokio::select! {
-            () = signals.next() => return Ok(ExitCode::SUCCESS),
+            _ = signals.received() => return Ok(ExitCode::SUCCESS),
             () = tokio::time::sleep(WATCH_INTERVAL) => {}
         }
     }

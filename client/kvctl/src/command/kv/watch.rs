@@ -24,7 +24,7 @@ use crate::{
     output::{BAD, FAINT, GOOD, Output, STRONG},
     selection::Selection,
     session::Session,
-    signals::StopSignals,
+    signals,
 };
 
 /// Show changes as they happen, until Ctrl-C
@@ -66,7 +66,7 @@ impl Watch {
         let mut advice = pin!(selection.warn_if_empty());
         let mut is_advised = false;
         let mut view = View::new(&session.output, &prefix);
-        let mut signals = StopSignals::listen()?;
+        let mut signals = signals::listen()?;
         let mut redraw = tokio::time::interval(REDRAW);
         while self.count.is_none_or(|limit| view.changes < limit) {
             tokio::select! {
@@ -93,7 +93,7 @@ impl Watch {
                 },
                 () = &mut advice, if !is_advised => is_advised = true,
                 _ = redraw.tick() => {}
-                () = signals.next() => break,
+                _ = signals.received() => break,
             }
             // The advice would continue the status line.
             if is_advised {

@@ -7,7 +7,7 @@ use std::{env, path::Path};
 pub fn default_instance(node: Option<&str>) -> String {
     let host = match node {
         Some(node) => node.to_owned(),
-        None => host(),
+        None => holdfast_os::host_name(),
     };
     format!("{host}/{}", program())
 }
@@ -21,17 +21,6 @@ pub(super) fn program() -> String {
         || "unknown".to_owned(),
         |name| name.to_string_lossy().into_owned(),
     )
-}
-
-#[cfg(unix)]
-fn host() -> String {
-    let system = rustix::system::uname();
-    system.nodename().to_string_lossy().into_owned()
-}
-
-#[cfg(not(unix))]
-fn host() -> String {
-    env::var("COMPUTERNAME").unwrap_or_else(|_| "unknown".to_owned())
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! The file format of the cache: see `docs/formats/cache.md`.
 
 use std::{
-    fs::{File, OpenOptions},
+    fs::File,
     io::{self, BufReader, Read, Write},
     path::{Path, PathBuf},
     sync::{Arc, atomic::Ordering},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use holdfast_os::{Replacement, write_options};
 use holdfast_proto::{cache::v1 as wire, v1};
 use holdfast_seal::{
     OsRandom, StreamOpener, StreamSealer, SymmetricKey,
@@ -54,11 +55,7 @@ pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
 }
 
 pub(super) fn create_private(path: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(false);
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    guarded_fs::open_to_write(path, &mut options)
+    guarded_fs::open_to_write(path, write_options(0o600).create(true))
 }
 
 impl Cache {
@@ -315,17 +312,10 @@ fn read_state(stream: &mut impl Read, head: wire::Head) -> io::Result<CachedStat
     })
 }
 
-/// Replaces a file atomically. The new file is synced before the rename, so that a power loss
-/// leaves either the old or the new one complete.
 fn replace(path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
-    let mut new = path.as_os_str().to_owned();
-    new.push("-new");
-    let mut file = create_private(Path::new(&new))?;
-    file.set_len(0)?;
-    write(&mut file)?;
-    file.sync_all()?;
-    guarded_fs::rename(&new, path)?;
-    File::open(path.parent().unwrap_or(Path::new(".")))?.sync_all()
+    let mut new = Replacement::begin_with_suffix(guarded_fs::entry(path)?, "-new", 0o600)?;
+    write(&mut new.file)?;
+    new.commit()
 }
 
 /// Writes a message, preceded by its length in four bytes.

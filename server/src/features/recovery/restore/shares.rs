@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_client::guarded_fs;
+use holdfast_os::guarded_fs;
 use holdfast_seal::{RecoveryError, SecretBytes, Share, ShareCollector, ShareTextError};
 
 use super::Holder;

@@ -9,7 +9,7 @@ use holdfast_client::{
 
 use crate::{
     arguments::Format, command::cluster::find_member::resolve_for_removal, convert::time,
-    error::CommandError, output::Output, session::Session, signals::StopSignals,
+    error::CommandError, output::Output, session::Session, signals,
 };
 
 /// Show the audit log, by default the last 20 records of each member
@@ -133,7 +133,7 @@ impl View<'_> {
     }
 
     async fn follow(&self, tails: impl Iterator<Item = AuditTail>) -> Result<(), CommandError> {
-        let mut signals = StopSignals::listen()?;
+        let mut signals = signals::listen()?;
         let mut all: SelectAll<_> = tails
             .map(|tail| Box::pin(futures::stream::try_unfold(tail, next)))
             .collect();
@@ -150,7 +150,7 @@ impl View<'_> {
                     }
                     None => return Ok(()),
                 },
-                () = signals.next() => return Ok(()),
+                _ = signals.received() => return Ok(()),
             }
         }
     }

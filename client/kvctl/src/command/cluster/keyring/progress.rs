@@ -6,9 +6,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_client::{Client, KeyringStatus, ReadError};
 
-use crate::{
-    convert::text::count, error::CommandError, progress, session::Session, signals::StopSignals,
-};
+use crate::{convert::text::count, error::CommandError, progress, session::Session, signals};
 
 /// Why following a rotation ended.
 pub(super) enum Followed {
@@ -27,12 +25,12 @@ pub(super) async fn follow(
 ) -> Result<Followed, CommandError> {
     let bar = progress::bar(session, None, "versions");
     let keyring = client.keyring();
-    let mut signals = StopSignals::listen()?;
+    let mut signals = signals::listen()?;
     let mut last_response = Instant::now();
     loop {
         let asked = tokio::select! {
             asked = keyring.status() => asked,
-            () = signals.next() => {
+            _ = signals.received() => {
                 bar.abandon();
                 return Ok(Followed::Interrupted);
             }
@@ -65,7 +63,7 @@ pub(super) async fn follow(
         }
         tokio::select! {
             () = tokio::time::sleep(POLL_INTERVAL) => {}
-            () = signals.next() => {
+            _ = signals.received() => {
                 bar.abandon();
                 return Ok(Followed::Interrupted);
             }

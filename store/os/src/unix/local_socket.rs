@@ -1,4 +1,4 @@
-//! The socket of a guard: a file, or with a leading `@` an abstract name. Only its own user may be at the other end.
+//! A socket between processes: a file, or with a leading `@` an abstract name. Only its own user may be at the other end.
 
 use std::{
     ffi::OsString,
@@ -13,8 +13,8 @@ use std::{
 
 use tokio::net::{UnixListener, UnixStream};
 
-/// Fails if another guard listens there.
-pub(crate) async fn listen(socket: &Path) -> io::Result<UnixListener> {
+/// Fails if another process listens there.
+pub async fn listen(socket: &Path) -> io::Result<UnixListener> {
     if connect(socket).await.is_err() {
         remove(socket);
     }
@@ -22,8 +22,8 @@ pub(crate) async fn listen(socket: &Path) -> io::Result<UnixListener> {
     UnixListener::bind(address)
 }
 
-/// Also returns the process id of the guard.
-pub(crate) async fn connect(socket: &Path) -> io::Result<(UnixStream, i32)> {
+/// Also returns the process id of the listener.
+pub async fn connect(socket: &Path) -> io::Result<(UnixStream, i32)> {
     let (address, _folder) = address(socket)?;
     let stream = UnixStream::connect(address).await?;
     let pid = peer(&stream)?;
@@ -31,16 +31,17 @@ pub(crate) async fn connect(socket: &Path) -> io::Result<(UnixStream, i32)> {
 }
 
 /// The process id at the other end, if it is of the same user.
-pub(crate) fn peer(stream: &UnixStream) -> io::Result<i32> {
+pub fn peer(stream: &UnixStream) -> io::Result<i32> {
     let peer = stream.peer_cred()?;
     let is_own = peer.uid() == rustix::process::geteuid().as_raw();
     let pid = peer.pid().filter(|_| is_own);
     pid.ok_or_else(|| io::Error::other("the socket belongs to another user"))
 }
 
-pub(crate) fn remove(socket: &Path) {
+/// Deletes the file of a socket.
+pub fn remove(socket: &Path) {
     if socket.is_absolute() {
-        // The next guard tries again.
+        // The next listener tries again.
         let _ = fs::remove_file(socket);
     }
 }

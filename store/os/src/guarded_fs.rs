@@ -20,6 +20,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::Replacement;
+
 /// A checked path. [`AsRef`] gives it to operations that follow no link at its end, like `rename` and `remove_file`; it
 /// is valid until this value is dropped.
 #[derive(Debug)]
@@ -61,7 +63,7 @@ impl Location {
     }
 
     /// Checks a path that comes from a file with these writers.
-    pub(crate) fn named_by(writers: &Writers, path: &Path, access: Access) -> io::Result<Self> {
+    pub fn named_by(writers: &Writers, path: &Path, access: Access) -> io::Result<Self> {
         #[cfg(target_os = "linux")]
         if walk::is_root() {
             return walk::locate(writers.clone(), path, access);
@@ -108,25 +110,16 @@ impl Location {
     }
 
     /// Replaces the file atomically, also among concurrent processes. It keeps its mode and, under root, its owner.
-    pub(crate) fn replace(&self, content: &[u8]) -> io::Result<()> {
-        let suffix = format!("{:x}", rand::random::<u64>());
-        let new = self.path.with_added_extension(suffix);
-        let mut file = File::create_new(&new)?;
-        let mut write = || {
-            file.write_all(content)?;
-            if let Some(old) = &self.found {
-                #[cfg(target_os = "linux")]
-                walk::keep_owner(&file, old)?;
-                if old.is_file() {
-                    file.set_permissions(old.permissions())?;
-                }
+    pub fn replace(&self, content: &[u8]) -> io::Result<()> {
+        let new = Replacement::begin_concurrently(self, 0o666)?.with(content)?;
+        if let Some(old) = &self.found {
+            #[cfg(target_os = "linux")]
+            walk::keep_owner(&new.file, old)?;
+            if old.is_file() {
+                new.file.set_permissions(old.permissions())?;
             }
-            file.sync_all()?;
-            fs::rename(&new, &self.path)
-        };
-        write().inspect_err(|_| drop(fs::remove_file(&new)))?;
-        sync_parent(&self.path);
-        Ok(())
+        }
+        new.commit()
     }
 }
 
@@ -197,11 +190,6 @@ pub fn write(path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> io::Result<()
 /// Like [`fs::rename`].
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
     fs::rename(entry(from)?, entry(to)?)
-}
-
-/// Makes a new name durable, on systems that can sync a folder.
-pub(crate) fn sync_parent(path: &Path) {
-    drop(File::open(path.with_file_name(".")).and_then(|folder| folder.sync_all()));
 }
 
 /// Like [`fs::create_dir_all`], with the Unix mode of new folders.

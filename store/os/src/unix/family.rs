@@ -1,6 +1,6 @@
 //! Processes with all their descendants.
 //!
-//! When a guard is killed, its children get another parent. They are then found by a **mark**: the limit of file locks, which
+//! When a process is killed, its children get another parent. They are then found by a **mark**: the limit of file locks, which
 //! Linux ignores, and which every process inherits whatever its session and environment. Only `sudo` and the like reset it.
 
 use std::{collections::BTreeSet, fs, time::Duration};
@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, fs, time::Duration};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getpid, getrlimit, kill_process, setrlimit};
 use serde::{Deserialize, Serialize};
 
-/// Processes that belong to a service. A member stays one when its parent ends.
+/// Processes that belong together. A member stays one when its parent ends.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Family {
     /// Start times count from the boot with this id.
@@ -25,16 +25,17 @@ struct Member {
 }
 
 /// Fields of `/proc/PID/stat`.
-pub(crate) struct Stat {
+pub struct Stat {
     is_alive: bool,
     parent: i32,
-    pub(crate) group: i32,
+    /// The id of its process group.
+    pub group: i32,
     started: u64,
 }
 
 impl Family {
     /// The descendants of a process, without itself.
-    pub(crate) fn below(pid: i32) -> Self {
+    pub fn below(pid: i32) -> Self {
         let mut family = Self {
             boot: boot_id(),
             members: BTreeSet::new(),
@@ -45,14 +46,14 @@ impl Family {
     }
 
     /// A process and its descendants.
-    pub(crate) fn of(pid: i32) -> Self {
+    pub fn of(pid: i32) -> Self {
         let mut family = Self::below(pid);
         family.adopt(vec![pid]);
         family
     }
 
     /// Adds the members of another family, and forgets those that have ended.
-    pub(crate) fn merge(&mut self, other: Self) {
+    pub fn merge(&mut self, other: Self) {
         self.members.retain(Member::is_alive);
         self.members.extend(other.members);
         self.boot = other.boot;
@@ -63,7 +64,8 @@ impl Family {
         self.boot != boot_id() || !self.members.iter().any(Member::is_alive)
     }
 
-    pub(crate) fn signal(&self, signal: Signal) {
+    /// Sends a signal to all that run.
+    pub fn signal(&self, signal: Signal) {
         let alive = self.members.iter().filter(|member| member.is_alive());
         for pid in alive.filter_map(|member| Pid::from_raw(member.pid)) {
             // Fails if it has just ended, or belongs to another user. It then stays a member.
@@ -72,7 +74,7 @@ impl Family {
     }
 
     /// Sends SIGKILL to all. They are stopped first, so that none starts a child that would be missed.
-    pub(crate) fn kill(&mut self) {
+    pub fn kill(&mut self) {
         for _ in 0..MAX_GENERATIONS {
             self.signal(Signal::STOP);
             let known = self.members.len();
@@ -116,7 +118,8 @@ impl Member {
 }
 
 impl Stat {
-    pub(crate) fn of(pid: i32) -> Option<Self> {
+    /// `None` if there is no such process.
+    pub fn of(pid: i32) -> Option<Self> {
         let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
         // The fields follow the name, which is in parentheses and may contain any byte.
         let stat = String::from_utf8_lossy(&stat);
@@ -133,7 +136,7 @@ impl Stat {
 }
 
 /// Marks this process, and all that it starts from now on.
-pub(crate) fn mark_descendants() {
+pub fn mark_descendants() {
     let current = mark_of(getpid().as_raw_pid());
     // Fails under a lower hard limit. The supervisor then knows those that it has seen.
     let _ = setrlimit(

@@ -1,13 +1,12 @@
 use std::{
     os::{
         fd::AsRawFd as _,
-        unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink},
+        unix::fs::{PermissionsExt as _, lchown, symlink},
     },
     process::Command,
 };
 
 use super::*;
-use crate::Context;
 
 const USER: u32 = 65_534;
 
@@ -184,37 +183,4 @@ fn a_link_that_appears_after_the_check_is_not_followed() {
     assert!(location.open(File::options().read(true)).is_err());
     location.replace(b"new").unwrap();
     assert_eq!(fs::read(folders.at("root/private")).unwrap(), b"root's");
-}
-
-#[test]
-#[ignore = "ci: needs root"]
-fn a_context_that_others_can_change_cannot_name_files_of_root() {
-    let folders = Folders::new();
-    let endpoints = ["a:1".to_owned()];
-    let own = folders.file("user/own", "old", USER, 0o644);
-    folders.set("user", USER, 0o755);
-    for (name, owner, mode) in [
-        ("user/context", USER, 0o644),
-        ("user/context", 0, 0o644),
-        ("root/context", USER, 0o644),
-        ("root/context", 0, 0o664),
-        ("root/context", 0, 0o666),
-    ] {
-        let context = |ca| {
-            let text = Context::file_text("a", &endpoints, ca, &own, &own);
-            folders.file(name, &text, owner, mode)
-        };
-        assert_refused(Context::load(context("../root/private")));
-        let path = context("../root/public");
-        Context::load(&path).unwrap();
-        Context::set_endpoints(&path, &endpoints).unwrap();
-        let after = path.metadata().unwrap();
-        assert_eq!((after.uid(), after.mode() & 0o777), (owner, mode));
-        assert_refused(Context::renew(&path, "new", "new"));
-        assert_eq!(fs::read(&own).unwrap(), b"old");
-    }
-    folders.set("root/context", 0, 0o644);
-    let link = folders.link("user/link", "root/context");
-    assert_refused(Context::set_endpoints(link, &endpoints));
-    Context::renew(folders.at("root/context"), "new", "new").unwrap();
 }
