@@ -13,7 +13,7 @@ mod usage;
 #[cfg(test)]
 pub(crate) use self::systemd::STARTUP_TIMEOUT;
 pub(crate) use self::{
-    fleet::{health_item, report_to_fleet, rollout_item},
+    fleet::{FALLBACK_ITEM, health_item, report_to_fleet, rollout_item},
     health::Health,
     http::HttpServer,
     own_report::OwnReport,

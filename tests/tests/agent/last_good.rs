@@ -194,12 +194,14 @@ async fn a_stopped_service_does_not_get_files_that_another_node_has_rejected() {
     put(&node.client, &[("app/port", "taken")]).await;
     let has_fallen_back = || async {
         let fleet = node.client.fleet().list("app/").await.ok()?;
-        let mut reports = fleet.entries.into_iter().map(|entry| entry.report);
-        reports.find(|it| it.offered > 0 && it.items.iter().any(|it| it.result == "succeeded"))
+        let mut items = fleet.entries.into_iter().flat_map(|it| it.report.items);
+        items.find(|item| item.name == "fallback")
     };
     wait::until("the other fallback", TIMEOUT, has_fallen_back)
         .await
         .unwrap();
+    other.kill();
+    put(&node.client, &[("app/unused", "1")]).await;
 
     node.agent.write("stopped", "").unwrap();
     node.agent.start().unwrap();

@@ -59,7 +59,7 @@ async fn check_names_all_errors_at_once() {
     check(&agent).await.fails(
         2,
         &[
-            "set[three]: there is no program no-such-program",
+            "set[three]: no-such-program is missing",
             "kepe",
             "soon",
             "set[two].hook",

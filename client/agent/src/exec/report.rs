@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tokio::{
     sync::watch,
     task::JoinHandle,
-    time::{sleep, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{OnChange, runner::RunningEnvironment, watcher::EnvironmentState};
@@ -28,50 +28,61 @@ pub(crate) struct FleetReporter {
 /// The reports about a running command.
 pub(crate) struct Reporting {
     task: JoinHandle<()>,
+    source: Arc<FleetReporter>,
     reporter: Reporter,
-    /// The latest ones.
-    reports: watch::Receiver<Vec<Report>>,
-    on_change: OnChange,
+    state: watch::Receiver<EnvironmentState>,
+    running: watch::Receiver<RunningEnvironment>,
+    first_at: Instant,
 }
 
 impl FleetReporter {
-    /// Reports every change. Commands that end within a few seconds are not reported.
+    /// Reports every change. Jobs that end within a few seconds are not reported.
     pub(crate) fn start(
         self,
         client: &Client,
-        mut state: watch::Receiver<EnvironmentState>,
-        mut running: watch::Receiver<RunningEnvironment>,
+        state: watch::Receiver<EnvironmentState>,
+        running: watch::Receiver<RunningEnvironment>,
     ) -> Reporting {
         let reporter = client.reporter(&self.instance);
-        let (latest, reports) = watch::channel(Vec::new());
-        let (on_change, sender) = (self.on_change, reporter.clone());
+        let (source, first_at) = (Arc::new(self), Instant::now() + FIRST_REPORT_DELAY);
+        let following =
+            Arc::clone(&source).follow(reporter.clone(), state.clone(), running.clone());
         let task = tokio::spawn(async move {
-            sleep(FIRST_REPORT_DELAY).await;
-            loop {
-                let (current_state, current_run) = (
-                    state.borrow_and_update().clone(),
-                    running.borrow_and_update().clone(),
-                );
-                let prefixes = self.prefixes.iter();
-                let reports = prefixes.map(|it| self.report(it, &current_state, &current_run));
-                let reports = Vec::from_iter(reports);
-                reports.iter().cloned().for_each(|it| sender.tell(it));
-                latest.send_replace(reports);
-                let changed = tokio::select! {
-                    changed = state.changed() => changed,
-                    changed = running.changed() => changed,
-                    () = sleep(CACHE_INTERVAL) => Ok(()),
-                };
-                if changed.is_err() {
-                    return;
-                }
-            }
+            sleep_until(first_at).await;
+            following.await;
         });
         Reporting {
             task,
+            source,
             reporter,
-            reports,
-            on_change,
+            state,
+            running,
+            first_at,
+        }
+    }
+
+    async fn follow(
+        self: Arc<Self>,
+        reporter: Reporter,
+        mut state: watch::Receiver<EnvironmentState>,
+        mut running: watch::Receiver<RunningEnvironment>,
+    ) {
+        loop {
+            let (current_state, current_run) = (
+                state.borrow_and_update().clone(),
+                running.borrow_and_update().clone(),
+            );
+            for prefix in &self.prefixes {
+                reporter.tell(self.report(prefix, &current_state, &current_run));
+            }
+            let changed = tokio::select! {
+                changed = state.changed() => changed,
+                changed = running.changed() => changed,
+                () = sleep(CACHE_INTERVAL) => Ok(()),
+            };
+            if changed.is_err() {
+                return;
+            }
         }
     }
 
@@ -118,23 +129,28 @@ impl Reporting {
         self.task.abort();
         let orderly = [0, 128 + Signal::TERM.as_raw(), 128 + Signal::INT.as_raw()];
         let is_orderly = code.is_some_and(|code| orderly.contains(&code.into()));
-        let reports = self.reports.borrow().clone();
         // Without a server, the reports become stale.
-        if is_orderly || self.on_change == OnChange::Nothing {
-            let leaving = reports.iter().map(|it| self.reporter.withdraw(&it.subject));
+        if !is_orderly && self.source.on_change != OnChange::Nothing {
+            self.report_failure(code);
+            self.reporter.sent(LEAVE_TIMEOUT).await;
+        } else if Instant::now() >= self.first_at {
+            let subjects = Vec::from_iter(self.source.prefixes.iter().map(Subject::config));
+            let leaving = subjects.iter().map(|it| self.reporter.withdraw(it));
             let _ = timeout(LEAVE_TIMEOUT, futures::future::join_all(leaving)).await;
-            return;
         }
-        let why = code.map_or_else(
+    }
+
+    fn report_failure(&self, code: Option<u8>) {
+        let health = ServiceHealth::Unhealthy(code.map_or_else(
             || "the command could not be started".to_owned(),
             |code| format!("the command has ended with exit code {code}"),
-        );
-        for mut report in reports {
-            let health = health_item(&ServiceHealth::Unhealthy(why.clone()));
-            report.items.push(health);
+        ));
+        let (state, running) = (self.state.borrow(), self.running.borrow());
+        for prefix in &self.source.prefixes {
+            let mut report = self.source.report(prefix, &state, &running);
+            report.items.push(health_item(&health));
             self.reporter.tell(report);
         }
-        self.reporter.sent(LEAVE_TIMEOUT).await;
     }
 }
 

@@ -71,6 +71,9 @@ pub(crate) struct FailedSet {
     pub(crate) why: String,
     /// Whether another attempt would leave the service running.
     pub(crate) is_harmless: bool,
+    /// Whether the hook has succeeded with the last good files since.
+    #[serde(default)]
+    pub(crate) is_proven: bool,
 }
 
 /// An installed file.

@@ -12,6 +12,9 @@ use tokio::{sync::watch, task::JoinHandle};
 use super::status::{HookStatus, ServiceHealth, SetStatus, Sets};
 use crate::certificate::CertificateSummary;
 
+/// Tells other agents that a rejected change, and not a stopped service, has made the hook fail.
+pub(crate) const FALLBACK_ITEM: &str = "fallback";
+
 /// Reports every change of a status, until the task is aborted.
 pub(crate) fn report_to_fleet(
     client: &Client,
@@ -46,7 +49,15 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
             let why = format!("a new certificate is installed on {node} first");
             Report::pending(subject, status.revision, status.offered, why)
         }
-        (Some(why), _) => Report::rejected(subject, status.revision, status.offered, why),
+        (Some(why), _) => {
+            let consequence = match status.is_damaged {
+                _ if status.files.is_empty() => "; no files are installed",
+                true => "; its files are missing or changed",
+                false => "",
+            };
+            let why = format!("{why}{consequence}");
+            Report::rejected(subject, status.revision, status.offered, why)
+        }
     };
     report.age = status.confirmed.map(|confirmed| confirmed.elapsed());
     report.offline = status.is_offline;
@@ -88,6 +99,14 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     }
     // First in the list, because a long list of files is truncated.
     report.items.insert(0, rollout_item());
+    if status.has_working_fallback {
+        let item = ReportItem {
+            name: FALLBACK_ITEM.to_owned(),
+            result: "the hook has succeeded with the last good files".to_owned(),
+            ..ReportItem::default()
+        };
+        report.items.insert(0, item);
+    }
     if status.problem.is_some() && certificate.is_none() {
         let further = status.prefixes.iter().skip(1).map(|prefix| ReportItem {
             name: PREFIX_ITEM.to_owned(),

@@ -66,6 +66,8 @@ pub(crate) struct SetStatus {
     pub(crate) problem: Option<String>,
     /// Whether files are changed or missing, and cannot be restored because of `problem`.
     pub(crate) is_damaged: bool,
+    /// Whether the hook has succeeded with the files that stay because of `problem`, if only before a reboot.
+    pub(crate) has_working_fallback: bool,
     /// The node that installs a new certificate first.
     pub(crate) waits_for: Option<String>,
     /// Installations since the agent started.

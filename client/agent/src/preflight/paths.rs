@@ -49,7 +49,7 @@ fn missing_programs(settings: &Settings) -> Vec<String> {
     let missing = of_sets.chain(of_services).filter(|(_, it)| is_missing(it));
     let describe = |(table, path): (String, PathBuf)| {
         let path = path.display();
-        format!("{table}: there is no program {path}; install it, or correct exec")
+        format!("{table}: {path} is missing or not executable; install it, or correct exec")
     };
     missing.map(describe).collect()
 }

@@ -44,6 +44,7 @@ impl Reconciler {
             digest,
             why: why.clone(),
             is_harmless,
+            is_proven: false,
         });
         if !self.install_last_good(&good).await {
             self.forget_failure().await;
@@ -81,6 +82,7 @@ impl Reconciler {
                 digest,
                 why,
                 is_harmless: false,
+                is_proven: true,
             });
         }
         true

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_client::{Report, ReportItem, ReportState};
+use holdfast_client::{Report, ReportState};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
@@ -19,7 +19,7 @@ use crate::{
     certificate::CertificateSummary,
     error::chain,
     install::{self, HookRun, Installed},
-    monitor::HookStatus,
+    monitor::{FALLBACK_ITEM, HookStatus},
     values::Feed,
 };
 
@@ -91,19 +91,17 @@ impl Reconciler {
         Err(why)
     }
 
-    /// Whether the service of another node works with older files, because that node has rejected the installed change.
+    /// Whether a node has rejected a change that is newer than the last good state, and its service has taken older files.
     async fn is_rejected_elsewhere(&self, feed: &Feed) -> bool {
         let Some(values) = self.candidate.as_ref().filter(|_| !feed.is_offline()) else {
             return false;
         };
         let reports = timeout(FLEET_TIMEOUT, self.mirrors.fleet(values.first_prefix())).await;
         let rejects = |report: &Report| {
-            let has_succeeded =
-                |item: &ReportItem| item.name == "hook" && item.result == HookStatus::SUCCEEDED;
             report.subject.set_name() == Some(self.settings.name.as_str())
                 && report.state == ReportState::Rejected
-                && report.offered >= values.last_change
-                && report.items.iter().any(has_succeeded)
+                && report.offered > self.last_good.revision()
+                && report.items.iter().any(|item| item.name == FALLBACK_ITEM)
         };
         matches!(reports, Ok(Ok(entries)) if entries.iter().any(|entry| rejects(&entry.report)))
     }
@@ -140,6 +138,10 @@ impl Reconciler {
             at_ms: install::now_ms(),
             served: attempt.served.clone(),
         });
+        let has_fallen_back = attempt.failure.is_none() && !self.is_failed_set_installed();
+        if let Some(failed) = &mut self.record.failed {
+            failed.is_proven |= has_fallen_back;
+        }
         // First, so that no crash leaves an older state as the last good one.
         if !self.has_checks() {
             self.keep_if_passing().await;

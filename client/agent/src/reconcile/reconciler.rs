@@ -29,7 +29,7 @@ use crate::{
     certificate::ExpiryNotice,
     error::chain,
     install::{DesiredSet, Installed, Record, RecordFile},
-    monitor::{FileStatus, Progress, SetStatus, Statuses},
+    monitor::{FileStatus, HookStatus, Progress, SetStatus, Statuses},
     settings::{Layout, SetSettings},
     values::{Feed, MirrorPool, Values},
 };
@@ -432,6 +432,9 @@ impl Reconciler {
             .collect();
         self.status.digest = installed.map_or_else(String::new, Installed::public_digest);
         self.status.hook = self.hook_status();
+        let is_proven = self.record.failed.as_ref().is_some_and(|it| it.is_proven);
+        self.status.has_working_fallback = self.status.problem.is_some()
+            && (is_proven || self.status.hook == HookStatus::Succeeded);
         self.status.certificate = self.certificate_status();
         self.publish_trial();
         self.statuses

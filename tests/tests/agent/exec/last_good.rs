@@ -100,12 +100,9 @@ async fn a_command_without_a_way_back_is_not_stopped_for_a_value_that_has_failed
 async fn a_service_that_has_ended_is_a_finding_at_once() {
     let (cluster, client) = one_node().await;
     greet(&client, "hello").await;
-    let script =
-        "#!/bin/sh\nuntil [ -e \"$0.end\" ]; do kill -0 $PPID || exit; sleep 0.05; done\nexit 3\n";
-    let service = Service::start(&cluster, "frail", script, &["--on-change", "restart"]);
-    let is_reported = || async { client.fleet().list("app/").await.ok()?.entries.pop() };
-    wait::until("a report", TIMEOUT, is_reported).await.unwrap();
-    std::fs::write(service.folder.join("frail.end"), "").unwrap();
+    let options = ["--prefix", "app/", "--on-change", "restart"];
+    let ended = exec(&cluster, &options, &["sh", "-c", "exit 3"]).await;
+    assert_eq!(ended.code, Some(3));
     let operator = Operator::of(&cluster);
     let finding = wait::until("a finding", TIMEOUT, || {
         operator.finding("client-unhealthy")
