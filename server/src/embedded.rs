@@ -41,9 +41,12 @@ use holdfast_seal::{Protector, SecretBytes};
 use bootstrap::Bootstrap;
 pub use bootstrap::BootstrapError;
 
-use crate::{
+use holdfast_kernel::{
     dir::{DirError, KeyUnlock, NodeDir},
     identity::{JoinToken, TokenError},
+};
+
+use crate::{
     init::{InitError, InitOptions, init, init_with_id},
     join::{JoinError, JoinOptions, join},
     node::{Node, StartError},

@@ -13,7 +13,7 @@ mod transit;
 
 use std::sync::Arc;
 
-use crate::{audit, dir::NodeDir, feature::Feature};
+use holdfast_kernel::{audit, dir::NodeDir, feature::Feature};
 
 /// All features of a running node. They review a write in this order.
 pub(crate) fn all(dir: &Arc<NodeDir>, audit: &audit::Settings) -> Vec<Box<dyn Feature>> {

@@ -12,6 +12,14 @@ use holdfast_core::{
     access::{APPROVALS, Capability, Decision, EMERGENCY, Rights, Role, Target, check_identity},
     lock,
 };
+use holdfast_kernel::{
+    access::{Caller, Required},
+    admission::{Body, Proposal},
+    api::{convert, history::on_blocking_thread},
+    cluster_version,
+    context::{NodeContext, deadline},
+    status::invalid,
+};
 use holdfast_model::schema::ConfigSchema;
 use holdfast_proto::{
     Key, KeyRange,
@@ -20,15 +28,7 @@ use holdfast_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use crate::{
-    access::{Caller, Required},
-    admission::{Body, Proposal},
-    api::{convert, history::on_blocking_thread},
-    cluster_version,
-    context::{NodeContext, deadline},
-    features::changes::schemas,
-    status::invalid,
-};
+use crate::features::changes::schemas;
 
 /// `holdfast.v1.Access` of one node.
 pub(crate) struct AccessService {
@@ -371,7 +371,7 @@ fn checked_range(capability: Capability, range: KeyRange) -> Result<KeyRange, St
     }
 }
 
-/// Decides like [`crate::access::Permit`].
+/// Decides like [`holdfast_kernel::access::Permit`].
 fn decide<'a>(
     rights: &'a Rights,
     capability: Capability,

@@ -1,24 +1,25 @@
 //! `holdfast.v1.Kv`: reads, writes and history.
 //!
-//! A write is one proposal, checked by [`admission`](crate::admission). A linearizable read is a barrier followed by a
+//! A write is one proposal, checked by [`admission`](holdfast_kernel::admission). A linearizable read is a barrier followed by a
 //! local read. Older values are read from disk, on a blocking thread.
 
 use std::sync::Arc;
 
+use holdfast_kernel::{
+    access::Caller,
+    admission::{Actor, Body, Change, Proposal, Write},
+    api::{convert::unexpected, history, rollback},
+    context::{NodeContext, deadline},
+    status::Reason,
+};
 use holdfast_proto::{
     log::v1::{self as log, reply},
     v1::{self, kv_server::Kv},
 };
 use tonic::{Request, Response, Status};
 
-use super::{convert::unexpected, history, range, rollback};
-use crate::{
-    access::Caller,
-    admission::{Actor, Body, Change, Proposal, Write},
-    context::{NodeContext, deadline},
-    features::{certificates::stored, changes::proposals},
-    status::Reason,
-};
+use super::range;
+use crate::features::{certificates::stored, changes::proposals};
 
 /// `holdfast.v1.Kv` of one node.
 pub(crate) struct KvService {
@@ -289,7 +290,7 @@ pub(super) fn refuse_sealed(transaction: &v1::Transaction) -> Result<(), Status>
     for step in steps.filter_map(|step| step.operation.as_ref()) {
         match step {
             Kind::Put(put) if put.seal.is_some() => {
-                return Err(crate::status::invalid(
+                return Err(holdfast_kernel::status::invalid(
                     "a transaction cannot contain encrypted values; store secrets with Secrets.Put",
                 ));
             }

@@ -4,14 +4,7 @@ use std::{pin::Pin, sync::Arc};
 
 use bytes::Bytes;
 use futures::Stream;
-use holdfast_proto::{
-    LeaseId, NodeId,
-    peer::v1::{self as peer, change_membership_request::Change, node_server::Node},
-    v1,
-};
-use tonic::{Request, Response, Status};
-
-use crate::{
+use holdfast_kernel::{
     access::Caller,
     api::{
         audit::{self, Records},
@@ -19,14 +12,21 @@ use crate::{
     },
     context::{NodeContext, deadline, leader::not_leader},
     dir::configuration::is_wildcard,
-    features::{
-        alerts,
-        backup::api::{self as backup, Parts},
-    },
     health,
     identity::authority::host_of,
     status::invalid,
     tasks::membership,
+};
+use holdfast_proto::{
+    LeaseId, NodeId,
+    peer::v1::{self as peer, change_membership_request::Change, node_server::Node},
+    v1,
+};
+use tonic::{Request, Response, Status};
+
+use crate::features::{
+    alerts,
+    backup::api::{self as backup, Parts},
 };
 
 /// `holdfast.peer.v1.Node` of one node.
@@ -195,8 +195,11 @@ impl Node for PeerService {
     ) -> Result<Response<Self::AuditCopyStream>, Status> {
         let (context, caller) = (self.context.clone(), Caller::of(&request));
         let is_member = move || !context.is_removed(&caller.verified().public_key);
-        let parts =
-            crate::audit::exchange::serve(self.context.clone(), request.into_inner(), is_member);
+        let parts = holdfast_kernel::audit::exchange::serve(
+            self.context.clone(),
+            request.into_inner(),
+            is_member,
+        );
         Ok(Response::new(Box::pin(parts.await?)))
     }
 

@@ -3,19 +3,18 @@
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{Entry, State, ValueLocation, access::Capability};
+use holdfast_kernel::{
+    access::{Caller, Permit},
+    admission::records,
+    api::{convert, history},
+    context::{NodeContext, range_counts::Visible},
+    status,
+};
 use holdfast_model::{record::Record, schema::ConfigSchema};
 use holdfast_proto::{Key, KeyRange, Revision, ValueKind, v1};
 use tonic::Status;
 
-use super::history;
-use crate::{
-    access::{Caller, Permit},
-    admission::records,
-    api::convert,
-    context::{NodeContext, range_counts::Visible},
-    features::changes::schemas,
-    status,
-};
+use crate::features::changes::schemas;
 
 /// `Kv.Range`.
 pub(in crate::api) async fn range(

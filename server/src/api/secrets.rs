@@ -9,6 +9,18 @@ mod folder;
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{Reply, State, ValueLocation, VersionId, VersionMeta};
+use holdfast_kernel::{
+    access::{Caller, Permit},
+    admission::{Actor, Change, Failure, Write},
+    api::{convert, history},
+    audit::{Entry, REVEAL},
+    context::{
+        NodeContext,
+        deadline::{self, pause},
+    },
+    keyring::envelopes::{self, OPENS_SOON},
+    status::{Reason, invalid},
+};
 use holdfast_model::certificate;
 use holdfast_proto::{
     Key, Revision, Value, limits,
@@ -18,19 +30,7 @@ use holdfast_proto::{
 use holdfast_seal::{SecretBytes, envelope};
 use tonic::{Request, Response, Status};
 
-use crate::{
-    access::{Caller, Permit},
-    admission::{Actor, Change, Failure, Write},
-    api::{convert, history, kv},
-    audit::{Entry, REVEAL},
-    context::{
-        NodeContext,
-        deadline::{self, pause},
-    },
-    features::certificates::copies,
-    keyring::envelopes::{self, OPENS_SOON},
-    status::{Reason, invalid},
-};
+use crate::{api::kv, features::certificates::copies};
 
 /// Implements `holdfast.v1.Secrets`.
 pub(crate) struct SecretsService {

@@ -16,6 +16,10 @@ use std::{
 };
 
 use clap::{Args, Parser, Subcommand};
+use holdfast_kernel::{
+    dir::{NodeDir, configuration::is_wildcard},
+    identity::{JoinToken, authority::host_of},
+};
 use holdfast_proto::NodeName;
 use holdfast_seal::Protector;
 
@@ -34,8 +38,6 @@ use crate::{
         service_dir,
         telemetry::{LogFormat, LogLevel},
     },
-    dir::{NodeDir, configuration::is_wildcard},
-    identity::{JoinToken, authority::host_of},
     setup::{
         init::{InitOptions, init},
         join::{JoinOptions, join},
@@ -464,7 +466,7 @@ mod tests {
     #[test]
     fn an_error_is_printed_with_its_cause_without_repetition() {
         let error = std::io::Error::other("the disk is full");
-        let error = crate::dir::DirError::Io {
+        let error = holdfast_kernel::dir::DirError::Io {
             what: "could not write",
             path: "node.toml".into(),
             source: error,

@@ -13,14 +13,13 @@ use std::{
     time::Duration,
 };
 
-use holdfast_os::StopSignals;
-use holdfast_os::guarded_fs;
+use holdfast_os::{StopSignals, guarded_fs};
 use serde::Serialize;
 use tempfile::TempDir;
 
 pub use cluster::{ClusterError, LocalCluster};
 
-use crate::dir::files::{self, Mode};
+use holdfast_kernel::dir::files::{self, Mode};
 
 /// Options of `kvd dev`.
 #[derive(Clone, Debug)]
@@ -47,7 +46,7 @@ pub enum DevError {
     Cluster(#[from] ClusterError),
     /// `dev.json` could not be written.
     #[error(transparent)]
-    Dir(#[from] crate::dir::DirError),
+    Dir(#[from] holdfast_kernel::dir::DirError),
 }
 
 /// Runs until ctrl-c.

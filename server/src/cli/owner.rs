@@ -11,11 +11,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_kernel::dir::{CONFIGURATION, DATA, DirError, TLS, files::failed};
 use holdfast_os::guarded_fs;
 use nix::unistd::{self, Gid, Uid, User};
 
 use super::service_dir;
-use crate::dir::{CONFIGURATION, DATA, DirError, TLS, files::failed};
 
 /// While this exists, a process of root has the rights of a folder's owner. It has no effect for other users.
 pub(crate) struct AsOwner {

@@ -2,6 +2,7 @@
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
+use holdfast_kernel::dir::{DirError, NodeDir, NodeKeyFileError, node_key};
 use holdfast_os::StopSignals;
 
 use crate::{
@@ -11,7 +12,6 @@ use crate::{
         systemd,
         telemetry::{self, LogFormat, LogLevel, TelemetryError},
     },
-    dir::{DirError, NodeDir, NodeKeyFileError, node_key},
     http::{HttpError, HttpServer, NodeVitals},
     node::{Node, StartError},
 };

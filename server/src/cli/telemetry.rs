@@ -57,7 +57,11 @@ pub fn start_metrics() -> Result<PrometheusHandle, TelemetryError> {
 
 impl LogLevel {
     fn filter(&self) -> EnvFilter {
-        EnvFilter::new(&self.0)
+        // To an operator, the three crates of the server are one.
+        let levels = self.0.split(',');
+        let levels = levels.filter_map(|directive| directive.strip_prefix("holdfast_server="));
+        let implied = levels.map(|level| format!("holdfast_kernel={level},holdfast_etcd={level},"));
+        EnvFilter::new(implied.collect::<String>() + &self.0)
     }
 }
 

@@ -8,9 +8,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use holdfast_core::TokenDigest;
-use holdfast_proto::{limits, log::v1 as log, v1};
-
-use crate::{
+use holdfast_kernel::{
     admission::Body,
     context::NodeContext,
     identity::{
@@ -21,6 +19,7 @@ use crate::{
         },
     },
 };
+use holdfast_proto::{limits, log::v1 as log, v1};
 
 /// The common settings of all replicas.
 #[derive(Clone)]

@@ -1,6 +1,6 @@
 //! Safe changes: schemas, rollouts and proposals.
 //!
-//! Each has its rules, which [`admission`](crate::admission) calls for every write, and its findings. Their keys and
+//! Each has its rules, which [`admission`](holdfast_kernel::admission) calls for every write, and its findings. Their keys and
 //! formats are in [`holdfast_model`].
 
 pub(crate) mod proposals;
@@ -11,11 +11,7 @@ use std::sync::Arc;
 
 use holdfast_core::{Entry, State};
 use holdfast_disk::Store;
-use holdfast_proto::Timestamp;
-use tokio_util::task::TaskTracker;
-
-use self::schemas::Schemas;
-use crate::{
+use holdfast_kernel::{
     admission::{
         Failure, Step,
         review::{Objection, Review},
@@ -24,6 +20,10 @@ use crate::{
     feature::Feature,
     health::Survey,
 };
+use holdfast_proto::Timestamp;
+use tokio_util::task::TaskTracker;
+
+use self::schemas::Schemas;
 
 #[derive(Default)]
 pub(crate) struct Changes {

@@ -10,6 +10,12 @@ use std::{
 };
 
 use holdfast_core::{State, access::Capability};
+use holdfast_kernel::{
+    admission::{Actor, Write},
+    audit::{Follower, Log, REVEAL, exchange},
+    context::NodeContext,
+    feature::Feature,
+};
 use holdfast_model::{
     escrow::{self, REVEALED},
     transaction::{Operation, Transaction},
@@ -21,13 +27,6 @@ use holdfast_proto::{
 use tokio::task::JoinSet;
 use tokio_util::task::TaskTracker;
 use tonic::{Code, Status};
-
-use crate::{
-    admission::{Actor, Write},
-    audit::{Follower, Log, REVEAL, exchange},
-    context::NodeContext,
-    feature::Feature,
-};
 
 /// Escrow of the keys of machines.
 pub(crate) struct Escrow;

@@ -7,15 +7,15 @@ mod undo;
 
 use std::sync::Arc;
 
-use holdfast_proto::v1::fleet_server::FleetServer;
-use tonic::service::RoutesBuilder;
-
-use self::api::FleetService;
-use crate::{
+use holdfast_kernel::{
     context::{NodeContext, findings::Finding},
     feature::Feature,
     health::Survey,
 };
+use holdfast_proto::v1::fleet_server::FleetServer;
+use tonic::service::RoutesBuilder;
+
+use self::api::FleetService;
 
 /// The reports of services and agents.
 pub(crate) struct Fleet;

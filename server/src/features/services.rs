@@ -3,15 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_core::State;
-use holdfast_model::{
-    cluster_version,
-    finding::Severity,
-    record::{Record, Violation, require},
-    service::{self, FOLDER, Part, Service, ServiceName},
-};
-use holdfast_proto::{KeyRange, LeaseId, Timestamp};
-
-use crate::{
+use holdfast_kernel::{
     admission::{
         Failure, records,
         review::{Review, broken},
@@ -20,6 +12,13 @@ use crate::{
     feature::Feature,
     health::Survey,
 };
+use holdfast_model::{
+    cluster_version,
+    finding::Severity,
+    record::{Record, Violation, require},
+    service::{self, FOLDER, Part, Service, ServiceName},
+};
+use holdfast_proto::{KeyRange, LeaseId, Timestamp};
 
 /// Services that fail over.
 pub(crate) struct Services;

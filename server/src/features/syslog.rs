@@ -4,15 +4,15 @@ mod connection;
 
 use std::{io, pin::pin, sync::Arc, time::Duration};
 
-use holdfast_proto::v1::AuditRecord;
-use tokio_util::task::TaskTracker;
-
-use self::connection::Connection;
-use crate::{
+use holdfast_kernel::{
     audit::{Follower, Settings, settings::SyslogReceiver},
     context::NodeContext,
     feature::Feature,
 };
+use holdfast_proto::v1::AuditRecord;
+use tokio_util::task::TaskTracker;
+
+use self::connection::Connection;
 
 /// The receiver of the settings, if there is one.
 pub(crate) struct Syslog(Option<SyslogReceiver>);

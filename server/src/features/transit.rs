@@ -8,15 +8,7 @@ use std::{
 };
 
 use holdfast_core::State;
-use holdfast_model::{
-    finding::Severity,
-    record::{Record, Violation, require},
-    transit::{FOLDER, KEY_BYTES, KeyVersions, TransitName},
-};
-use holdfast_proto::{KeyRange, Timestamp, ValueKind};
-use tokio_util::task::TaskTracker;
-
-use crate::{
+use holdfast_kernel::{
     admission::{
         Actor, Failure, Write, records,
         review::{Review, broken},
@@ -26,9 +18,17 @@ use crate::{
         findings::{Finding, Visibility, invalid_record},
     },
     feature::Feature,
-    features::certificates::{activation, stored::secret},
     health::Survey,
 };
+use holdfast_model::{
+    finding::Severity,
+    record::{Record, Violation, require},
+    transit::{FOLDER, KEY_BYTES, KeyVersions, TransitName},
+};
+use holdfast_proto::{KeyRange, Timestamp, ValueKind};
+use tokio_util::task::TaskTracker;
+
+use crate::features::certificates::{activation, stored::secret};
 
 /// Named keys.
 pub(crate) struct Transit;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_kernel::context::findings::{Finding, Visibility};
 use holdfast_model::finding::Severity;
-
-use crate::context::findings::{Finding, Visibility};
 
 /// Prometheus' text format. The port has no authentication, so prefixes and identities are left out of subjects; the
 /// other subjects need no escaping.

@@ -6,12 +6,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_proto::{log::v1 as log, v1};
-use holdfast_raft::{InitializeError, PeerNode};
-
-use crate::{
+use holdfast_kernel::{
     admission::Body, cluster_version, context::NodeContext, dir::NodeDir, identity::Identity,
 };
+use holdfast_proto::{log::v1 as log, v1};
+use holdfast_raft::{InitializeError, PeerNode};
 
 /// Forms the cluster if this is its first node on its first start. Then waits until the node is a member, and records that
 /// it was ready.

@@ -1,11 +1,12 @@
 //! Refuses to start a member that already runs elsewhere, or that a recovery has left behind.
 //!
 //! This happens before the node listens, so whatever responds as this member is another process. A node that reaches
-//! nobody starts, as all do after a power loss; [`crate::tasks::addresses`] then repeats the check.
+//! nobody starts, as all do after a power loss; [`holdfast_kernel::tasks::addresses`] then repeats the check.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
+use holdfast_kernel::{context::instance::Instance, dir::NodeDir, identity::generation};
 use holdfast_proto::{
     generation::SignedGeneration,
     peer::v1::node_client::NodeClient,
@@ -15,7 +16,6 @@ use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 
 use super::StartError;
-use crate::{context::instance::Instance, dir::NodeDir, identity::generation};
 
 /// What a node knows about the member that starts.
 enum Answer {

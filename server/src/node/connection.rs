@@ -7,6 +7,10 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _, stream};
+use holdfast_kernel::{
+    access::Caller,
+    identity::tls::{self, NodeTls, PeerStream},
+};
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf},
@@ -15,11 +19,6 @@ use tokio::{
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Endpoint, Uri, server::Connected};
-
-use crate::{
-    access::Caller,
-    identity::tls::{self, NodeTls, PeerStream},
-};
 
 /// One connection.
 pub(super) enum Connection {

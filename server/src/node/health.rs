@@ -2,7 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use crate::{context::NodeContext, etcd::Probes, health::replication::STALLED_SYNC_MS};
+use holdfast_etcd::Probes;
+use holdfast_kernel::{context::NodeContext, health::replication::STALLED_SYNC_MS};
 
 /// The health of a node.
 #[derive(Clone)]
@@ -39,12 +40,12 @@ impl Health {
     /// How many certificates somebody has to renew within each of these numbers of days.
     #[cfg(feature = "programs")]
     pub(crate) fn expiring_certificates(&self, days: [u32; 3]) -> [usize; 3] {
-        crate::health::expiry::counts(&self.context, days)
+        holdfast_kernel::health::expiry::counts(&self.context, days)
     }
 
     /// The findings of a moment ago.
     #[cfg(feature = "programs")]
-    pub(crate) fn findings(&self) -> Arc<[crate::context::findings::Finding]> {
+    pub(crate) fn findings(&self) -> Arc<[holdfast_kernel::context::findings::Finding]> {
         self.context.findings.latest()
     }
 

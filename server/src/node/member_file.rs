@@ -4,8 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use holdfast_client::MemberFile;
 use holdfast_core::Role;
-
-use crate::{
+use holdfast_kernel::{
     context::NodeContext,
     dir::{CONTEXT, NodeDir},
 };
@@ -13,7 +12,7 @@ use crate::{
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
     let mut saved = Vec::new();
-    let mut ticks = crate::tasks::ticks(INTERVAL);
+    let mut ticks = holdfast_kernel::tasks::ticks(INTERVAL);
     loop {
         let addresses: Vec<String> = context.read(|state| {
             let serving = state

@@ -1,7 +1,7 @@
 //! Starts and stops a node: its replica, services, tasks and listeners.
 //!
-//! What a node does with a request belongs to `crate::api` or `crate::etcd`, what it does on its own to
-//! `crate::tasks`.
+//! What a node does with a request belongs to `holdfast_kernel::api` or `holdfast_etcd`, what it does on its own to
+//! `holdfast_kernel::tasks`.
 
 mod bootstrap;
 mod clones;
@@ -15,6 +15,16 @@ mod services;
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
 use holdfast_client::Client;
+use holdfast_kernel::{
+    access::Caller,
+    api::serving::Running,
+    audit::{self, Audit},
+    context::{NodeContext, Parts, clocks::Clocks, generation::Generation, instance::Instance},
+    dir::{DirError, NodeDir, configuration::NodeConfiguration},
+    identity::tls::PeerDialer,
+    keyring::Keys,
+    tasks::{self, membership},
+};
 use holdfast_proto::NodeName;
 use holdfast_raft::{Replica, ReplicaOptions, Timing};
 use holdfast_seal::NodeKey;
@@ -23,18 +33,7 @@ use tokio_util::task::TaskTracker;
 use tonic::transport::Channel;
 
 use self::{runtime::NodeRuntime, services::Serving};
-use crate::{
-    access::Caller,
-    api::serving::Running,
-    audit::{self, Audit},
-    context::{NodeContext, Parts, clocks::Clocks, generation::Generation, instance::Instance},
-    dir::{DirError, NodeDir, configuration::NodeConfiguration},
-    etcd,
-    features::{self, backup},
-    identity::tls::PeerDialer,
-    keyring::Keys,
-    tasks::{self, membership},
-};
+use crate::features::{self, backup};
 
 pub use self::health::Health;
 
@@ -57,7 +56,7 @@ pub struct Node {
 struct EtcdApi {
     serving: Running,
     #[cfg(feature = "programs")]
-    probes: Arc<etcd::Probes>,
+    probes: Arc<holdfast_etcd::Probes>,
     address: SocketAddr,
 }
 
@@ -70,7 +69,7 @@ pub enum StartError {
     Dir(#[from] DirError),
     /// The node key.
     #[error("the node key cannot be opened")]
-    NodeKey(#[from] crate::dir::NodeKeyFileError),
+    NodeKey(#[from] holdfast_kernel::dir::NodeKeyFileError),
     /// The address is in use, or does not belong to this machine.
     #[error(
         "cannot listen on {address}: {source}; stop the process that uses the port, or configure another \
@@ -188,9 +187,10 @@ impl Node {
         let etcd = etcd.map(|(listener, address)| {
             let tls = (!configuration.etcd_plaintext).then_some(&tls);
             let probes = Arc::new(Health::of(context.clone()).into_probes());
-            let make_backup: etcd::MakeBackup =
+            let make_backup: holdfast_etcd::MakeBackup =
                 |context| Box::pin(backup::api::create_unlisted(context));
-            let serving = etcd::serve(&context, listener, tls, make_backup, probes.clone());
+            let serving =
+                holdfast_etcd::serve(&context, listener, tls, make_backup, probes.clone());
             EtcdApi {
                 serving,
                 address,

@@ -3,6 +3,15 @@
 use std::{io, sync::Arc, time::Duration};
 
 use futures::Stream;
+use holdfast_kernel::{
+    api::{
+        audit::AuditService, cluster::ClusterService, health, keyring::KeyringService,
+        lease::LeaseService, lock::LockService, reflection::Reflection, serving::Running,
+        watch::WatchService,
+    },
+    context::NodeContext,
+    gate::{Gate, native::Native},
+};
 use holdfast_proto::{
     DESCRIPTORS, limits,
     peer::v1::node_server::NodeServer,
@@ -16,15 +25,8 @@ use tonic::{server::NamedService, service::RoutesBuilder, transport::Server};
 use tonic_health::{ServingStatus, server::HealthReporter};
 
 use super::connection::Connection;
-use crate::{
-    api::{
-        access::AccessService, audit::AuditService, cluster::ClusterService, health,
-        keyring::KeyringService, kv::KvService, lease::LeaseService, lock::LockService,
-        peer::PeerService, reflection::Reflection, secrets::SecretsService, serving::Running,
-        watch::WatchService,
-    },
-    context::NodeContext,
-    gate::{Gate, native::Native},
+use crate::api::{
+    access::AccessService, kv::KvService, peer::PeerService, secrets::SecretsService,
 };
 
 /// The running services of one node.

@@ -2,17 +2,17 @@
 
 use std::{path::PathBuf, time::SystemTime};
 
-use holdfast_proto::{NodeId, NodeName};
-use holdfast_seal::Protector;
-
-use crate::{
+use holdfast_kernel::{
     dir::{
         DirError, IssuedCertificates, Maker, NodeDir, UnfinishedDir,
         configuration::NodeConfiguration,
     },
     identity::{AuthorityError, CertificateAuthority, new_cluster_id},
-    setup::operator::{self, OperatorError},
 };
+use holdfast_proto::{NodeId, NodeName};
+use holdfast_seal::Protector;
+
+use crate::setup::operator::{self, OperatorError};
 
 /// Options of `kvd init`.
 #[derive(Clone, Debug)]
@@ -108,9 +108,9 @@ const FIRST_NODE: NodeId = NodeId(1);
 #[cfg(test)]
 mod tests {
     use holdfast_client::Context;
+    use holdfast_kernel::identity::Identity;
 
     use super::*;
-    use crate::identity::Identity;
 
     fn options(dir: PathBuf) -> InitOptions {
         InitOptions {

@@ -10,12 +10,7 @@ use std::{
 };
 
 use holdfast_core::COMMANDS_VERSION;
-use holdfast_proto::{NodeId, NodeName, v1};
-use rustls::ClientConfig;
-use rustls_pki_types::CertificateDer;
-use tonic::{Code, Request, Status};
-
-use crate::{
+use holdfast_kernel::{
     dir::{
         DirError, IssuedCertificates, Maker, NodeDir, UnfinishedDir,
         configuration::NodeConfiguration, generation::write_generation,
@@ -28,6 +23,10 @@ use crate::{
         },
     },
 };
+use holdfast_proto::{NodeId, NodeName, v1};
+use rustls::ClientConfig;
+use rustls_pki_types::CertificateDer;
+use tonic::{Code, Request, Status};
 
 /// Options of `kvd join`.
 #[derive(Clone, Debug)]

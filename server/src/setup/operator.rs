@@ -8,8 +8,7 @@ use std::{
 };
 
 use holdfast_client::Context;
-
-use crate::{
+use holdfast_kernel::{
     dir::{
         CONTEXT, DirError, NodeDir,
         files::{self, Mode},

@@ -7,7 +7,7 @@
 #![allow(clippy::unwrap_used, reason = "a target reports by panicking")]
 
 mod access;
-#[path = "../../../server/src/etcd/authority_filter.rs"]
+#[path = "../../../server/etcd/src/authority_filter.rs"]
 mod authority_filter;
 mod certificate;
 mod envelope;

@@ -10,6 +10,15 @@ use holdfast_core::{
     State, TokenDigest,
     access::{ShownCertificate, check_name_pattern},
 };
+use holdfast_kernel::{
+    access::Caller,
+    api::certificates,
+    audit::{Entry, Who},
+    cluster_version::{self, MACHINES},
+    context::NodeContext,
+    identity::{CaPin, PublicKey, public_key_of},
+    status::{self, Reason, invalid},
+};
 use holdfast_model::token::{ENROLMENT, TokenText};
 use holdfast_proto::{
     Timestamp, limits,
@@ -22,15 +31,6 @@ use zeroize::Zeroizing;
 use super::{
     AccessService, body_of,
     issue::{self, Signed},
-};
-use crate::{
-    access::Caller,
-    api::certificates,
-    audit::{Entry, Who},
-    cluster_version::{self, MACHINES},
-    context::NodeContext,
-    identity::{CaPin, PublicKey, public_key_of},
-    status::{self, Reason, invalid},
 };
 
 pub(super) async fn create_token(

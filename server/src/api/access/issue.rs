@@ -4,14 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_core::{State, access::ShownCertificate};
-use holdfast_proto::{
-    log::v1::{self as log, identity_change::Change},
-    v1,
-};
-use tonic::Status;
-
-use super::{AccessService, body_of};
-use crate::{
+use holdfast_kernel::{
     access::Caller,
     admission::Body,
     api::certificates,
@@ -20,6 +13,13 @@ use crate::{
     identity::{CertificateAuthority, PublicKey, authority::LIFETIME, is_client_name},
     status::invalid,
 };
+use holdfast_proto::{
+    log::v1::{self as log, identity_change::Change},
+    v1,
+};
+use tonic::Status;
+
+use super::{AccessService, body_of};
 
 /// A certificate that is signed first, and returned only after the cluster has listed it.
 pub(super) struct Signed {

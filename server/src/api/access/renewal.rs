@@ -9,15 +9,7 @@
 use std::time::{Duration, Instant};
 
 use holdfast_core::access::{Capability, Target};
-use holdfast_proto::{
-    limits,
-    log::v1::{self as log, identity_change::Change},
-    v1,
-};
-use tonic::Status;
-
-use super::{body_of, issue::Signed};
-use crate::{
+use holdfast_kernel::{
     access::{Caller, Denied},
     api::certificates,
     audit::Entry,
@@ -27,6 +19,14 @@ use crate::{
     identity::{PublicKey, authority::CLOCK_TOLERANCE, tls::CertificateStatus},
     status::{Reason, invalid},
 };
+use holdfast_proto::{
+    limits,
+    log::v1::{self as log, identity_change::Change},
+    v1,
+};
+use tonic::Status;
+
+use super::{body_of, issue::Signed};
 
 pub(super) async fn renew(
     context: &NodeContext,

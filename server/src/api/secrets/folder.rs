@@ -3,17 +3,17 @@
 use std::{collections::BTreeMap, time::Instant};
 
 use futures::future::try_join_all;
+use holdfast_kernel::{
+    access::Caller,
+    audit::{Entry, REVEAL},
+    status::invalid,
+};
 use holdfast_model::layer::{Layer, split_name};
 use holdfast_proto::{Key, KeyRange, limits, v1};
 use tonic::Status;
 
 use super::SecretsService;
-use crate::{
-    access::Caller,
-    api::range,
-    audit::{Entry, REVEAL},
-    status::invalid,
-};
+use crate::api::range;
 
 pub(super) async fn reveal(
     service: &SecretsService,

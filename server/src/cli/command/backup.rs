@@ -8,6 +8,10 @@ use std::{
 };
 
 use clap::Args;
+use holdfast_kernel::{
+    dir::{NodeDir, generation::utc, node_key},
+    identity::CertificateAuthority,
+};
 use holdfast_os::guarded_fs;
 use holdfast_proto::NodeName;
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
@@ -15,12 +19,10 @@ use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use super::{Addresses, NewDir, address, print_next_steps, recover};
 use crate::{
     cli::{owner::AsOwner, run::forbid_core_dumps},
-    dir::{NodeDir, generation::utc, node_key},
     features::{
         backup::{self, BackupReader, Lock, Trust},
         recovery::restore::{Holder, KeepIdentity, RestoreOptions, Restored, restore_into},
     },
-    identity::CertificateAuthority,
 };
 
 /// The CA that a backup is checked against, and the key that opens it.

@@ -3,11 +3,11 @@
 use std::{error::Error, path::PathBuf, time::SystemTime};
 
 use clap::{Args, Subcommand};
+use holdfast_kernel::dir::{CONTEXT, NodeDir, node_key};
 
 use super::absolute;
 use crate::{
     cli::owner::AsOwner,
-    dir::{CONTEXT, NodeDir, node_key},
     setup::operator::{ADMIN, Issuer},
 };
 

@@ -10,12 +10,12 @@ use std::{
 };
 
 use clap::Args;
+use holdfast_kernel::dir::{NodeDir, generation::utc, node_key};
 use holdfast_os::guarded_fs;
 
 use super::{absolute, start_command};
 use crate::{
     cli::{owner::AsOwner, run::forbid_core_dumps},
-    dir::{NodeDir, generation::utc, node_key},
     features::recovery::recover::{self, Recovery},
 };
 

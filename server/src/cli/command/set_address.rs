@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, error::Error, path::PathBuf};
 
 use clap::Args;
+use holdfast_kernel::dir::NodeDir;
 use holdfast_proto::NodeName;
 
 use super::{address, reachable};
-use crate::{cli::owner::AsOwner, dir::NodeDir};
+use crate::cli::owner::AsOwner;
 
 #[derive(Debug, Args)]
 pub(super) struct SetAddressArguments {

@@ -6,15 +6,15 @@ use std::{
 };
 
 use holdfast_client::{Client, Context, NodeId};
+use holdfast_kernel::identity::{
+    NodeKey,
+    tls::{NodeTls, PeerDialer},
+};
 use holdfast_proto::{KeyRange, limits, v1};
 use holdfast_raft::{Dial, PeerNode, Purpose};
 use tonic::{Request, transport::Channel};
 
 use super::{DemoError, KnownNode, PREFIX, failed, service::Record};
-use crate::identity::{
-    NodeKey,
-    tls::{NodeTls, PeerDialer},
-};
 
 /// Connections to each node of the cluster.
 pub(super) struct Nodes {

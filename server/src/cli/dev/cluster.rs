@@ -7,21 +7,19 @@ use std::{
 };
 
 use holdfast_client::{Client, Context, ContextError, Role};
+use holdfast_kernel::dir::{
+    DirError, NodeDir,
+    files::{self, Mode},
+};
 
 use super::{
     START_TIMEOUT, access, escrow,
     ports::{self, Addresses},
     process::{Ended, LocalNode},
 };
-use crate::{
-    dir::{
-        DirError, NodeDir,
-        files::{self, Mode},
-    },
-    setup::{
-        init::{InitError, InitOptions, init},
-        join::{JoinError, JoinOptions, join},
-    },
+use crate::setup::{
+    init::{InitError, InitOptions, init},
+    join::{JoinError, JoinOptions, join},
 };
 
 /// Running nodes, and an operator context for them.

@@ -6,12 +6,12 @@
 use std::{fs, path::Path};
 
 use holdfast_client::{Client, NewRecovery};
+use holdfast_kernel::dir::files::{self, Mode};
 use holdfast_seal::{
     Check, Epoch, Lineage, OsRandom, RecoveryKey, SecretBytes, SetId, Share, Split,
 };
 
 use super::cluster::ClusterError;
-use crate::dir::files::{self, Mode};
 
 /// Creates and verifies recovery shares, unless the cluster accepts secrets already.
 pub(super) async fn enable_secrets(client: &Client, dir: &Path) -> Result<(), ClusterError> {

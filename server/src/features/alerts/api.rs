@@ -4,6 +4,17 @@ use std::{sync::Arc, time::Duration};
 
 use holdfast_client::{AlertError, ReceiverName};
 use holdfast_core::{State, access::Capability};
+use holdfast_kernel::{
+    access::{Caller, Permit, Required},
+    api::cluster,
+    context::{
+        NodeContext, deadline,
+        findings::{Finding, Visibility},
+        peers::request_within,
+    },
+    health,
+    status::{Reason, invalid},
+};
 use holdfast_model::finding::Severity;
 use holdfast_proto::{
     KeyRange, NodeId,
@@ -12,18 +23,7 @@ use holdfast_proto::{
 use holdfast_raft::PeerNode;
 use tonic::{Code, Request, Response, Status};
 
-use crate::{
-    access::{Caller, Permit, Required},
-    api::cluster,
-    context::{
-        NodeContext, deadline,
-        findings::{Finding, Visibility},
-        peers::request_within,
-    },
-    features::alerts,
-    health,
-    status::{Reason, invalid},
-};
+use crate::features::alerts;
 
 /// `holdfast.v1.Monitoring` of one node.
 pub(crate) struct MonitoringService {

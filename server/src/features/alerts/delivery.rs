@@ -14,9 +14,9 @@ mod webhook;
 use std::time::Duration;
 
 use holdfast_client::{ReceiverKind, ReceiverName};
+use holdfast_kernel::{context::NodeContext, dir::commands::Commands};
 
 use super::{notification::Notification, stored};
-use crate::{context::NodeContext, dir::commands::Commands};
 
 /// Why a notification did not reach everybody.
 #[derive(Debug, Default)]

@@ -8,6 +8,7 @@ use std::{
 
 use futures::StreamExt as _;
 use holdfast_client::{AlertRule, ReceiverKind, ReceiverName};
+use holdfast_kernel::context::{NodeContext, findings::Finding};
 use holdfast_proto::{NodeId, Revision, v1};
 use holdfast_raft::PeerNode;
 
@@ -20,7 +21,6 @@ use super::{
     stored::{self, Outcome},
     unrecorded,
 };
-use crate::context::{NodeContext, findings::Finding};
 
 /// Sends the alerts that are this node's to send.
 #[derive(Default)]

@@ -7,6 +7,7 @@ use std::{
 };
 
 use holdfast_client::AlertRule;
+use holdfast_kernel::context::findings::Finding;
 use holdfast_model::finding::Severity;
 use holdfast_proto::{NodeId, limits::CLOCK_APART_MS};
 use serde::{Deserialize, Serialize};
@@ -15,7 +16,6 @@ use super::{
     delivery::Undelivered,
     notification::{Alert, Change},
 };
-use crate::context::findings::Finding;
 
 /// What a receiver has been told. Times are cluster time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,13 +23,7 @@ use std::sync::Arc;
 
 use holdfast_client::{AlertReceiver, ReceiverName};
 use holdfast_core::State;
-use holdfast_model::finding::Severity;
-use holdfast_proto::v1::{self, monitoring_server::MonitoringServer};
-use tokio_util::task::TaskTracker;
-use tonic::service::RoutesBuilder;
-
-use self::{dispatcher::Dispatcher, notification::Notification, unrecorded::UnrecordedLedgers};
-use crate::{
+use holdfast_kernel::{
     admission::{Failure, review::Review},
     context::{
         NodeContext,
@@ -38,6 +32,12 @@ use crate::{
     feature::Feature,
     health::Survey,
 };
+use holdfast_model::finding::Severity;
+use holdfast_proto::v1::{self, monitoring_server::MonitoringServer};
+use tokio_util::task::TaskTracker;
+use tonic::service::RoutesBuilder;
+
+use self::{dispatcher::Dispatcher, notification::Notification, unrecorded::UnrecordedLedgers};
 
 #[derive(Default)]
 pub(crate) struct Alerts {

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
+use holdfast_kernel::context::{NodeContext, findings::Finding};
 use holdfast_model::finding::Severity;
 use serde_json::{Value as Json, json};
-
-use crate::context::{NodeContext, findings::Finding};
 
 /// The changes of findings that are sent together.
 pub(super) struct Notification {

@@ -2,19 +2,19 @@
 
 use holdfast_client::{AlertError, ReceiverName};
 use holdfast_core::State;
-use holdfast_model::record::{ALERTS, Record, Violation, require};
-use holdfast_proto::{Key, KeyRange};
-
-use super::stored;
-use crate::{
+use holdfast_kernel::{
     admission::{
         Actor, Failure,
         review::{Review, broken},
     },
     context::findings::{Finding, invalid_record},
-    features::certificates::stored::secret,
     keyring::Keys,
 };
+use holdfast_model::record::{ALERTS, Record, Violation, require};
+use holdfast_proto::{Key, KeyRange};
+
+use super::stored;
+use crate::features::certificates::stored::secret;
 
 pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
     let mut written = review

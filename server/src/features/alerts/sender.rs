@@ -1,9 +1,8 @@
 //! Chooses the node that sends alerts. Nodes that see the same status choose the same one.
 
+use holdfast_kernel::context::findings::Finding;
 use holdfast_model::finding::Severity;
 use holdfast_proto::{NodeId, v1};
-
-use crate::context::findings::Finding;
 
 /// The leader, unless another reachable node is in a better condition.
 pub(super) fn choose(status: &v1::StatusResponse, findings: &[Finding]) -> Option<NodeId> {

@@ -7,16 +7,16 @@ use std::{
 
 use holdfast_client::{AlertError, AlertReceiver, AlertRule, ReceiverName};
 use holdfast_core::State;
+use holdfast_kernel::{
+    admission::{Actor, Write},
+    context::NodeContext,
+    keyring::Keys,
+};
 use holdfast_model::transaction::{Condition, Operation, Transaction};
 use holdfast_proto::{Key, Revision, Value, log::v1::reply};
 
 use super::ledger::Ledger;
-use crate::{
-    admission::{Actor, Write},
-    context::NodeContext,
-    features::certificates::stored::secret,
-    keyring::Keys,
-};
+use crate::features::certificates::stored::secret;
 
 /// The result of writing a ledger.
 #[derive(Clone, Copy, PartialEq, Eq)]

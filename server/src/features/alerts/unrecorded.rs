@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, time::Duration};
 
 use holdfast_client::ReceiverName;
 use holdfast_core::State;
+use holdfast_kernel::context::{NodeContext, peers::request_within};
 use holdfast_proto::{Revision, peer::v1::AlertLedger};
 use holdfast_raft::PeerNode;
 use parking_lot::Mutex;
 
 use super::{ledger::Ledger, ledgers, stored};
-use crate::context::{NodeContext, peers::request_within};
 
 /// This node's copies.
 #[derive(Default)]

@@ -13,6 +13,16 @@ use std::{
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
+use holdfast_kernel::{
+    access::Caller,
+    api::history::on_blocking_thread,
+    context::{
+        NodeContext, deadline,
+        peers::{request_until, request_within},
+    },
+    health,
+    status::Reason,
+};
 use holdfast_proto::{
     NodeId,
     limits::CLOCK_APART_MS,
@@ -23,17 +33,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::{
-    access::Caller,
-    api::history::on_blocking_thread,
-    context::{
-        NodeContext, deadline,
-        peers::{request_until, request_within},
-    },
-    features::backup::{self, BackupError, BackupReader, backups::blocking, folder::Listed},
-    health,
-    status::Reason,
-};
+use crate::features::backup::{self, BackupError, BackupReader, backups::blocking, folder::Listed};
 
 /// `holdfast.v1.Backup` of one node.
 pub(crate) struct BackupService {

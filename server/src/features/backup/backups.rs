@@ -9,6 +9,10 @@ use std::{
     time::Instant,
 };
 
+use holdfast_kernel::{
+    dir::{NodeDir, files},
+    keyring::Keys,
+};
 use holdfast_raft::{Replica, run_in_background};
 use holdfast_seal::stream::Unlock;
 use parking_lot::Mutex;
@@ -16,10 +20,6 @@ use tokio::sync::MutexGuard;
 
 use super::{
     BackupError, BackupReader, Content, Drilled, Lock, Trust, drill, folder::Folder, verify,
-};
-use crate::{
-    dir::{NodeDir, files},
-    keyring::Keys,
 };
 
 /// The backups of a running node.

@@ -10,6 +10,7 @@ use std::{
 use bytes::Bytes;
 use holdfast_core::State;
 use holdfast_disk::SnapshotJob;
+use holdfast_kernel::{audit, dir::NodeDir, identity::CertificateAuthority, keyring::lineage};
 use holdfast_proto::log::v1::BackupHeader;
 use holdfast_seal::{
     Keyring, PublicKey, Recipient, RecoveryKey,
@@ -17,7 +18,6 @@ use holdfast_seal::{
 };
 
 use super::{BackupError, BackupReader, format};
-use crate::{audit, dir::NodeDir, identity::CertificateAuthority, keyring::lineage};
 
 /// A backup to be written.
 pub(crate) struct Content {

@@ -1,12 +1,11 @@
 //! Findings about the backups on the reachable nodes.
 
-use holdfast_model::finding::Severity::{Notice, Warning};
-use holdfast_proto::{Timestamp, v1};
-
-use crate::{
+use holdfast_kernel::{
     context::findings::Finding,
     health::{DAY_MS, MINUTE_MS},
 };
+use holdfast_model::finding::Severity::{Notice, Warning};
+use holdfast_proto::{Timestamp, v1};
 
 pub(crate) fn findings(status: &v1::StatusResponse, now: Timestamp) -> Vec<Finding> {
     let rows = || status.members.iter();

@@ -10,10 +10,10 @@ use std::{
     sync::Arc,
 };
 
+use holdfast_kernel::dir::files;
 use holdfast_proto::NodeName;
 
 use super::{BackupError, BackupReader};
-use crate::dir::files;
 
 const SUFFIX: &str = ".backup";
 

@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_kernel::identity::SigningIdentity;
 use holdfast_os::guarded_fs;
 use holdfast_proto::log::v1::{BackupBody, BackupHeader, BackupSignature};
 use holdfast_seal::{
@@ -18,7 +19,6 @@ use super::{
     BackupError,
     signature::{self, Trust},
 };
-use crate::identity::SigningIdentity;
 
 const MAGIC: &[u8; 8] = b"HOLDBKUP";
 /// The beginning of a snapshot without header and signature.
@@ -345,7 +345,7 @@ impl Body {
         audit: Option<&Path>,
     ) -> Result<Box<dyn Read + Send>, BackupError> {
         if self.has_audit {
-            let read = crate::audit::backup::read(&mut self.reader, audit);
+            let read = holdfast_kernel::audit::backup::read(&mut self.reader, audit);
             read.map_err(|error| BackupError::io(&self.path, "read with its audit logs", error))?;
         }
         Ok(self.reader)

@@ -29,16 +29,15 @@ use std::{
 };
 
 use holdfast_disk::SnapshotError;
-use holdfast_proto::v1::{self, backup_server::BackupServer};
-use tokio_util::task::TaskTracker;
-use tonic::service::RoutesBuilder;
-
-use crate::{
+use holdfast_kernel::{
     context::{NodeContext, findings::Finding},
     dir::NodeDir,
     feature::Feature,
     health::Survey,
 };
+use holdfast_proto::v1::{self, backup_server::BackupServer};
+use tokio_util::task::TaskTracker;
+use tonic::service::RoutesBuilder;
 
 pub(crate) use self::{backups::Backups, content::Content};
 pub use self::{
@@ -46,7 +45,7 @@ pub use self::{
     format::{BackupReader, Lock},
     signature::Trust,
 };
-pub use crate::dir::configuration::BackupSettings;
+pub use holdfast_kernel::dir::configuration::BackupSettings;
 
 /// The backups of this node.
 pub(crate) struct Backup(Arc<Backups>);
@@ -172,7 +171,7 @@ pub enum BackupError {
     Archive(#[from] SnapshotError),
     /// The node's folder could not be used.
     #[error(transparent)]
-    Dir(#[from] crate::dir::DirError),
+    Dir(#[from] holdfast_kernel::dir::DirError),
     /// The replica has stopped.
     #[error("cannot make a backup: {0}")]
     Replica(#[from] holdfast_raft::SnapshotError),

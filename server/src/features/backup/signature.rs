@@ -1,10 +1,9 @@
 //! Signatures of backups, made with a node's certificate.
 
+use holdfast_kernel::identity::{Identity, SigningIdentity, keys::is_signed_by};
 use holdfast_proto::log::v1::{BackupHeader, BackupSignature};
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
-
-use crate::identity::{Identity, SigningIdentity, keys::is_signed_by};
 
 /// Which signatures are accepted.
 #[derive(Clone, Debug)]

@@ -5,20 +5,20 @@
 use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use holdfast_core::{Role, State, VersionMeta};
+use holdfast_kernel::{
+    context::NodeContext,
+    dir::{commands::Commands, files},
+};
 use holdfast_model::{
     certificate::{CertificateName, CertificatePurpose},
     transit::TransitName,
 };
 use holdfast_proto::{Key, NodeId, ValueKind};
 
-use crate::{
-    context::NodeContext,
-    dir::{commands::Commands, files},
-    features::{
-        backup::{self, BackupError, BackupReader, Backups, backups::blocking},
-        certificates::stored,
-        transit,
-    },
+use crate::features::{
+    backup::{self, BackupError, BackupReader, Backups, backups::blocking},
+    certificates::stored,
+    transit,
 };
 
 /// Runs until the node stops.

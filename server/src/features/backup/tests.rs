@@ -8,6 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use holdfast_disk::{Store, StoreOptions};
+use holdfast_kernel::identity::{CertificateAuthority, NodeKey, SigningIdentity};
 use holdfast_proto::log::v1::BackupHeader;
 use holdfast_seal::{
     OsRandom, RecoveryKey, Split,
@@ -16,7 +17,6 @@ use holdfast_seal::{
 };
 
 use super::{BackupError, BackupReader, Lock, Trust, drill, folder::Folder, format, verify};
-use crate::identity::{CertificateAuthority, NodeKey, SigningIdentity};
 
 const CLUSTER: &str = "00112233445566778899aabbccddeeff";
 const AT_MS: u64 = 1_790_000_000_000;

@@ -8,6 +8,13 @@ mod template;
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::State;
+use holdfast_kernel::{
+    access::{Caller, Permit},
+    admission::Actor,
+    cluster_version,
+    context::{NodeContext, deadline},
+    status::{Reason, invalid},
+};
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSource, service_ca,
 };
@@ -20,18 +27,11 @@ use holdfast_seal::SecretBytes;
 use tonic::{Request, Response, Status};
 
 use self::template::parse;
-use crate::{
-    access::{Caller, Permit},
-    admission::Actor,
-    cluster_version,
-    context::{NodeContext, deadline},
-    features::certificates::{
-        approval,
-        change::{Change, Origin},
-        plan::{self, Planner, Selection},
-        stored,
-    },
-    status::{Reason, invalid},
+use crate::features::certificates::{
+    approval,
+    change::{Change, Origin},
+    plan::{self, Planner, Selection},
+    stored,
 };
 
 /// Implements `holdfast.v1.Certificates`.

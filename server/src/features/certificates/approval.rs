@@ -6,6 +6,7 @@
 //! someone who may write only the certificate does not choose the names of the next one.
 
 use holdfast_core::State;
+use holdfast_kernel::status::Reason;
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificateSettings, CertificateSource, Template,
     approval_key,
@@ -14,7 +15,6 @@ use holdfast_proto::{Key, Value};
 use tonic::Status;
 
 use super::{change::Change, stored};
-use crate::status::Reason;
 
 /// Whether the cluster obtains certificates with these settings by itself.
 pub(crate) fn is_needed(settings: &CertificateSettings) -> bool {

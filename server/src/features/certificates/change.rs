@@ -3,6 +3,12 @@
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::State;
+use holdfast_kernel::{
+    admission::{self, Actor, Write},
+    context::{NodeContext, deadline::pause},
+    keyring::envelopes::{self, OPENS_SOON},
+    status::{Reason, invalid},
+};
 use holdfast_model::certificate::{CertificateName, CertificatePart};
 use holdfast_proto::{
     Key, KeyRange, Revision, Value,
@@ -17,12 +23,6 @@ use holdfast_seal::SecretBytes;
 use tonic::Status;
 
 use super::stored;
-use crate::{
-    admission::{self, Actor, Write},
-    context::{NodeContext, deadline::pause},
-    keyring::envelopes::{self, OPENS_SOON},
-    status::{Reason, invalid},
-};
 
 /// Puts and deletions that apply only if some certificates have not changed since they were planned.
 pub(crate) struct Change {

@@ -9,15 +9,15 @@
 use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use holdfast_core::{Reason, VersionId};
+use holdfast_kernel::{
+    admission::{Actor, Change, Failure, Write},
+    context::NodeContext,
+};
 use holdfast_model::certificate::{self, CertificateName, CertificatePart as Part};
 use holdfast_proto::{KeyRange, Revision};
 use tonic::Status;
 
 use super::{history::History, plan, stored};
-use crate::{
-    admission::{Actor, Change, Failure, Write},
-    context::NodeContext,
-};
 
 /// Destroys the copies within the certificates of a range.
 pub(crate) async fn destroy(

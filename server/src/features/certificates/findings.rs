@@ -3,6 +3,10 @@
 use std::time::SystemTime;
 
 use holdfast_core::State;
+use holdfast_kernel::{
+    context::findings::{Finding, Visibility},
+    health::expiry::{CA_NOTICE, Expiring, NOTICE, since_1970},
+};
 use holdfast_model::{
     certificate::{
         CertificateName, CertificatePart, CertificatePurpose, CertificateSource, service_ca,
@@ -15,10 +19,6 @@ use super::{
     activation,
     renewal::{self, Renewal},
     stored,
-};
-use crate::{
-    context::findings::{Finding, Visibility},
-    health::expiry::{CA_NOTICE, Expiring, NOTICE, since_1970},
 };
 
 pub(super) fn not_renewed(state: &State) -> impl Iterator<Item = Finding> {

@@ -2,15 +2,15 @@
 
 use holdfast_core::{State, ValueLocation, VersionId};
 use holdfast_disk::Store;
+use holdfast_kernel::{
+    keyring::{Keys, envelopes},
+    status::no_past,
+};
 use holdfast_pki::{CertificateChain, PrivateKey};
 use holdfast_proto::{Key, Revision, Value};
 use tonic::Status;
 
 use super::stored;
-use crate::{
-    keyring::{Keys, envelopes},
-    status::no_past,
-};
 
 /// The versions that a state still knows.
 #[derive(Clone, Copy)]

@@ -35,17 +35,16 @@ pub(crate) mod task;
 use std::{sync::Arc, time::SystemTime};
 
 use holdfast_core::State;
-use holdfast_proto::{limits, v1::certificates_server::CertificatesServer};
-use tokio_util::task::TaskTracker;
-use tonic::service::RoutesBuilder;
-
-use crate::{
+use holdfast_kernel::{
     admission::{Failure, review::Review},
     context::{NodeContext, findings::Finding},
     dir::commands::Commands,
     feature::Feature,
     health::{Survey, expiry::Expiring},
 };
+use holdfast_proto::{limits, v1::certificates_server::CertificatesServer};
+use tokio_util::task::TaskTracker;
+use tonic::service::RoutesBuilder;
 
 /// Certificates of services.
 pub(crate) struct Certificates;

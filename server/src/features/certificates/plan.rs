@@ -18,12 +18,13 @@ use holdfast_seal::SecretBytes;
 use tonic::Status;
 
 pub(crate) use self::earlier::Selection;
-use super::{activation, approval, change::Change, history::History, renewal, stored};
-use crate::{
+use holdfast_kernel::{
     context::NodeContext,
     keyring::Keys,
     status::{Reason, invalid},
 };
+
+use super::{activation, approval, change::Change, history::History, renewal, stored};
 
 /// Plans changes of certificates from one state.
 pub(crate) struct Planner<'a> {

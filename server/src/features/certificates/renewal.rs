@@ -3,16 +3,14 @@
 use std::time::{Duration, SystemTime};
 
 use holdfast_core::State;
+use holdfast_kernel::{context::clocks::system_time, identity::authority::CLOCK_TOLERANCE};
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose, CertificateSource, service_ca,
 };
 use holdfast_pki::{CertificateChain, CertificateInfo};
 
 use super::stored;
-use crate::{
-    context::clocks::system_time, features::certificates::signing,
-    identity::authority::CLOCK_TOLERANCE,
-};
+use crate::features::certificates::signing;
 
 /// Who replaces a certificate, and when.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

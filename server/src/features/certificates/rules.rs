@@ -4,6 +4,12 @@
 use std::collections::BTreeSet;
 
 use holdfast_core::State;
+use holdfast_kernel::{
+    admission::{Actor, Failure, records, review::Review},
+    context::findings::{Finding, Visibility},
+    keyring::Keys,
+    status::invalid,
+};
 use holdfast_model::{
     certificate::{self, CertificateName, CertificatePart as Part, CertificatePurpose as Purpose},
     finding::Severity,
@@ -14,12 +20,6 @@ use holdfast_proto::{Key, KeyRange, ValueKind};
 use tonic::{Code, Status};
 
 use super::stored;
-use crate::{
-    admission::{Actor, Failure, records, review::Review},
-    context::findings::{Finding, Visibility},
-    keyring::Keys,
-    status::invalid,
-};
 
 /// Refuses a write that breaks a certificate. One that was broken before may be repaired step by step.
 pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {

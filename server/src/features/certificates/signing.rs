@@ -17,7 +17,7 @@ use x509_cert::der::{Any, Decode as _, Encode as _, asn1::BitString};
 use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo, X509Certificate};
 
 pub(crate) use self::subject::Subject;
-use crate::identity::{AuthorityError, authority};
+use holdfast_kernel::identity::{AuthorityError, authority};
 
 /// Creates the CA of a cluster, valid for ten years.
 pub(crate) fn create(

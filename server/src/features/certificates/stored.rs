@@ -3,6 +3,10 @@
 use std::time::{Duration, SystemTime};
 
 use holdfast_core::{State, VersionId};
+use holdfast_kernel::{
+    keyring::{Keys, envelopes},
+    status::invalid,
+};
 use holdfast_model::certificate::{
     self, CertificateName, CertificatePart, CertificateSettings, Template,
 };
@@ -13,11 +17,6 @@ use holdfast_proto::{Key, KeyRange, Value};
 use holdfast_seal::SecretBytes;
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use tonic::Status;
-
-use crate::{
-    keyring::{Keys, envelopes},
-    status::invalid,
-};
 
 /// The settings of a certificate, if there are valid ones.
 pub(crate) fn settings(state: &State, name: &CertificateName) -> Option<CertificateSettings> {

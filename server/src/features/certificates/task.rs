@@ -12,21 +12,17 @@ use std::{
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_core::{State, TimeJump};
+use holdfast_kernel::{admission::Actor, context::NodeContext, dir::commands::Commands};
 use holdfast_model::certificate::{CertificateName, CertificatePart as Part, service_ca};
 use holdfast_proto::{Backoff, Key, KeyRange, Value};
 use tonic::Status;
 
-use crate::{
-    admission::Actor,
-    context::NodeContext,
-    dir::commands::Commands,
-    features::certificates::{
-        activation, approval,
-        change::{Change, Origin},
-        copies, plan,
-        renewal::{self, Renewal},
-        stored,
-    },
+use crate::features::certificates::{
+    activation, approval,
+    change::{Change, Origin},
+    copies, plan,
+    renewal::{self, Renewal},
+    stored,
 };
 
 /// Runs until the node stops.
@@ -37,7 +33,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, issuers: Commands) {
 
 async fn renew(context: &Arc<NodeContext>, issuers: &Commands) {
     let (mut renewals, mut running) = (Renewals::default(), FuturesUnordered::new());
-    let mut ticks = crate::tasks::ticks(POLL_INTERVAL);
+    let mut ticks = holdfast_kernel::tasks::ticks(POLL_INTERVAL);
     loop {
         tokio::select! {
             _ = ticks.tick() => if context.leadership().is_self_ready {
@@ -51,7 +47,7 @@ async fn renew(context: &Arc<NodeContext>, issuers: &Commands) {
 
 async fn destroy_copies(context: &Arc<NodeContext>) {
     let (all, mut searched) = (KeyRange::prefix(CertificateName::PREFIX), 0);
-    let mut ticks = crate::tasks::ticks(COPIES_INTERVAL);
+    let mut ticks = holdfast_kernel::tasks::ticks(COPIES_INTERVAL);
     loop {
         ticks.tick().await;
         if !context.leadership().is_self_ready {

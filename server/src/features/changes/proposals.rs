@@ -14,14 +14,15 @@ use holdfast_model::{
 use holdfast_proto::{Key, KeyRange, Revision, Timestamp};
 
 pub(crate) use self::approve::approve;
-use super::{is_recent, text};
-use crate::{
+use holdfast_kernel::{
     admission::{
         Actor, Failure, records,
         review::{Review, broken},
     },
     context::findings::{Finding, Visibility, invalid_record, quoted},
 };
+
+use super::{is_recent, text};
 
 /// Parses a proposal. An open one is valid only as it was first written, and while its author may propose its keys.
 fn stored(state: &State, key: &Key, entry: &Entry) -> Result<ProposedChange, Violation> {

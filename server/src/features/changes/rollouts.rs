@@ -10,15 +10,7 @@ use holdfast_core::{
     Entry, State,
     access::{Capability, Target},
 };
-use holdfast_model::{
-    finding::Severity,
-    record::{Record, Violation, require},
-    rollout::{Rollout, RolloutState, Transition},
-};
-use holdfast_proto::{Key, KeyRange, Timestamp, ValueKind};
-
-use super::{is_recent, proposals, text};
-use crate::{
+use holdfast_kernel::{
     admission::{
         Actor, Failure,
         records::{
@@ -29,6 +21,14 @@ use crate::{
     },
     context::findings::{Finding, Visibility, invalid_record, quoted},
 };
+use holdfast_model::{
+    finding::Severity,
+    record::{Record, Violation, require},
+    rollout::{Rollout, RolloutState, Transition},
+};
+use holdfast_proto::{Key, KeyRange, Timestamp, ValueKind};
+
+use super::{is_recent, proposals, text};
 
 /// The staged values under a prefix that belong to no active rollout. Data from before cluster version 2 can have some.
 fn leftovers(state: &State, prefix: &str) -> Vec<Key> {

@@ -8,6 +8,13 @@ use holdfast_core::{
     access::{Capability, Rights, Target},
 };
 use holdfast_disk::Store;
+use holdfast_kernel::{
+    admission::{
+        Failure, records,
+        review::{Review, broken},
+    },
+    context::findings::{Finding, invalid_record},
+};
 use holdfast_model::{
     record::{Record, Violation, require},
     schema::ConfigSchema,
@@ -15,13 +22,6 @@ use holdfast_model::{
 use holdfast_proto::{Key, KeyRange};
 
 use super::{proposals, text};
-use crate::{
-    admission::{
-        Failure, records,
-        review::{Review, broken},
-    },
-    context::findings::{Finding, invalid_record},
-};
 
 pub(crate) use self::index::{Published, Schemas};
 

@@ -12,6 +12,13 @@ use std::{collections::BTreeSet, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use holdfast_core::{Report, ReportKey, State};
+use holdfast_kernel::{
+    access::{Caller, Denied, Permit},
+    admission::{Body, Proposal},
+    api::history,
+    context::{NodeContext, deadline},
+    status::invalid,
+};
 use holdfast_model::finding::AGENTS;
 use holdfast_proto::{
     KeyRange, Timestamp, limits,
@@ -22,14 +29,7 @@ use holdfast_proto::{
 use tonic::{Request, Response, Status};
 
 use self::batch::{PendingReport, ReportBatcher};
-use crate::{
-    access::{Caller, Denied, Permit},
-    admission::{Body, Proposal},
-    api::history,
-    context::{NodeContext, deadline},
-    features::fleet::refused::Refused,
-    status::invalid,
-};
+use crate::features::fleet::refused::Refused;
 
 /// `holdfast.v1.Fleet` of one node.
 pub(crate) struct FleetService {

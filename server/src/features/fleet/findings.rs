@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use holdfast_core::State;
+use holdfast_kernel::{
+    context::findings::{Finding, Visibility},
+    health::MINUTE_MS,
+};
 use holdfast_model::{
     certificate::{self, CertificateName},
     escrow,
@@ -14,10 +18,6 @@ use holdfast_proto::{Key, KeyRange, Timestamp, v1};
 use super::{
     refused::Refused,
     undo::{Undo, Undos},
-};
-use crate::{
-    context::findings::{Finding, Visibility},
-    health::MINUTE_MS,
 };
 
 pub(crate) fn findings(

@@ -9,10 +9,9 @@ use holdfast_core::{
     ReportKey, State, StoredReport,
     access::{Capabilities, Capability, IdentityInfo, Target},
 };
+use holdfast_kernel::context::refused::{CERTIFICATE, OLD_CA, REVOKED, expiry};
 use holdfast_model::finding::AGENTS;
 use holdfast_proto::{KeyRange, Timestamp, v1};
-
-use crate::context::refused::{CERTIFICATE, OLD_CA, REVOKED, expiry};
 
 pub(crate) struct Refused<'a> {
     state: &'a State,

@@ -31,17 +31,18 @@ use holdfast_proto::{NodeId, v1};
 use holdfast_raft::Salvaged;
 
 pub use self::error::RecoverError;
+use holdfast_kernel::{
+    audit::{self, Entry},
+    context::instance::Instance,
+    dir::{NodeDir, files, node_key, replace_data::Workspace},
+    keyring::{Keys, lineage},
+};
+
 use self::{
     generation::NewGeneration,
     survey::{Peer, Survey},
 };
-use crate::{
-    audit::{self, Entry},
-    context::instance::Instance,
-    dir::{NodeDir, files, node_key, replace_data::Workspace},
-    features::backup::Content,
-    keyring::{Keys, lineage},
-};
+use crate::features::backup::Content;
 
 /// A survivor that was examined. Its `Display` is the report for the operator.
 pub struct Recovery {

@@ -20,17 +20,20 @@ pub use self::{
     keyring::{Holder, KeyringError},
     shares::HolderError,
 };
-use crate::{
+use holdfast_kernel::{
     audit::{self, Entry},
     dir::{
         DirError, IssuedCertificates, KeyUnlock, Maker, NodeDir, NodeKeyFileError, UnfinishedDir,
         configuration::NodeConfiguration,
     },
+    identity::{AuthorityError, CertificateAuthority, new_cluster_id},
+};
+
+use crate::{
     features::{
         backup::{BackupError, BackupReader, Lock, Trust},
         recovery::recover::RecoverError,
     },
-    identity::{AuthorityError, CertificateAuthority, new_cluster_id},
     setup::operator::{self, OperatorError},
 };
 

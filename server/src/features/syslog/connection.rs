@@ -2,13 +2,12 @@
 
 use std::io;
 
+use holdfast_kernel::audit::settings::SyslogReceiver;
 use holdfast_proto::{NodeId, v1};
 use tokio::{
     io::AsyncWriteExt as _,
     net::{TcpStream, UdpSocket, UnixDatagram, lookup_host},
 };
-
-use crate::audit::settings::SyslogReceiver;
 
 pub(super) enum Connection {
     Unix(UnixDatagram),

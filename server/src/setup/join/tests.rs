@@ -1,16 +1,16 @@
 use std::sync::Arc;
 
-use parking_lot::Mutex;
-use tokio::net::TcpListener;
-use tonic::{Response, transport::Server};
-
-use super::*;
-use crate::identity::{
+use holdfast_kernel::identity::{
     NodeKey, PublicKey,
     authority::to_pem,
     new_cluster_id,
     tls::{NodeTls, incoming},
 };
+use parking_lot::Mutex;
+use tokio::net::TcpListener;
+use tonic::{Response, transport::Server};
+
+use super::*;
 
 /// A server that implements only `Join`: it answers as `behaviour` says and records the requests.
 #[derive(Clone)]

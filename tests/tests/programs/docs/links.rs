@@ -122,7 +122,12 @@ fn every_feature_of_the_sdk_is_in_its_table() {
 /// Names and numbers in the messages differ, so four words in a row are enough.
 #[test]
 fn messages_in_the_list_of_problems_are_those_of_the_programs() {
-    let sources = ["server/src", "store", "client/kvctl/src"];
+    let sources = [
+        "server/src",
+        "server/kernel/src",
+        "store",
+        "client/kvctl/src",
+    ];
     let sources = sources
         .map(|folder| rust_sources(&root().join(folder)))
         .concat();

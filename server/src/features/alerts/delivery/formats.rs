@@ -122,8 +122,9 @@ const MAX_IN_CHAT: usize = 10;
 mod tests {
     use std::time::Duration;
 
+    use holdfast_kernel::context::findings::Finding;
+
     use super::*;
-    use crate::context::findings::Finding;
 
     fn notification(change: Change, count: usize) -> Notification {
         let finding = Finding::new(

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use holdfast_kernel::identity::tls::{provider, signature};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
     client::{
@@ -11,8 +12,6 @@ use rustls::{
     server::ParsedCertificate,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
-
-use crate::identity::tls::{provider, signature};
 
 /// Accepts these certificates, and those that they have issued. rustls alone refuses the usual self-signed certificate,
 /// because it is marked as a CA.

@@ -7,6 +7,18 @@ use std::{path::Path, sync::Arc, time::Instant};
 
 use bytes::Bytes;
 use holdfast_core::{Entry, State, VersionId};
+use holdfast_kernel::{
+    access::{Caller, Permit},
+    admission::{Actor, Change, Write, records},
+    api::{
+        convert,
+        rollback::{RangeWrite, write_planned},
+    },
+    audit::Entry as AuditEntry,
+    context::{NodeContext, deadline},
+    keyring::envelopes,
+    status::{Reason, invalid},
+};
 use holdfast_proto::{
     Key, KeyRange, Value, limits,
     v1::{self, operation::Operation},
@@ -16,18 +28,8 @@ use tokio::io::AsyncWriteExt as _;
 use tonic::{Status, Streaming};
 
 use super::failed;
-use crate::{
-    access::{Caller, Permit},
-    admission::{Actor, Change, Write, records},
-    api::{
-        convert,
-        rollback::{RangeWrite, write_planned},
-    },
-    audit::Entry as AuditEntry,
-    context::{NodeContext, deadline},
-    features::backup::{self, BackupError, BackupReader, Lock, Trust, backups::blocking, verify},
-    keyring::envelopes,
-    status::{Reason, invalid},
+use crate::features::backup::{
+    self, BackupError, BackupReader, Lock, Trust, backups::blocking, verify,
 };
 
 pub(super) async fn restore(
@@ -134,7 +136,7 @@ async fn receive(
     }
     file.flush().await.map_err(unwritten)?;
     let context = context.clone();
-    crate::api::history::on_blocking_thread(move || read(&context, &path)).await
+    holdfast_kernel::api::history::on_blocking_thread(move || read(&context, &path)).await
 }
 
 /// Who has signed it does not matter: the caller may write these keys anyway.

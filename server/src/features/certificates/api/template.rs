@@ -1,6 +1,7 @@
 //! The settings for a new certificate: as requested, or else as before.
 
 use holdfast_core::State;
+use holdfast_kernel::status::invalid;
 use holdfast_model::certificate::{
     CertificateName, CertificatePurpose as Purpose, CertificateSource as Source, KeyAlgorithm,
     Template, service_ca,
@@ -9,10 +10,7 @@ use holdfast_pki::CertificateError;
 use holdfast_proto::v1;
 use tonic::Status;
 
-use crate::{
-    features::certificates::{approval, stored},
-    status::invalid,
-};
+use crate::features::certificates::{approval, stored};
 
 pub(super) fn requested(
     state: &State,

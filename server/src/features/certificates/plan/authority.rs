@@ -1,5 +1,9 @@
 //! The service CA, its successor, and the certificates and revocation lists that clients get with it.
 
+use holdfast_kernel::{
+    cluster_version,
+    status::{Reason, invalid},
+};
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose as Purpose,
     CertificateSource as Source, SERVICE_CA, Template, service_ca,
@@ -11,11 +15,7 @@ use holdfast_proto::Value;
 use tonic::Status;
 
 use super::{Change, Planner, put_pair, stored};
-use crate::{
-    cluster_version,
-    features::certificates::signing,
-    status::{Reason, invalid},
-};
+use crate::features::certificates::signing;
 
 impl Planner<'_> {
     /// The CA that signs, and whether it is new. One is created only for the first certificate, because clients would

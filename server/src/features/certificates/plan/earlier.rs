@@ -1,5 +1,6 @@
 //! Returns to an earlier version of a certificate, or revokes versions.
 
+use holdfast_kernel::status::{Reason, invalid};
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose as Purpose,
     CertificateSource as Source, Template, approval_key, service_ca,
@@ -9,10 +10,7 @@ use holdfast_proto::Revision;
 use tonic::Status;
 
 use super::{Change, Planner, approval, authority::put_lists, missing, stored};
-use crate::{
-    features::certificates::signing,
-    status::{Reason, invalid},
-};
+use crate::features::certificates::signing;
 
 /// Which version a caller means.
 #[derive(Clone)]

@@ -1,5 +1,6 @@
 //! Certificates that come from elsewhere.
 
+use holdfast_kernel::status::invalid;
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, CertificateSettings,
     CertificateSource as Source, Template,
@@ -13,7 +14,6 @@ use holdfast_seal::SecretBytes;
 use tonic::Status;
 
 use super::{Change, Planner, fingerprint, put_pair, stored};
-use crate::status::invalid;
 
 impl Planner<'_> {
     /// Stores a certificate with its chain. Without a key it belongs to the pending signing request, or to the key in use.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use holdfast_kernel::status::{Reason, invalid};
 use holdfast_model::certificate::{
     CertificateName, CertificatePart as Part, CertificatePurpose as Purpose,
     CertificateSource as Source, Template, service_ca,
@@ -11,9 +12,9 @@ use holdfast_proto::Value;
 use tonic::Status;
 
 use super::{Change, Planner, approval, import::losses, missing, pem, stored};
-use crate::{
-    features::certificates::{renewal, signing, signing::Subject},
-    status::{Reason, invalid},
+use crate::features::certificates::{
+    renewal,
+    signing::{self, Subject},
 };
 
 impl Planner<'_> {

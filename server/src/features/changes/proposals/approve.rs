@@ -6,6 +6,14 @@ use std::{
 };
 
 use holdfast_core::{ReplyBody, State};
+use holdfast_kernel::{
+    access::Caller,
+    admission::{Actor, Write, records, review::with_remark},
+    audit::Entry,
+    cluster_version,
+    context::NodeContext,
+    status::{Reason, invalid},
+};
 use holdfast_model::{
     proposal::{ChangeState, ProposedChange},
     record::{Record, Violation},
@@ -14,15 +22,6 @@ use holdfast_model::{
 };
 use holdfast_proto::{Key, Revision, v1};
 use tonic::Status;
-
-use crate::{
-    access::Caller,
-    admission::{Actor, Write, records, review::with_remark},
-    audit::Entry,
-    cluster_version,
-    context::NodeContext,
-    status::{Reason, invalid},
-};
 
 /// `Kv.Approve`. Returns the revision.
 pub(crate) async fn approve(

@@ -10,6 +10,13 @@ use std::{
 };
 
 use holdfast_core::{Entry, ReplyBody, State};
+use holdfast_kernel::{
+    admission::{Actor, Write, review::FORCED},
+    cluster_version,
+    context::NodeContext,
+    status::{self, Reason, invalid},
+    tasks,
+};
 use holdfast_model::{
     rollout::{self, Rollout},
     transaction::{Condition, Operation, Transaction},
@@ -21,13 +28,6 @@ use super::{
     active,
     decision::{self, Decision, Instances},
     leftovers, obstacle, time,
-};
-use crate::{
-    admission::{Actor, Write, review::FORCED},
-    cluster_version,
-    context::NodeContext,
-    status::{self, Reason, invalid},
-    tasks,
 };
 
 /// Runs until the node stops.

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use holdfast_core::State;
 use holdfast_disk::Store;
+use holdfast_kernel::admission::{Step, records};
 use holdfast_model::{
     record::Violation,
     schema::{ConfigSchema, SchemaChecker},
@@ -11,10 +12,7 @@ use holdfast_model::{
 use holdfast_proto::{Key, KeyRange, Revision};
 use parking_lot::Mutex;
 
-use crate::{
-    admission::{Step, records},
-    features::changes::text,
-};
+use crate::features::changes::text;
 
 /// Follows the changes below `schemas/`. Every write asks it, however many other keys are in that folder.
 #[derive(Default)]

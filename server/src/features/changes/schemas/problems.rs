@@ -4,6 +4,10 @@
 use std::collections::BTreeSet;
 
 use holdfast_core::State;
+use holdfast_kernel::admission::{
+    Actor, records,
+    review::{Objection, Review},
+};
 use holdfast_model::{
     layer::Selector,
     record::Record,
@@ -13,10 +17,6 @@ use holdfast_model::{
 use holdfast_proto::{Key, KeyRange, Timestamp, limits};
 
 use super::{Published, check_author, users};
-use crate::admission::{
-    Actor, records,
-    review::{Objection, Review},
-};
 
 fn objection(schema: &ConfigSchema, problem: &SchemaProblem) -> Objection {
     let (prefix, service) = (

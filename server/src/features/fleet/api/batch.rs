@@ -10,16 +10,15 @@ use std::{
 };
 
 use holdfast_core::{ReplyBody, Report, State};
-use holdfast_proto::{limits, log::v1 as log};
-use prost::Message as _;
-use tokio::sync::{mpsc, oneshot};
-use tonic::Status;
-
-use crate::{
+use holdfast_kernel::{
     admission::Body,
     context::{NodeContext, deadline},
     status,
 };
+use holdfast_proto::{limits, log::v1 as log};
+use prost::Message as _;
+use tokio::sync::{mpsc, oneshot};
+use tonic::Status;
 
 /// A report of one client.
 pub(super) struct PendingReport {

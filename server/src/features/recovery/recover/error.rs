@@ -1,10 +1,11 @@
 //! Why a cluster was not recovered.
 
-use crate::{
+use holdfast_kernel::{
     dir::{DirError, NodeKeyFileError},
-    features::backup::BackupError,
     identity::KeyError,
 };
+
+use crate::features::backup::BackupError;
 
 /// Why a cluster was not recovered. Nothing was changed, unless the disk failed while the data was replaced; repeat the
 /// recovery then.

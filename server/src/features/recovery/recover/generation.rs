@@ -8,14 +8,14 @@ use std::{
 
 use holdfast_core::{Body, Command, Expiry, State, Survivor};
 use holdfast_disk::Restored;
+use holdfast_kernel::{
+    dir::{files, generation::write_generation},
+    identity::{NodeKey, generation::sign},
+};
 use holdfast_proto::{Timestamp, v1};
 use holdfast_raft::PeerNode;
 
 use super::RecoverError;
-use crate::{
-    dir::{files, generation::write_generation},
-    identity::{NodeKey, generation::sign},
-};
 
 /// A generation that is not written yet.
 pub(crate) struct NewGeneration {

@@ -2,12 +2,13 @@
 
 use std::fmt;
 
+use holdfast_kernel::dir::generation::utc;
+
 use super::{
     Examined, Recovery,
     generation::{lock_delay, now},
     survey::Answer,
 };
-use crate::dir::generation::utc;
 
 impl fmt::Display for Recovery {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

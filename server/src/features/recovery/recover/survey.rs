@@ -2,12 +2,12 @@
 
 use futures::future::join_all;
 use holdfast_core::{Role, State};
+use holdfast_kernel::{
+    context::instance::Instance, dir::generation::utc, identity::generation, status::Reason,
+};
 use holdfast_proto::{NodeId, peer::v1::node_client::NodeClient, v1};
 
 use super::RecoverError;
-use crate::{
-    context::instance::Instance, dir::generation::utc, identity::generation, status::Reason,
-};
 
 /// The answers, not checked yet.
 pub(crate) struct Survey(Vec<Peer>);

@@ -3,17 +3,17 @@
 use std::time::{Duration, SystemTime};
 
 use holdfast_core::{RestoredCluster, State, Survivor};
+use holdfast_kernel::{
+    context::instance::Instance,
+    dir::{DirError, files},
+    identity::{AuthorityError, CertificateAuthority, NodeKey, authority::to_pem, tls::NodeTls},
+};
 use holdfast_proto::{NodeId, generation::SignedGeneration, v1};
 
 use super::{Holder, RestoreError, RestoreOptions};
-use crate::{
-    context::instance::Instance,
-    dir::{DirError, files},
-    features::{
-        backup::{BackupReader, Lock, verify},
-        recovery::recover::{generation::NewGeneration, survey::Survey},
-    },
-    identity::{AuthorityError, CertificateAuthority, NodeKey, authority::to_pem, tls::NodeTls},
+use crate::features::{
+    backup::{BackupReader, Lock, verify},
+    recovery::recover::{generation::NewGeneration, survey::Survey},
 };
 
 /// The wish to keep the cluster's id and CA.

@@ -5,13 +5,12 @@ use bytes::Bytes;
 use holdfast_core::{
     Body, Command, Context, EpochBegin, EpochInfo, MemberWrap, NodeKey as HolderKey, State, apply,
 };
+use holdfast_kernel::keyring::{lineage, record};
 use holdfast_proto::NodeId;
 use holdfast_seal::{
     EpochKey, Keyring, NodeKey, OsRandom, Protector, PublicKey, Recipient, RecoveryKey,
     stream::Unlock,
 };
-
-use crate::keyring::{lineage, record};
 
 /// The key that opens an encrypted backup and its keyring.
 pub enum Holder {

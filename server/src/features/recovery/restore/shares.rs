@@ -5,11 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_kernel::dir::{DirError, KeyUnlock, NodeDir, NodeKeyFileError, node_key};
 use holdfast_os::guarded_fs;
 use holdfast_seal::{RecoveryError, SecretBytes, Share, ShareCollector, ShareTextError};
 
 use super::Holder;
-use crate::dir::{DirError, KeyUnlock, NodeDir, NodeKeyFileError, node_key};
 
 /// Why no key could be read.
 #[derive(Debug, thiserror::Error)]

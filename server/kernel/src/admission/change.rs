@@ -1,0 +1,83 @@
+//! A change of keys, and the operations that it may execute.
+
+use holdfast_model::transaction::Transaction;
+use holdfast_proto::{
+    Key, KeyRange,
+    log::v1::{self as log, command::Body},
+    v1::{self, operation::Operation},
+};
+
+/// The commands that change keys.
+#[derive(Clone)]
+pub enum Change {
+    Put(log::Put),
+    Delete(log::Delete),
+    Transact(v1::Transaction),
+    /// Destroys the version of a secret at this revision, or all for 0. No rule of a record stands in its way, because
+    /// a key that has leaked must be destroyed.
+    Destroy(Key, u64),
+}
+
+/// A part of a change.
+pub enum Step<'a> {
+    Put(&'a v1::PutOperation),
+    Delete(KeyRange),
+    Compare(KeyRange),
+}
+
+impl Change {
+    /// The conditions, and the writes of every branch.
+    pub(super) fn steps(&self) -> Vec<Step<'_>> {
+        let mut steps = Vec::new();
+        match self {
+            Self::Put(put) => steps.extend(put.put.as_ref().map(Step::Put)),
+            Self::Delete(delete) => steps.extend(delete.delete.as_ref().and_then(deletion)),
+            Self::Transact(transaction) => add_steps(transaction, &mut steps),
+            Self::Destroy(..) => {}
+        }
+        steps
+    }
+
+    pub(super) fn uses_lease(&self) -> bool {
+        let mut steps = self.steps().into_iter();
+        steps.any(|step| matches!(step, Step::Put(put) if put.lease != 0))
+    }
+
+    pub(super) fn into_wire(self) -> Body {
+        match self {
+            Self::Put(put) => Body::Put(put),
+            Self::Delete(delete) => Body::Delete(delete),
+            Self::Transact(transaction) => Body::Transact(transaction),
+            Self::Destroy(key, revision) => Body::SecretDestroy(log::SecretDestroy {
+                key: key.to_bytes(),
+                revision,
+            }),
+        }
+    }
+}
+
+impl From<Transaction> for Change {
+    fn from(transaction: Transaction) -> Self {
+        Self::Transact(transaction.into_wire())
+    }
+}
+
+fn add_steps<'a>(transaction: &'a v1::Transaction, steps: &mut Vec<Step<'a>>) {
+    let compared = transaction
+        .compare
+        .iter()
+        .filter_map(|compare| compare.range.clone());
+    steps.extend(compared.map(|range| Step::Compare(range.into())));
+    for operation in transaction.then.iter().chain(&transaction.otherwise) {
+        match &operation.operation {
+            Some(Operation::Put(put)) => steps.push(Step::Put(put)),
+            Some(Operation::Delete(delete)) => steps.extend(deletion(delete)),
+            Some(Operation::Transaction(inner)) => add_steps(inner, steps),
+            Some(Operation::Range(_)) | None => {}
+        }
+    }
+}
+
+fn deletion<'a>(delete: &v1::DeleteOperation) -> Option<Step<'a>> {
+    Some(Step::Delete(delete.range.clone()?.into()))
+}

@@ -1,0 +1,166 @@
+//! Proposes commands that change no keys, and is the only caller of the replica's `propose`.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use holdfast_core::{Command, Refusal, Reply};
+use holdfast_proto::{
+    limits,
+    log::v1::{self as log, command::Body as Wire},
+    v1,
+};
+use holdfast_raft::ProposeError;
+use prost::Message as _;
+use tonic::Status;
+
+use crate::{
+    access::Denied,
+    context::NodeContext,
+    status::{self, Reason},
+};
+
+/// A command with its author and note.
+pub struct Proposal {
+    pub request: Option<v1::RequestId>,
+    pub author: String,
+    pub note: String,
+    pub body: Body,
+}
+
+macro_rules! bodies {
+    ($($name:ident),+) => {
+        /// The commands of the log except a [`Change`](super::Change) of keys.
+        #[derive(Clone)]
+        pub enum Body {
+            RoleSet(v1::AccessRole),
+            $($name(log::$name)),+
+        }
+
+        impl From<Body> for Wire {
+            fn from(body: Body) -> Self {
+                match body {
+                    Body::RoleSet(role) => Self::RoleSet(role),
+                    $(Body::$name(body) => Self::$name(body)),+
+                }
+            }
+        }
+    };
+}
+
+bodies! {
+    Compact, SetRetention, LeaseGrant, LeaseRevoke, LeaseExpire, TokenCreate,
+    MemberAdmit, MemberUpdate, MemberRemove, ClusterInit, ClusterVersion, AuthorityWanted,
+    AuthorityBegin, AuthorityTaken, AuthorityRetire, Tick, TimeCorrect, RoleRemove, GrantChange,
+    IdentityIssued, IdentityRevoke, IdentityChange, NodeKeySet, RecoverySet, RecoveryVerified, EpochBegin,
+    EpochWrap, Rewrap, AuditAnchor, FleetReports, FleetForget
+}
+
+/// Why a command has no result. Each API has its own errors for these.
+pub enum Failure {
+    Denied(Denied),
+    /// It was refused when it was applied, or would be.
+    Refused(Refusal),
+    /// It may have been applied if the error says so.
+    NotProposed(ProposeError),
+    /// It breaks a rule, or could not be checked.
+    Other(Status),
+}
+
+impl NodeContext {
+    /// Proposes a caller's command and returns its result.
+    pub async fn propose(&self, proposal: Proposal, deadline: Instant) -> Result<Reply, Status> {
+        Ok(self.submit(proposal, deadline).await?)
+    }
+
+    /// Proposes a command of the node itself. It is applied at most once, also if it is repeated after an
+    /// unknown outcome.
+    pub async fn propose_own(
+        &self,
+        author: String,
+        note: String,
+        body: Body,
+        deadline: Instant,
+    ) -> Result<Reply, Status> {
+        let request = self.session.request();
+        let proposal = Proposal {
+            request: Some(request.id().into()),
+            author,
+            note,
+            body,
+        };
+        self.propose(proposal, deadline).await
+    }
+
+    /// Like [`Self::propose`], for an API with other errors.
+    pub async fn submit(&self, proposal: Proposal, deadline: Instant) -> Result<Reply, Failure> {
+        if matches!(proposal.body, Body::LeaseGrant(_)) {
+            self.check_leases_usable()?;
+        }
+        let command = log::Command {
+            request: proposal.request,
+            author: proposal.author,
+            note: proposal.note,
+            guard: None,
+            body: Some(proposal.body.into()),
+        };
+        self.submit_command(command, deadline).await
+    }
+
+    pub(super) async fn submit_command(
+        &self,
+        command: log::Command,
+        deadline: Instant,
+    ) -> Result<Reply, Failure> {
+        let bytes = Bytes::from(command.encode_to_vec());
+        check_size(bytes.len())?;
+        let founds = matches!(command.body, Some(Wire::ClusterInit(_)));
+        parse(command)?;
+        if !founds {
+            self.founded()?;
+        }
+        #[expect(clippy::disallowed_methods, reason = "this is the one place")]
+        let proposed = self.replica.propose(bytes, deadline.into());
+        let reply = proposed.await.map_err(Failure::NotProposed)?.reply;
+        match reply.refusal() {
+            Some(refusal) => Err(Failure::Refused(refusal.clone())),
+            None => Ok(reply),
+        }
+    }
+}
+
+pub(super) fn parse(command: log::Command) -> Result<Command, Failure> {
+    Command::try_from(command).map_err(|error| Failure::Refused(error.to_refusal()))
+}
+
+fn check_size(bytes: usize) -> Result<(), Status> {
+    if bytes <= limits::REQUEST_BYTES {
+        return Ok(());
+    }
+    Err(Reason::TooLarge.status(format!(
+        "the request has {bytes} bytes, the limit is {}; split it into several",
+        limits::REQUEST_BYTES
+    )))
+}
+
+impl From<Denied> for Failure {
+    fn from(denied: Denied) -> Self {
+        Self::Denied(denied)
+    }
+}
+
+impl From<Status> for Failure {
+    fn from(status: Status) -> Self {
+        Self::Other(status)
+    }
+}
+
+impl From<Failure> for Status {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Denied(denied) => denied.into(),
+            Failure::Refused(refusal) => status::refused(&refusal),
+            Failure::NotProposed(error) => status::not_proposed(&error),
+            Failure::Other(status) => status,
+        }
+    }
+}

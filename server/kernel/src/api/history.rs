@@ -1,0 +1,220 @@
+//! Versions of a key, and differences between two revisions.
+
+use std::{sync::Arc, time::Instant};
+
+use bytes::Bytes;
+use holdfast_core::{AtRevision, Difference, State, ValueLocation, VersionId};
+use holdfast_disk::{HistoryError, Store};
+use holdfast_model::certificate;
+use holdfast_proto::{Key, KeyRange, Revision, Value, v1};
+use tonic::Status;
+
+use crate::{
+    access::{Caller, Permit},
+    admission::records,
+    api::convert,
+    context::NodeContext,
+    status::{self, Reason, invalid},
+};
+
+/// Says whether the chain in a part of a certificate is revoked.
+pub(crate) type IsRevoked = fn(&State, &str) -> bool;
+
+/// `Kv.History`.
+pub async fn history(
+    context: &Arc<NodeContext>,
+    request: v1::HistoryRequest,
+    caller: &Caller,
+    is_revoked: IsRevoked,
+    deadline: Instant,
+) -> Result<v1::HistoryResponse, Status> {
+    let key = convert::key(request.key.clone())?;
+    context.barrier(deadline).await?;
+    let range = KeyRange::single(&key);
+    let check = |_: &State, permit: &Permit| match request.values {
+        true => permit.read(&range),
+        false => permit.list(&range),
+    };
+    context.permit(caller, deadline, check).await?;
+    let state = context.replica.store().view();
+    let store = context.replica.store().clone();
+    let mut answer =
+        on_blocking_thread(move || versions(&state, &store, &key, &request, is_revoked)).await?;
+    answer.header = context.header_now();
+    Ok(answer)
+}
+
+fn versions(
+    state: &State,
+    store: &Store,
+    key: &Key,
+    request: &v1::HistoryRequest,
+    is_revoked: IsRevoked,
+) -> Result<v1::HistoryResponse, Status> {
+    let mut answer = v1::HistoryResponse::default();
+    let mut bytes = 0;
+    let wanted = state
+        .history(key.as_bytes())
+        .into_iter()
+        .filter(|meta| request.before == 0 || meta.revision.get() < request.before);
+    for meta in wanted {
+        let full = bytes > RESPONSE_BYTES;
+        if full || (request.limit != 0 && answer.versions.len() as u64 == request.limit) {
+            answer.more = true;
+            break;
+        }
+        let id = VersionId {
+            key: key.clone(),
+            revision: meta.revision,
+        };
+        let value = match state.locate(&id) {
+            Some(ValueLocation::Memory(entry)) if request.values => Some(entry.value.clone()),
+            Some(ValueLocation::Disk(id)) if request.values => Some(value(store, &id)?),
+            _ => None,
+        };
+        let withdrawn = match &value {
+            Some(Value::Sealed(_)) => state.wrap(key.as_bytes(), meta.revision).is_none(),
+            Some(Value::Text(pem)) if certificate::of_part(key).is_some() => is_revoked(state, pem),
+            _ => false,
+        };
+        let entry = convert::version(key, &meta, value);
+        bytes += convert::size(&entry);
+        answer.versions.push(v1::Version {
+            entry: Some(entry),
+            deleted: meta.kind.is_none(),
+            withdrawn,
+            digest: Bytes::copy_from_slice(meta.digest.as_bytes()),
+        });
+    }
+    Ok(answer)
+}
+
+/// `Kv.Diff`.
+pub async fn diff(
+    context: &Arc<NodeContext>,
+    request: v1::DiffRequest,
+    caller: &Caller,
+    deadline: Instant,
+) -> Result<v1::DiffResponse, Status> {
+    let range = convert::range(request.range)?;
+    context.barrier(deadline).await?;
+    let check = |_: &State, permit: &Permit| permit.read(&range);
+    context.permit(caller, deadline, check).await?;
+    let state = context.replica.store().view();
+    let to = if request.to == 0 {
+        state.revision()
+    } else {
+        request.to
+    };
+    let from = Revision::new(request.from)
+        .ok_or_else(|| invalid("the diff has no first revision; use one from 1"))?;
+    // Revision 0 is the empty keyspace, so there is no earlier revision to compare with.
+    let to = Revision::new(to).ok_or_else(|| invalid("the store is empty; there is no diff"))?;
+    let store = context.replica.store().clone();
+    let differences = on_blocking_thread(move || {
+        differences(&state, &store, &range, from, to, request.without_records)
+    })
+    .await?;
+    Ok(v1::DiffResponse {
+        header: context.header_now(),
+        differences,
+        from: from.get(),
+        to: to.get(),
+    })
+}
+
+fn differences(
+    state: &State,
+    store: &Store,
+    range: &KeyRange,
+    from: Revision,
+    to: Revision,
+    without_records: bool,
+) -> Result<Vec<v1::Difference>, Status> {
+    let mut bytes = 0;
+    let mut differences = Vec::new();
+    for difference in changed(store, state, range, from, to, without_records)? {
+        let before = difference
+            .before
+            .map(|row| resolve(store, &row))
+            .transpose()?;
+        let after = difference
+            .after
+            .map(|row| resolve(store, &row))
+            .transpose()?;
+        bytes += before
+            .iter()
+            .chain(&after)
+            .map(convert::size)
+            .sum::<usize>();
+        if bytes > RESPONSE_BYTES {
+            return Err(status::too_much("difference"));
+        }
+        differences.push(v1::Difference {
+            key: difference.key.to_bytes(),
+            before,
+            after,
+        });
+    }
+    Ok(differences)
+}
+
+/// Lists the keys whose values differ between two revisions, in order.
+pub(super) fn changed(
+    store: &Store,
+    state: &State,
+    range: &KeyRange,
+    from: Revision,
+    to: Revision,
+    without_records: bool,
+) -> Result<Vec<Difference>, Status> {
+    let mut changed = state
+        .diff(range, from, to)
+        .map_err(|error| status::not_readable(&error))?;
+    let is_record = |key: &Key| {
+        let was_left_out = |at| records::was_left_out(store, state, range, key, at);
+        was_left_out(from) || was_left_out(to) || records::is_deposited(state, range, key)
+    };
+    changed.retain(|difference| !(without_records && is_record(&difference.key)));
+    Ok(changed)
+}
+
+fn resolve(store: &Store, row: &AtRevision) -> Result<v1::Entry, Status> {
+    Ok(convert::version(
+        &row.key,
+        &row.meta,
+        Some(value_of(store, row)?),
+    ))
+}
+
+/// Returns the value of a row, from memory or disk.
+pub(super) fn value_of(store: &Store, row: &AtRevision) -> Result<Value, Status> {
+    match &row.value {
+        ValueLocation::Memory(entry) => Ok(entry.value.clone()),
+        ValueLocation::Disk(id) => value(store, id),
+    }
+}
+
+/// Reads the value of an older version from disk. Blocks.
+pub fn value(store: &Store, id: &VersionId) -> Result<Value, Status> {
+    store.value(id).map_err(|error| match error {
+        HistoryError::Missing => Reason::Compacted.status(format!(
+            "the version of {} at revision {} was just deleted; read it at a newer revision",
+            id.key, id.revision
+        )),
+        error => status::no_past(&error),
+    })
+}
+
+/// Runs work that may read the disk on a blocking thread.
+pub async fn on_blocking_thread<R: Send + 'static>(
+    read: impl FnOnce() -> Result<R, Status> + Send + 'static,
+) -> Result<R, Status> {
+    match tokio::task::spawn_blocking(read).await {
+        Ok(read) => read,
+        Err(_) => Err(Reason::Internal.status("the read was interrupted; retry")),
+    }
+}
+
+/// Responses with values stay below this size, so that they fit one message with one more value.
+const RESPONSE_BYTES: usize = 12 * 1024 * 1024;

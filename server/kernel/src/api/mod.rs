@@ -1,0 +1,20 @@
+//! The gRPC API: one module for each service, and what the services share.
+//!
+//! A service checks the request and the caller's rights, proposes or reads through the
+//! [node's context](crate::context), and converts the answer. Work that goes on without a request belongs to
+//! [`crate::tasks`], the etcd v3 API to [`crate::etcd`].
+
+pub mod audit;
+pub mod certificates;
+pub mod clones;
+pub mod cluster;
+pub mod convert;
+pub mod health;
+pub mod history;
+pub mod keyring;
+pub mod lease;
+pub mod lock;
+pub mod reflection;
+pub mod rollback;
+pub mod serving;
+pub mod watch;

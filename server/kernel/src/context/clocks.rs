@@ -1,0 +1,158 @@
+//! This node's clock, and whether it agrees with the other nodes' clocks.
+
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+
+use holdfast_core::State;
+use holdfast_model::cluster_version::TIME_CORRECTIONS;
+use holdfast_proto::limits::CLOCK_APART_MS;
+use holdfast_raft::Clock;
+use parking_lot::Mutex;
+
+use super::NodeContext;
+
+/// This node's clock and the result of the last comparison.
+pub struct Clocks {
+    clock: Arc<Clock>,
+    verdict: Mutex<Verdict>,
+}
+
+/// The result of comparing a clock with the other members' clocks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// Too few members responded.
+    #[default]
+    Unknown,
+    /// It is close to most members' clocks.
+    Agrees,
+    /// It is this many milliseconds ahead of most members' clocks, or behind if negative.
+    Differs(i64),
+}
+
+impl Clocks {
+    /// Creates a clock that is not confirmed by other members yet.
+    #[expect(clippy::new_without_default, reason = "each has a clock of its own")]
+    pub fn new() -> Self {
+        let clock = Arc::new(Clock::default());
+        clock.distrust();
+        Self {
+            clock,
+            verdict: Mutex::default(),
+        }
+    }
+
+    /// The clock that provides timestamps for commands.
+    pub fn clock(&self) -> Arc<Clock> {
+        self.clock.clone()
+    }
+
+    /// The wall clock's time, confirmed or not.
+    pub fn wall_ms(&self) -> u64 {
+        self.clock.wall_ms()
+    }
+
+    /// Whether the clock was ever compared with those of most voters.
+    pub(crate) fn is_compared(&self) -> bool {
+        *self.verdict.lock() != Verdict::Unknown
+    }
+
+    /// Describes a difference to the other members' clocks and how to correct it.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let Verdict::Differs(ahead_ms) = *self.verdict.lock() else {
+            return None;
+        };
+        let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+        Some(format!(
+            "its clock is {} {side} the other nodes' clocks (limit: {}), so cluster time ignores it; \
+             synchronize it, for instance with chrony",
+            rough(ahead_ms.unsigned_abs()),
+            rough(CLOCK_APART_MS),
+        ))
+    }
+
+    pub(crate) fn note(&self, verdict: Verdict) {
+        match verdict {
+            Verdict::Agrees => self.clock.trust(),
+            Verdict::Differs(_) => self.clock.distrust(),
+            Verdict::Unknown => return,
+        }
+        let before = std::mem::replace(&mut *self.verdict.lock(), verdict);
+        match (before, self.problem()) {
+            (Verdict::Differs(_), Some(_)) => {}
+            (_, Some(problem)) => tracing::warn!("this node: {problem}"),
+            (Verdict::Differs(_), None) => tracing::info!("this node's clock is correct again"),
+            (_, None) => {}
+        }
+    }
+}
+
+impl NodeContext {
+    /// The present time, or for six hours after a jump ahead the [time before it](State::settled_time).
+    pub fn settled_ms(&self) -> u64 {
+        let now_ms = self.replica.now_ms();
+        let settled_ms = self.read(State::settled_time).as_millis();
+        // The state only has the time of its last command.
+        match now_ms > settled_ms + CLOCK_APART_MS {
+            true => settled_ms,
+            false => now_ms,
+        }
+    }
+
+    /// Like [`NodeContext::settled_ms`].
+    pub fn settled_time(&self) -> SystemTime {
+        system_time(self.settled_ms())
+    }
+
+    /// The time by which audit records expire. None does while the cluster records no jumps.
+    pub(crate) fn audit_expiry_ms(&self) -> u64 {
+        match self.read(State::cluster_version) >= TIME_CORRECTIONS {
+            true => self.settled_ms(),
+            false => 0,
+        }
+    }
+}
+
+/// Converts milliseconds since 1970.
+pub fn system_time(ms: u64) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_millis(ms)
+}
+
+/// Formats a duration with one unit.
+pub(crate) fn rough(ms: u64) -> String {
+    let seconds = ms / 1_000;
+    match seconds {
+        0..600 => format!("{seconds} s"),
+        600..7_200 => format!("{} min", seconds / 60),
+        7_200..172_800 => format!("{} h", seconds / 3_600),
+        _ => format!("{} days", (seconds + 43_200) / 86_400),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: i64 = 3_600_000;
+
+    #[test]
+    fn a_clock_difference_is_reported_until_it_is_corrected() {
+        let clocks = Clocks::new();
+        assert_eq!(clocks.problem(), None);
+        clocks.note(Verdict::Differs(90 * 24 * HOUR));
+        let problem = clocks.problem().unwrap();
+        assert!(problem.contains("90 days ahead of"), "{problem}");
+        assert!(
+            problem.contains("300 s") && problem.contains("chrony"),
+            "{problem}"
+        );
+        clocks.note(Verdict::Unknown);
+        assert!(
+            clocks.problem().is_some(),
+            "an unknown result changes nothing"
+        );
+        clocks.note(Verdict::Agrees);
+        assert_eq!(clocks.problem(), None);
+    }
+}

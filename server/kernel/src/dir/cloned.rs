@@ -1,0 +1,64 @@
+//! The files that keep a copy of a folder from running beside the original.
+
+use std::collections::BTreeMap;
+
+use super::{DirError, NodeDir, files};
+
+impl NodeDir {
+    /// The addresses of the members by name, as of the last run. They are needed before the store is open.
+    #[doc(hidden)]
+    pub fn last_members(&self) -> BTreeMap<String, String> {
+        let text = files::read(&self.data().join(MEMBERS)).unwrap_or_default();
+        toml::from_str(&text).unwrap_or_default()
+    }
+
+    pub(crate) fn remember_members(
+        &self,
+        members: &BTreeMap<String, String>,
+    ) -> Result<(), DirError> {
+        let text = toml::to_string(members).expect("names and addresses are TOML");
+        files::write_atomically(
+            &self.data().join(MEMBERS),
+            text.as_bytes(),
+            files::Mode::Private,
+        )
+    }
+
+    /// Records that this member runs at `other`, and returns the explanation. Without the record, a copy that is
+    /// restarted again and again would take over during the next restart of the original.
+    #[doc(hidden)]
+    pub fn mark_cloned(&self, other: &str) -> String {
+        let path = self.data().join(CLONED);
+        if !path.exists()
+            && let Err(error) =
+                files::write_atomically(&path, other.as_bytes(), files::Mode::Private)
+        {
+            tracing::error!(%error, "could not store that this folder is a clone; do not start it again");
+        }
+        self.explain_clone(other)
+    }
+
+    /// The explanation, if the folder was refused before.
+    #[doc(hidden)]
+    pub fn cloned(&self) -> Option<String> {
+        let other = files::read(&self.data().join(CLONED)).ok()?;
+        Some(self.explain_clone(&other))
+    }
+
+    pub(super) fn forget_cloned(&self) -> Result<(), DirError> {
+        files::remove(&self.data().join(CLONED))
+    }
+
+    fn explain_clone(&self, other: &str) -> String {
+        let (name, own) = (&self.configuration.name, &self.configuration.advertise);
+        format!(
+            "another instance of {name} was already running at {other}, so this folder is refused as a clone; to add \
+             a node, empty the folder and run `kvd join`; to move {name} here, stop the other instance for good and \
+             run `kvd set-address --dir {} {name}={own}`",
+            self.path.display()
+        )
+    }
+}
+
+const MEMBERS: &str = "members";
+const CLONED: &str = "cloned";

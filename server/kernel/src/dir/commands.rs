@@ -1,0 +1,160 @@
+//! Programs that a node runs for the cluster: issuers of certificates, receivers of alerts, and copies of backups.
+//!
+//! They are listed in files in the node's folder, which only its administrator can write: a client of the cluster chooses
+//! a command by name and never its arguments.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    process::Stdio,
+    time::Duration,
+};
+
+use holdfast_os::{ProcessGroup, RunError};
+use serde::Deserialize;
+use tokio::process::Command;
+
+/// The commands in one file.
+#[doc(hidden)]
+pub struct Commands {
+    folder: PathBuf,
+    file: &'static str,
+    /// What messages call a command.
+    noun: &'static str,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Definition {
+    /// Program and arguments. No shell is involved.
+    exec: Vec<String>,
+    #[serde(default = "default_timeout_seconds")]
+    timeout_seconds: u64,
+}
+
+impl Commands {
+    /// Commands that obtain certificates from other CAs, such as scripts for certbot, step or AD CS. They read a signing
+    /// request (PEM), and print the certificate with its chain.
+    #[doc(hidden)]
+    pub fn issuers(folder: &Path) -> Self {
+        Self {
+            folder: folder.to_owned(),
+            file: "certificate-issuers.toml",
+            noun: "issuer",
+        }
+    }
+
+    /// Commands that read a notification (JSON).
+    #[doc(hidden)]
+    pub fn alerts(folder: &Path) -> Self {
+        Self {
+            folder: folder.to_owned(),
+            file: "alert-commands.toml",
+            noun: "command",
+        }
+    }
+
+    /// Commands that copy a backup away.
+    #[doc(hidden)]
+    pub fn backups(folder: &Path) -> Self {
+        Self {
+            folder: folder.to_owned(),
+            file: "backup-commands.toml",
+            noun: "command",
+        }
+    }
+
+    #[doc(hidden)]
+    pub async fn names(&self) -> Result<Vec<String>, String> {
+        Ok(self.all().await?.into_keys().collect())
+    }
+
+    /// Runs a command with one more environment variable, and returns what it prints.
+    #[doc(hidden)]
+    pub async fn run(
+        &self,
+        name: &str,
+        variable: (&str, &str),
+        input: &str,
+    ) -> Result<Vec<u8>, String> {
+        let Self { file, noun, .. } = self;
+        let Definition {
+            exec,
+            timeout_seconds,
+        } = self.find(name).await?;
+        let (program, arguments) = exec
+            .split_first()
+            .ok_or_else(|| format!("the {noun} {name} has no command in {file}"))?;
+        // The environment of the node may contain its passphrase.
+        let inherited = ["PATH", "HOME", "LANG"].into_iter();
+        let inherited = inherited.filter_map(|name| Some((name, std::env::var_os(name)?)));
+        let mut command = Command::new(program);
+        command
+            .args(arguments)
+            .env_clear()
+            .envs(inherited)
+            .env(variable.0, variable.1)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::inherit());
+        let group = ProcessGroup::spawn(&mut command)
+            .map_err(|error| format!("could not start {program} of the {noun} {name}: {error}"))?;
+        let limit = Duration::from_secs(timeout_seconds);
+        let finished = group.finish(input.as_bytes(), limit).await;
+        finished.map_err(|error| match error {
+            RunError::Failed(status) => format!(
+                "{program} of the {noun} {name} failed ({status}); its messages are in the log of the node"
+            ),
+            RunError::Io(error) => format!("{program} of the {noun} {name} failed: {error}"),
+            RunError::TimedOut => {
+                format!("{program} of the {noun} {name} did not end within {timeout_seconds} s")
+            }
+        })
+    }
+
+    async fn find(&self, name: &str) -> Result<Definition, String> {
+        let Self { file, noun, .. } = self;
+        self.all().await?.remove(name).ok_or_else(|| {
+            format!("there is no {noun} {name} in {file}; add it on every node, since any of them may lead")
+        })
+    }
+
+    async fn all(&self) -> Result<BTreeMap<String, Definition>, String> {
+        let Self { folder, file, .. } = self;
+        let text = match tokio::fs::read_to_string(folder.join(file)).await {
+            Ok(text) => text,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
+            Err(error) => return Err(format!("could not read {file}: {error}")),
+        };
+        toml::from_str(&text).map_err(|error| format!("{file} is invalid: {}", error.message()))
+    }
+}
+
+fn default_timeout_seconds() -> u64 {
+    300
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_timeout_ends_the_children_of_a_command() {
+        let folder = tempfile::tempdir().unwrap();
+        let commands = Commands::backups(folder.path());
+        // The child holds the lock, and ignores SIGTERM.
+        let definition = r#"away = { timeout_seconds = 2, exec = ["sh", "-c", "trap '' TERM; flock $LOCK sleep 60 & wait"] }"#;
+        std::fs::write(folder.path().join(commands.file), definition).unwrap();
+        let lock = folder.path().join("lock");
+        let ran = commands
+            .run("away", ("LOCK", lock.to_str().unwrap()), "")
+            .await;
+        assert!(ran.unwrap_err().contains("did not end within 2 s"));
+        let lock = std::fs::File::open(lock).unwrap();
+        let released = tokio::task::spawn_blocking(move || lock.lock().unwrap());
+        tokio::time::timeout(Duration::from_secs(20), released)
+            .await
+            .unwrap()
+            .unwrap();
+    }
+}

@@ -1,0 +1,61 @@
+//! Writes small files atomically, with Unix modes.
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+#[doc(hidden)]
+pub use holdfast_os::sync_folder;
+
+use super::DirError;
+
+/// Who may read a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// The owner only: 0600.
+    Private,
+    /// Everybody with access to the folder: 0644.
+    Public,
+}
+
+/// Writes and syncs a file. A crash leaves either the old or the new content.
+pub fn write_atomically(path: &Path, content: &[u8], mode: Mode) -> Result<(), DirError> {
+    let mode = match mode {
+        Mode::Private => 0o600,
+        Mode::Public => 0o644,
+    };
+    holdfast_os::replace_file(path, content, mode).map_err(failed("could not write", path))
+}
+
+/// Reads a text file.
+pub fn read(path: &Path) -> Result<String, DirError> {
+    fs::read_to_string(path).map_err(failed("could not read", path))
+}
+
+/// Creates a folder with access for its owner only, and missing parent folders.
+pub fn create_private_folder(path: &Path) -> Result<(), DirError> {
+    let mut builder = fs::DirBuilder::new();
+    builder.recursive(true);
+    #[cfg(unix)]
+    std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
+    builder
+        .create(path)
+        .map_err(failed("could not create", path))
+}
+
+/// Deletes a file if it exists.
+pub fn remove(path: &Path) -> Result<(), DirError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(failed("could not delete", path)(error))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Turns an I/O error into one that names the file.
+pub fn failed(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> DirError + use<> {
+    let path: PathBuf = path.to_owned();
+    move |source| DirError::Io { what, path, source }
+}

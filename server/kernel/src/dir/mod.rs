@@ -1,0 +1,345 @@
+//! The folder of a node: settings, keys, certificates and data, used by one process at a time.
+//!
+//! ```text
+//! node.toml           settings and the format version; written last, so it marks a complete folder
+//! peers.toml          only after the cluster has moved: new addresses of its peers
+//! unfinished.toml     only while `kvd init`, `kvd join` or `kvd restore` runs, or after it was interrupted
+//! lock                locked by the process that uses the folder
+//! tls/                ca.crt, ca.key, node.crt, node.key; keys under the node's protector. During a rotation of the cluster CA
+//!                     also next/, with the certificates of the next CA
+//! context/            the first operator context (where `kvd init` ran)
+//! keyring/            node.key, which opens the keyring of the cluster
+//! backups/            backups made by this node, unless node.toml names another folder
+//! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), members
+//!                     (their last addresses), cloned (if it was refused as a clone), and the store's log/, archive/, past/.
+//!                     After a recovery also generation, and before-REVISION/ or superseded
+//! ```
+//!
+//! Not here: the files of the store (`holdfast-disk`), of the audit log and of backups.
+//!
+//! Invariants: (1) A folder that belongs to something else is never written to. (2) Only the node that data belongs to
+//! opens it. (3) A node that lost its log does not start again under its old id: it might vote twice in one term.
+//! (4) A fenced node does not start again.
+
+mod certificates;
+mod cloned;
+#[doc(hidden)]
+pub mod commands;
+pub mod configuration;
+mod create;
+mod error;
+pub mod files;
+#[doc(hidden)]
+pub mod generation;
+mod lock;
+mod moved;
+mod next_ca;
+#[doc(hidden)]
+pub mod node_key;
+#[doc(hidden)]
+pub mod replace_data;
+mod tls_keys;
+
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+};
+
+use holdfast_seal as seal;
+
+use self::{
+    configuration::{ConfigurationError, NodeConfiguration},
+    lock::DirLock,
+};
+pub use self::{
+    create::{IssuedCertificates, Maker, UnfinishedDir},
+    error::DirError,
+    node_key::{KeyUnlock, NodeKeyFileError},
+};
+
+#[allow(deprecated, reason = "programs may use the former name")]
+pub use self::create::Papers;
+
+/// The folder of a complete node, locked for this process.
+pub struct NodeDir {
+    path: PathBuf,
+    configuration: NodeConfiguration,
+    unlock: KeyUnlock,
+    node_key: OnceLock<Arc<seal::NodeKey>>,
+    _lock: Option<DirLock>,
+}
+
+impl NodeDir {
+    /// Opens the folder of a node and locks it until this value is dropped.
+    pub fn open(path: &Path) -> Result<Self, DirError> {
+        let dir = Self::open_to_recover(path)?;
+        dir.check_not_fenced()?;
+        Ok(dir)
+    }
+
+    /// Like [`NodeDir::open`], also for a node that has stopped for good because the cluster was recovered elsewhere.
+    pub fn open_to_recover(path: &Path) -> Result<Self, DirError> {
+        match inspect(path)? {
+            Found::Nothing => {
+                return Err(DirError::Missing {
+                    path: path.to_owned(),
+                });
+            }
+            Found::Unfinished(maker) => {
+                return Err(DirError::Unfinished {
+                    path: path.to_owned(),
+                    maker,
+                });
+            }
+            Found::Foreign(names) => return Err(foreign(path, names)),
+            Found::Node => {}
+        }
+        let dir = Self::open_without_data(path)?;
+        replace_data::clean_up(&dir.data())?;
+        dir.check_data()?;
+        dir.settle_if_begun()?;
+        Ok(dir)
+    }
+
+    /// Opens a folder only for its keys. Its data may be lost or damaged.
+    #[doc(hidden)]
+    pub fn open_without_data(path: &Path) -> Result<Self, DirError> {
+        // Read this first, so that no lock file is created in a foreign folder.
+        let configuration = read_configuration(path)?;
+        Ok(Self::new(path, configuration, Some(DirLock::take(path)?)))
+    }
+
+    /// For reading the keys of a node that may be running.
+    #[doc(hidden)]
+    pub fn open_without_lock(path: &Path) -> Result<Self, DirError> {
+        Ok(Self::new(path, read_configuration(path)?, None))
+    }
+
+    fn new(path: &Path, configuration: NodeConfiguration, lock: Option<DirLock>) -> Self {
+        Self {
+            path: path.to_owned(),
+            configuration,
+            unlock: KeyUnlock::Nothing,
+            node_key: OnceLock::new(),
+            _lock: lock,
+        }
+    }
+
+    /// The settings of its node.
+    pub fn configuration(&self) -> &NodeConfiguration {
+        &self.configuration
+    }
+
+    /// Changes settings for this run; the file stays as it is.
+    pub fn configure(
+        &mut self,
+        change: impl FnOnce(&mut NodeConfiguration),
+    ) -> Result<(), DirError> {
+        change(&mut self.configuration);
+        self.configuration
+            .check()
+            .map_err(|source| self.configuration_error(source))
+    }
+
+    /// Sets what unlocks the node key, if it is protected.
+    pub fn unlock_with(&mut self, unlock: KeyUnlock) {
+        self.unlock = unlock;
+    }
+
+    /// Opens the node key. The first start creates it.
+    pub(crate) fn open_node_key(&self) -> Result<&Arc<seal::NodeKey>, NodeKeyFileError> {
+        if let Some(key) = self.node_key.get() {
+            return Ok(key);
+        }
+        let key = Arc::new(node_key::open_or_make(self, &self.unlock)?);
+        Ok(self.node_key.get_or_init(|| key))
+    }
+
+    /// The folder itself.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The folder of the store: log, snapshots and version history.
+    pub fn data(&self) -> PathBuf {
+        self.path.join(DATA)
+    }
+
+    /// The folder of the node key.
+    pub(crate) fn keyring(&self) -> PathBuf {
+        self.path.join(KEYRING)
+    }
+
+    /// The folder of the audit log.
+    #[doc(hidden)]
+    pub fn audit(&self) -> PathBuf {
+        self.path.join(AUDIT)
+    }
+
+    /// The folder of the node's backups.
+    #[doc(hidden)]
+    pub fn backups(&self) -> PathBuf {
+        let folder = self.configuration.backup.folder.clone();
+        folder.map_or_else(|| self.path.join(BACKUPS), |folder| self.path.join(folder))
+    }
+
+    /// The operator context that `kvd init` wrote, if it ran here.
+    pub fn context(&self) -> Option<PathBuf> {
+        let path = self.path.join(CONTEXT).join("admin.toml");
+        path.is_file().then_some(path)
+    }
+
+    /// Returns whether the node has never served. Only then may a founder initialize a cluster.
+    pub fn is_first_start(&self) -> bool {
+        !self.data().join(STARTED).exists()
+    }
+
+    /// Records that the node has served. From now on, missing data means lost data.
+    pub fn mark_started(&self) -> Result<(), DirError> {
+        if !self.is_first_start() {
+            return Ok(());
+        }
+        files::write_atomically(&self.data().join(STARTED), b"", files::Mode::Private)
+    }
+
+    /// Records that the node's state diverged, so that it does not start again.
+    pub fn mark_fenced(&self, why: &str) -> Result<(), DirError> {
+        let path = self.data().join(FENCED);
+        files::write_atomically(&path, why.as_bytes(), files::Mode::Private)
+    }
+
+    fn check_data(&self) -> Result<(), DirError> {
+        let data = self.data();
+        let NodeConfiguration {
+            cluster_id,
+            name,
+            id,
+            ..
+        } = &self.configuration;
+        let lost = || DirError::LostData {
+            path: data.clone(),
+            name: name.to_string(),
+            id: id.0,
+        };
+        let expected = data_mark(&self.configuration);
+        let mark = data.join(DATA_MARK);
+        if !mark.is_file() {
+            return Err(lost());
+        }
+        let found = files::read(&mark)?;
+        if found != expected {
+            let mut words = found.split_whitespace().skip(3);
+            let (cluster, node) = (words.next().unwrap_or("?"), words.next().unwrap_or("?"));
+            return Err(DirError::ForeignData {
+                path: data,
+                found: format!("{node} of cluster {cluster}"),
+                expected: format!("{id} of cluster {cluster_id}"),
+            });
+        }
+        if self.superseded_by()?.is_none() {
+            self.check_not_fenced()?;
+        }
+        let log_is_there = fs::read_dir(data.join("log")).is_ok_and(|mut log| log.next().is_some());
+        if !self.is_first_start() && !log_is_there {
+            return Err(lost());
+        }
+        Ok(())
+    }
+
+    #[doc(hidden)]
+    pub fn check_not_fenced(&self) -> Result<(), DirError> {
+        let (data, fenced) = (self.data(), self.data().join(FENCED));
+        match fenced.is_file() {
+            true => Err(DirError::Fenced {
+                why: files::read(&fenced)?,
+                path: data,
+            }),
+            false => Ok(()),
+        }
+    }
+
+    fn configuration_error(&self, source: ConfigurationError) -> DirError {
+        DirError::Configuration {
+            path: self.path.join(CONFIGURATION),
+            source,
+        }
+    }
+}
+
+/// The kind of a folder.
+enum Found {
+    Nothing,
+    Unfinished(Maker),
+    Node,
+    Foreign(Vec<String>),
+}
+
+fn inspect(path: &Path) -> Result<Found, DirError> {
+    let entries = match fs::read_dir(path) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
+        Err(source) => return Err(files::failed("could not look into", path)(source)),
+    };
+    if path.join(CONFIGURATION).is_file() {
+        return Ok(Found::Node);
+    }
+    if let Some(maker) = create::unfinished(path)? {
+        return Ok(Found::Unfinished(maker));
+    }
+    let mut names: Vec<String> = entries
+        .filter_map(Result::ok)
+        .map(|entry| entry.file_name().to_string_lossy().into_owned())
+        .filter(|name| !["lost+found", LOCK, "unfinished.toml.new"].contains(&name.as_str()))
+        .take(4)
+        .collect();
+    names.sort_unstable();
+    Ok(if names.is_empty() {
+        Found::Nothing
+    } else {
+        Found::Foreign(names)
+    })
+}
+
+fn foreign(path: &Path, names: Vec<String>) -> DirError {
+    DirError::Foreign {
+        path: path.to_owned(),
+        names,
+    }
+}
+
+pub(crate) fn read_configuration(path: &Path) -> Result<NodeConfiguration, DirError> {
+    let file = path.join(CONFIGURATION);
+    let text = files::read(&file)?;
+    NodeConfiguration::parse(&text).map_err(|source| DirError::Configuration { path: file, source })
+}
+
+fn data_mark(configuration: &NodeConfiguration) -> String {
+    format!(
+        "holdfast data 1\n{}\n{}\n",
+        configuration.cluster_id, configuration.id
+    )
+}
+
+#[doc(hidden)]
+pub const CONFIGURATION: &str = "node.toml";
+const LOCK: &str = "lock";
+#[doc(hidden)]
+pub const TLS: &str = "tls";
+pub(crate) const CA_CERTIFICATE: &str = "ca.crt";
+pub(crate) const CA_KEY: &str = "ca.key";
+const NODE_CERTIFICATE: &str = "node.crt";
+const NODE_KEY: &str = "node.key";
+#[doc(hidden)]
+pub const CONTEXT: &str = "context";
+const AUDIT: &str = "audit";
+const KEYRING: &str = "keyring";
+const BACKUPS: &str = "backups";
+#[doc(hidden)]
+pub const DATA: &str = "data";
+const DATA_MARK: &str = "node";
+const STARTED: &str = "started";
+const FENCED: &str = "fenced";
+
+#[cfg(test)]
+mod tests;

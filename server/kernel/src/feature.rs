@@ -1,0 +1,77 @@
+//! How a feature takes part in the work of a node.
+
+use std::{any::Any, sync::Arc, time::SystemTime};
+
+use holdfast_core::State;
+use holdfast_disk::Store;
+use holdfast_proto::{LeaseId, v1};
+use tokio_util::task::TaskTracker;
+use tonic::service::RoutesBuilder;
+
+use crate::{
+    admission::{
+        Failure, Step,
+        review::{Objection, Review},
+    },
+    context::{NodeContext, findings::Finding},
+    health::{Survey, expiry::Expiring},
+};
+
+/// Something that a node offers on top of keys, leases and secrets. The value holds the feature's state on this node.
+///
+/// A feature implements only the methods that it needs.
+#[allow(unused_variables, reason = "the names document the arguments")]
+pub trait Feature: Any + Send + Sync {
+    /// Adds its gRPC services.
+    fn serve(&self, context: &Arc<NodeContext>, routes: &mut RoutesBuilder) {}
+
+    /// Starts its tasks. They must end when the node stops.
+    fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {}
+
+    /// Whether it has to review a write with these steps. Writes of records are always reviewed.
+    fn needs_review(&self, store: &Store, steps: &[Step<'_>]) -> bool {
+        false
+    }
+
+    /// Refuses a write that breaks one of its rules.
+    fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// What services would not accept about a write. The writer may insist on it.
+    fn objections(&self, store: &Store, review: &mut Review<'_>) -> Vec<Objection> {
+        Vec::new()
+    }
+
+    /// Whether a lease must not expire.
+    fn keeps_lease(&self, state: &State, lease: LeaseId) -> bool {
+        false
+    }
+
+    /// Adds to what this node reports about itself.
+    fn report(&self, status: &mut v1::MemberStatus) {}
+
+    /// What needs attention.
+    fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
+        Vec::new()
+    }
+
+    /// Its certificates that somebody has to renew.
+    fn expiring(&self, state: &State, now: SystemTime) -> Vec<Expiring> {
+        Vec::new()
+    }
+
+    /// Further notices for the status.
+    fn notices(&self, state: &State) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+impl NodeContext {
+    /// The state of a feature on this node.
+    pub fn feature<F: Feature>(&self) -> &F {
+        let mut all = self.features.iter();
+        all.find_map(|feature| (&**feature as &dyn Any).downcast_ref())
+            .expect("a node is started with all features")
+    }
+}

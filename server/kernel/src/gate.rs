@@ -1,0 +1,300 @@
+//! The gate that every request of both APIs passes: authentication, the rule of its method, the audit log and metrics.
+//!
+//! A [`Protocol`] provides the table of [methods](Method), and what is special about its API.
+
+pub mod authentication;
+pub mod ca_rotation;
+mod counts;
+mod generation;
+pub mod method;
+pub mod native;
+mod witness;
+
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use futures::future::{BoxFuture, Either};
+use http::HeaderMap;
+use tonic::{Code, Status, body::Body};
+use tower::{Layer, Service};
+use tracing::{Instrument as _, Span};
+
+use self::{counts::Counts, method::Method};
+use crate::{
+    access::{Caller, Required},
+    context::NodeContext,
+};
+
+type Request = http::Request<Body>;
+type Response = http::Response<Body>;
+
+/// What differs between Holdfast's API and etcd's.
+#[allow(unused_variables, reason = "the names document the arguments")]
+pub trait Protocol: Send + Sync + 'static {
+    /// Every method of the API.
+    const METHODS: &'static [Method];
+
+    /// What stands for a path that is not in the table. Callers therefore cannot create new names of metrics.
+    fn unlisted(path: &str) -> &'static Method;
+
+    /// Why a caller is refused before it is authenticated, if it is.
+    fn early_refusal(&self, caller: &Caller, headers: &HeaderMap) -> Option<Status> {
+        None
+    }
+
+    /// Why an authenticated caller is refused regardless of its rights, if it is.
+    fn refusal(&self, method: &Method, headers: &HeaderMap) -> Option<Status>;
+
+    /// Whether a request has to wait for [`Self::confirm`] even if the caller has the rights.
+    fn must_wait(&self, headers: &HeaderMap) -> bool {
+        false
+    }
+
+    /// Decides about a request that cannot pass at once. It refuses a caller only by the newest policy.
+    fn confirm(
+        &self,
+        caller: &Caller,
+        required: Required,
+        headers: &HeaderMap,
+    ) -> impl Future<Output = Result<(), Status>> + Send;
+
+    /// The span of a request in the log.
+    fn span(method: &Method, caller: &Caller) -> Span {
+        Span::none()
+    }
+
+    /// Adds metadata to a response. `is_served`: the request has passed the gate.
+    fn describe(&self, response: &mut HeaderMap, is_served: bool) {}
+}
+
+/// Wraps the services of one API.
+pub struct Gate<P>(Arc<Shared<P>>);
+
+struct Shared<P> {
+    protocol: P,
+    context: Arc<NodeContext>,
+    counts: Counts,
+}
+
+/// A service behind a [`Gate`].
+pub struct Gated<P, S> {
+    gate: Arc<Shared<P>>,
+    inner: S,
+}
+
+/// One request at the gate.
+struct Call {
+    method: &'static Method,
+    /// The place of the method in the table.
+    index: Option<usize>,
+    caller: Caller,
+}
+
+impl<P: Protocol> Gate<P> {
+    pub fn new(protocol: P, context: Arc<NodeContext>) -> Self {
+        Self::with(protocol, context, Counts::default())
+    }
+
+    /// A gate that looks up the metrics of all methods now, instead of for each request.
+    pub fn with_registered_metrics(protocol: P, context: Arc<NodeContext>) -> Self {
+        Self::with(protocol, context, Counts::registered(P::METHODS))
+    }
+
+    fn with(protocol: P, context: Arc<NodeContext>, counts: Counts) -> Self {
+        Self(Arc::new(Shared {
+            protocol,
+            context,
+            counts,
+        }))
+    }
+}
+
+impl<P> Clone for Gate<P> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<P, S: Clone> Clone for Gated<P, S> {
+    fn clone(&self) -> Self {
+        Self {
+            gate: Arc::clone(&self.gate),
+            inner: self.inner.clone(),
+        }
+    }
+}
+
+impl<P, S> Layer<S> for Gate<P> {
+    type Service = Gated<P, S>;
+
+    fn layer(&self, inner: S) -> Self::Service {
+        Gated {
+            gate: Arc::clone(&self.0),
+            inner,
+        }
+    }
+}
+
+impl<P: Protocol, S> Service<Request> for Gated<P, S>
+where
+    S: Service<Request, Response = Response, Future: Send, Error: Send> + Clone + Send + 'static,
+{
+    type Response = Response;
+    type Error = S::Error;
+    type Future = BoxFuture<'static, Result<Response, S::Error>>;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, request: Request) -> Self::Future {
+        let (call, gate) = (Call::of::<P>(&request), &self.gate);
+        if let Some(refusal) = gate.refusal(&call, &request) {
+            let gate = Arc::clone(gate);
+            return Box::pin(async move { Ok(gate.refuse(&call, request, refusal).await) });
+        }
+        let required = call.method.required;
+        let is_allowed = !required.is_of_the_policy()
+            || call
+                .caller
+                .permit_now(&gate.context)
+                .meets(required)
+                .is_ok();
+        if is_allowed && !gate.protocol.must_wait(request.headers()) {
+            return self.serve(call, request);
+        }
+        let mut this = self.take_ready();
+        Box::pin(async move {
+            let gate = Arc::clone(&this.gate);
+            let confirmed = gate
+                .protocol
+                .confirm(&call.caller, required, request.headers());
+            match confirmed.await {
+                Ok(()) => this.serve(call, request).await,
+                Err(refusal) => Ok(gate.refuse(&call, request, refusal).await),
+            }
+        })
+    }
+}
+
+impl<P: Protocol, S> Gated<P, S>
+where
+    S: Service<Request, Response = Response, Future: Send, Error: Send> + Clone + Send + 'static,
+{
+    /// The service that `poll_ready` was called on, for a later call. A clone takes its place.
+    fn take_ready(&mut self) -> Self {
+        let next = self.clone();
+        std::mem::replace(self, next)
+    }
+
+    /// Calls the service, and records its response.
+    fn serve(
+        &mut self,
+        call: Call,
+        request: Request,
+    ) -> BoxFuture<'static, Result<Response, S::Error>> {
+        let Call { method, .. } = call;
+        if !method.is_counted {
+            return Box::pin(self.inner.call(request));
+        }
+        let (gate, span) = (Arc::clone(&self.gate), P::span(method, &call.caller));
+        gate.context.traffic.count(method.traffic);
+        let (ticket, begun) = (gate.context.in_flight.enter(), Instant::now());
+        let response = match method.class.is_recorded_first() {
+            false => Either::Left(self.inner.call(request)),
+            true => Either::Right(self.take_ready().call_audited(&call, request)),
+        };
+        let answer = async move {
+            let mut response = response.await;
+            if let Ok(response) = &mut response {
+                gate.protocol.describe(response.headers_mut(), true);
+                let status = Status::from_header_map(response.headers());
+                gate.counts
+                    .add(&call, status.as_ref().map_or(Code::Ok, Status::code));
+                if let Some(status) = status {
+                    let audit = &gate.context.audit;
+                    audit.note_refusal(|| call.caller.who(), method.name, &status);
+                }
+            }
+            gate.counts.add_time(&call, begun.elapsed());
+            drop(ticket);
+            response
+        };
+        Box::pin(answer.instrument(span))
+    }
+
+    /// Records a request before its service sees it, and corrects the record if the service refuses it.
+    fn call_audited(
+        mut self,
+        call: &Call,
+        request: Request,
+    ) -> impl Future<Output = Result<Response, S::Error>> + use<P, S> {
+        let (method, who) = (call.method, call.caller.who());
+        let rule = call
+            .caller
+            .permit_now(&self.gate.context)
+            .rule(method.required);
+        async move {
+            let audit = &self.gate.context.audit;
+            let admitted = audit.admit(method.name, method.class, &who, rule, request);
+            let (request, entry) = match admitted.await {
+                Ok(admitted) => admitted,
+                Err(refusal) => return Ok(refusal.into_http()),
+            };
+            let response = self.inner.call(request).await?;
+            let status = Status::from_header_map(response.headers());
+            Ok(
+                match entry.zip(status.filter(|status| status.code() != Code::Ok)) {
+                    Some((entry, status)) => audit.note_failure(entry, status).into_http(),
+                    None => response,
+                },
+            )
+        }
+    }
+}
+
+impl<P: Protocol> Shared<P> {
+    /// Why a request is refused regardless of the caller's rights, if it is.
+    fn refusal(&self, call: &Call, request: &Request) -> Option<Status> {
+        let (protocol, headers) = (&self.protocol, request.headers());
+        let path = request.uri().path();
+        protocol
+            .early_refusal(&call.caller, headers)
+            .or_else(|| authentication::admit(&self.context, call.method, path, &call.caller).err())
+            .or_else(|| protocol.refusal(call.method, headers))
+    }
+
+    /// Records and counts a refusal, and returns the response.
+    async fn refuse(&self, call: &Call, request: Request, refusal: Status) -> Response {
+        let (audit, who) = (&self.context.audit, call.caller.who());
+        audit
+            .note_unread(call.method.class, who, request, &refusal)
+            .await;
+        self.context.note_if_refused(&call.caller);
+        self.counts.add(call, refusal.code());
+        let mut response = refusal.into_http();
+        self.protocol.describe(response.headers_mut(), false);
+        response
+    }
+}
+
+impl Call {
+    fn of<P: Protocol>(request: &Request) -> Self {
+        let path = request.uri().path();
+        let name = path.strip_prefix('/');
+        let index = P::METHODS
+            .iter()
+            .position(|method| Some(method.name) == name);
+        Self {
+            method: index.map_or_else(|| P::unlisted(path), |index| &P::METHODS[index]),
+            index,
+            caller: Caller::among(request.extensions()),
+        }
+    }
+}
+
+/// Limits how long a node confirms that it has the newest policy before it refuses a request.
+pub const POLICY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -1,0 +1,396 @@
+//! The cluster CA.
+//!
+//! Every voter holds its key, so any voter can admit a node. All fields of a certificate are set here: what a request
+//! asks for (a CA flag, other names) never reaches a certificate.
+
+use std::{
+    fmt,
+    net::IpAddr,
+    time::{Duration, SystemTime},
+};
+
+use holdfast_proto::NodeName;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyUsagePurpose, SanType, SerialNumber, string::Ia5String,
+};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use sha2::{Digest, Sha256};
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use super::{KeyError, NodeKey, PublicKey, is_client_name};
+
+/// The CA of one cluster: its certificate and its key.
+pub struct CertificateAuthority {
+    certificate: CertificateDer<'static>,
+    key: NodeKey,
+    cluster: String,
+}
+
+/// SHA-256 of a CA's SubjectPublicKeyInfo (pinned as in RFC 7469).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct CaPin([u8; 32]);
+
+/// Why the CA cannot be loaded or cannot issue a certificate.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum AuthorityError {
+    /// The certificate cannot be read, or does not belong to a CA.
+    #[error("not a CA certificate: {0}")]
+    Certificate(String),
+    /// The key cannot be read.
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    /// Key and certificate do not match.
+    #[error("the CA's key does not match its certificate; restore both from one backup")]
+    Mismatch,
+    /// Not a valid client name.
+    #[error("{0:?} is not a valid client name; use 1 to 63 of a-z, A-Z, 0-9, '.', '_' and '-'")]
+    Name(String),
+    /// Not an address.
+    #[error("{0:?} is not an address; write HOST:PORT, like 10.0.0.7:7101 or db-1.example:7101")]
+    Address(String),
+    /// Not a name for the certificate of a service.
+    #[error("{0:?} is neither a DNS name nor an IP address; write it without scheme and port")]
+    HostName(String),
+    /// Signing failed.
+    #[error("the certificate could not be signed: {0}")]
+    Signing(String),
+}
+
+impl CertificateAuthority {
+    /// A new CA for a cluster, valid from an hour before `now` for ten years.
+    pub fn create(cluster_id: &str, now: SystemTime) -> Result<Self, AuthorityError> {
+        Self::named(cluster_id, "authority", now)
+    }
+
+    /// A new CA for a cluster whose id depends on the CA's public key.
+    #[doc(hidden)]
+    pub fn create_with_id(
+        id: impl FnOnce(&[u8]) -> String,
+        now: SystemTime,
+    ) -> Result<Self, AuthorityError> {
+        let key = NodeKey::generate()?;
+        let cluster_id = id(key.public_key().der());
+        Self::of_key(key, &cluster_id, "authority", now)
+    }
+
+    /// The next CA of a cluster. It has its own name, by which TLS tells the two apart.
+    pub fn create_next(
+        cluster_id: &str,
+        generation: u64,
+        now: SystemTime,
+    ) -> Result<Self, AuthorityError> {
+        // Random, because a CA whose key was lost is replaced by another one of the same generation.
+        let name = format!("authority {generation}-{:08x}", rand::random::<u32>());
+        Self::named(cluster_id, &name, now)
+    }
+
+    fn named(cluster_id: &str, name: &str, now: SystemTime) -> Result<Self, AuthorityError> {
+        Self::of_key(NodeKey::generate()?, cluster_id, name, now)
+    }
+
+    fn of_key(
+        key: NodeKey,
+        cluster_id: &str,
+        name: &str,
+        now: SystemTime,
+    ) -> Result<Self, AuthorityError> {
+        let mut parameters = parameters(cluster_id, name, now, CA_LIFETIME);
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let certificate = parameters.self_signed(&key.pair).map_err(signing)?;
+        Ok(Self {
+            certificate: certificate.der().clone(),
+            key,
+            cluster: cluster_id.to_owned(),
+        })
+    }
+
+    /// From PEM, as [`certificate_pem`](Self::certificate_pem) and [`NodeKey::to_pem`] write it.
+    pub fn load(certificate: &str, key: &str) -> Result<Self, AuthorityError> {
+        let certificate = CertificateDer::from_pem_slice(certificate.as_bytes())
+            .map_err(|error| AuthorityError::Certificate(error.to_string()))?;
+        Self::new(certificate.into_owned(), NodeKey::from_pem(key)?)
+    }
+
+    /// From DER, as `Join` sends it to a new node.
+    pub fn from_der(certificate: &[u8], key: &[u8]) -> Result<Self, AuthorityError> {
+        Self::new(
+            CertificateDer::from(certificate.to_vec()),
+            NodeKey::from_der(key)?,
+        )
+    }
+
+    fn new(certificate: CertificateDer<'static>, key: NodeKey) -> Result<Self, AuthorityError> {
+        let unreadable = |error: &dyn fmt::Display| AuthorityError::Certificate(error.to_string());
+        let (_, parsed) = X509Certificate::from_der(&certificate).map_err(|e| unreadable(&e))?;
+        if !parsed.is_ca() {
+            return Err(unreadable(&"it may not sign certificates"));
+        }
+        if parsed.public_key().raw != key.public_key().der() {
+            return Err(AuthorityError::Mismatch);
+        }
+        let cluster = parsed
+            .subject()
+            .iter_organization()
+            .next()
+            .and_then(|name| name.as_str().ok())
+            .ok_or_else(|| unreadable(&"it names no cluster"))?
+            .to_owned();
+        Ok(Self {
+            certificate,
+            key,
+            cluster,
+        })
+    }
+
+    /// The id of its cluster.
+    pub fn cluster_id(&self) -> &str {
+        &self.cluster
+    }
+
+    /// Its own certificate.
+    pub fn certificate(&self) -> &CertificateDer<'static> {
+        &self.certificate
+    }
+
+    /// Whether its certificate is valid.
+    pub fn is_valid_at(&self, now: SystemTime) -> bool {
+        let seconds = now
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs();
+        let parsed = X509Certificate::from_der(&self.certificate);
+        parsed.is_ok_and(|(_, parsed)| {
+            let validity = parsed.validity();
+            let seconds = i64::try_from(seconds).unwrap_or(i64::MAX);
+            (validity.not_before.timestamp()..validity.not_after.timestamp()).contains(&seconds)
+        })
+    }
+
+    /// Its own certificate in PEM.
+    pub fn certificate_pem(&self) -> String {
+        to_pem(&self.certificate)
+    }
+
+    /// Its key. Whoever has it can issue certificates for any identity.
+    pub fn key(&self) -> &NodeKey {
+        &self.key
+    }
+
+    /// Its pin, for join tokens.
+    pub fn pin(&self) -> CaPin {
+        CaPin::of(self.key.public_key().der())
+    }
+
+    /// A certificate for a node at `address` (`HOST:PORT`), valid until a year after `now`. It begins with the CA, so
+    /// clients also accept one that was signed while the clock was ahead.
+    pub fn sign_node(
+        &self,
+        name: &NodeName,
+        public_key: &PublicKey,
+        address: &str,
+        now: SystemTime,
+    ) -> Result<CertificateDer<'static>, AuthorityError> {
+        let mut parameters = parameters(&self.cluster, name.as_str(), now, LIFETIME);
+        if let Ok((_, ca)) = X509Certificate::from_der(&self.certificate) {
+            let start = ca.validity().not_before.to_datetime();
+            parameters.not_before = parameters.not_before.min(start);
+        }
+        parameters.subject_alt_names = address_names(address)?;
+        parameters
+            .subject_alt_names
+            .push(self.uri("node", name.as_str())?);
+        parameters.extended_key_usages = vec![
+            ExtendedKeyUsagePurpose::ServerAuth,
+            ExtendedKeyUsagePurpose::ClientAuth,
+        ];
+        self.sign(parameters, public_key)
+    }
+
+    /// A certificate for a service or an operator, valid from an hour before `now` for a year.
+    pub fn sign_client(
+        &self,
+        name: &str,
+        public_key: &PublicKey,
+        now: SystemTime,
+    ) -> Result<CertificateDer<'static>, AuthorityError> {
+        self.sign_client_for(name, public_key, now, LIFETIME)
+    }
+
+    /// As [`CertificateAuthority::sign_client`], with another validity from `now` on.
+    pub fn sign_client_for(
+        &self,
+        name: &str,
+        public_key: &PublicKey,
+        now: SystemTime,
+        validity: Duration,
+    ) -> Result<CertificateDer<'static>, AuthorityError> {
+        self.sign_marked(name, public_key, now, validity, false)
+    }
+
+    /// A temporary certificate says so itself, because the cluster may lose its entry in a restore.
+    #[doc(hidden)]
+    pub fn sign_marked(
+        &self,
+        name: &str,
+        public_key: &PublicKey,
+        now: SystemTime,
+        validity: Duration,
+        is_temporary: bool,
+    ) -> Result<CertificateDer<'static>, AuthorityError> {
+        if !is_client_name(name) {
+            return Err(AuthorityError::Name(name.to_owned()));
+        }
+        let mut parameters = parameters(&self.cluster, name, now, validity);
+        if is_temporary {
+            let subject = &mut parameters.distinguished_name;
+            subject.push(DnType::OrganizationalUnitName, TEMPORARY);
+        }
+        parameters.subject_alt_names = vec![self.uri("client", name)?];
+        parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(parameters, public_key)
+    }
+
+    fn uri(&self, kind: &str, name: &str) -> Result<SanType, AuthorityError> {
+        let uri = format!("holdfast://{}/{kind}/{name}", self.cluster);
+        Ok(SanType::URI(Ia5String::try_from(uri).map_err(signing)?))
+    }
+
+    fn sign(
+        &self,
+        parameters: CertificateParams,
+        public_key: &PublicKey,
+    ) -> Result<CertificateDer<'static>, AuthorityError> {
+        let issuer =
+            Issuer::from_ca_cert_der(&self.certificate, &self.key.pair).map_err(signing)?;
+        let certificate = parameters
+            .signed_by(&public_key.info, &issuer)
+            .map_err(signing)?;
+        Ok(certificate.der().clone())
+    }
+}
+
+impl CaPin {
+    /// The pin of a public key (SubjectPublicKeyInfo, DER).
+    pub fn of(public_key: &[u8]) -> Self {
+        Self(Sha256::digest(public_key).into())
+    }
+
+    /// From its 32 bytes.
+    pub fn from_bytes(bytes: [u8; 32]) -> Self {
+        Self(bytes)
+    }
+
+    /// Its 32 bytes.
+    pub fn as_bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+}
+
+impl fmt::Display for CaPin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&hex::encode(self.0))
+    }
+}
+
+impl fmt::Debug for CaPin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "CaPin({self})")
+    }
+}
+
+/// A certificate as PEM text.
+pub fn to_pem(certificate: &CertificateDer<'_>) -> String {
+    use base64::{Engine, engine::general_purpose::STANDARD};
+    let body = STANDARD.encode(certificate);
+    let mut pem = String::from("-----BEGIN CERTIFICATE-----\n");
+    for line in body.as_bytes().chunks(64) {
+        pem.extend(line.iter().map(|&byte| char::from(byte)));
+        pem.push('\n');
+    }
+    pem.push_str("-----END CERTIFICATE-----\n");
+    pem
+}
+
+/// The host of `HOST:PORT` or `[V6]:PORT`.
+pub fn host_of(address: &str) -> Option<&str> {
+    let (host, port) = address.rsplit_once(':')?;
+    port.parse::<u16>().ok()?;
+    let bare = host
+        .strip_prefix('[')
+        .and_then(|rest| rest.strip_suffix(']'));
+    match bare {
+        Some(v6) => v6.parse::<std::net::Ipv6Addr>().ok().map(|_| v6),
+        None => (!host.is_empty() && !host.contains([':', '[', ']'])).then_some(host),
+    }
+}
+
+/// The names that clients check: the host, or for a loopback address all names of the local machine.
+fn address_names(address: &str) -> Result<Vec<SanType>, AuthorityError> {
+    let unusable = || AuthorityError::Address(address.to_owned());
+    let host = host_of(address).ok_or_else(unusable)?;
+    let name = |text: &str| {
+        Ia5String::try_from(text)
+            .map(SanType::DnsName)
+            .map_err(|_| unusable())
+    };
+    let ip = host.parse::<IpAddr>().ok();
+    if host == "localhost" || ip.is_some_and(|ip| ip.is_loopback()) {
+        let mut names = vec![
+            name("localhost")?,
+            SanType::IpAddress(std::net::Ipv4Addr::LOCALHOST.into()),
+            SanType::IpAddress(std::net::Ipv6Addr::LOCALHOST.into()),
+        ];
+        names.extend(ip.map(SanType::IpAddress).filter(|ip| !names.contains(ip)));
+        return Ok(names);
+    }
+    Ok(vec![ip.map_or_else(
+        || name(host),
+        |ip| Ok(SanType::IpAddress(ip)),
+    )?])
+}
+
+#[doc(hidden)]
+pub fn parameters(
+    cluster: &str,
+    common_name: &str,
+    now: SystemTime,
+    lifetime: Duration,
+) -> CertificateParams {
+    let mut parameters = CertificateParams::default();
+    let mut subject = DistinguishedName::new();
+    subject.push(DnType::OrganizationName, cluster);
+    subject.push(DnType::CommonName, common_name);
+    parameters.distinguished_name = subject;
+    let since_1970 = now
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
+    let now = rcgen::date_time_ymd(1970, 1, 1) + since_1970;
+    parameters.not_before = now - CLOCK_TOLERANCE;
+    parameters.not_after = now + lifetime;
+    parameters.is_ca = IsCa::ExplicitNoCa;
+    parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    parameters.use_authority_key_identifier_extension = true;
+    let mut serial: [u8; 16] = rand::random();
+    serial[0] = (serial[0] & 0x7f) | 0x40; // positive and always 16 bytes long (RFC 5280, 4.1.2.2)
+    parameters.serial_number = Some(SerialNumber::from_slice(&serial));
+    parameters
+}
+
+#[doc(hidden)]
+pub fn signing(error: rcgen::Error) -> AuthorityError {
+    AuthorityError::Signing(error.to_string())
+}
+
+const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+/// Validity of a node's or a client's certificate. Nodes renew their own.
+pub const LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+/// How far a clock may be behind the clock of the node that signed.
+pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(60 * 60);
+/// The organizational unit of a certificate that is never renewed.
+pub(super) const TEMPORARY: &str = "temporary";
+
+#[cfg(test)]
+mod tests;

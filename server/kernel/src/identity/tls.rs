@@ -1,0 +1,401 @@
+//! TLS of a node: its own certificate, what it trusts, and the identity of the other end.
+//!
+//! One port serves clients and peers. TLS 1.3 only, with the hybrid post-quantum key exchange X25519MLKEM768
+//! preferred; the etcd port also accepts TLS 1.2.
+//! A node trusts certificates of the cluster CA and the keys of members: see [`trust`].
+//!
+//! Invariants: (1) Clients without a certificate can connect, because a new node has none. [`Peer`] says so, and only
+//! `Join`, `Enroll`, health and reflection accept them. (2) An invalid certificate fails the handshake; a client's
+//! expired one counts as none. (3) A dialled peer must be the expected node by the identity in its certificate, whatever its address. (4) During a rotation of the CA a
+//! node has a certificate of each CA. It presents the new one to clients that name the new CA and the old one to all
+//! others, so that both can verify it.
+
+mod addresses;
+mod client;
+pub mod dial;
+pub mod listen;
+mod own;
+#[doc(hidden)]
+pub mod signature;
+pub mod trust;
+pub mod verify;
+
+use std::{
+    net::SocketAddr,
+    sync::{Arc, LazyLock},
+    time::{Duration, SystemTime},
+};
+
+use bytes::Bytes;
+use holdfast_proto::NodeName;
+use rustls::{ClientConfig, ServerConfig, crypto::CryptoProvider, sign::CertifiedKey};
+use rustls_pki_types::{CertificateDer, pem::PemObject};
+use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
+
+#[doc(hidden)]
+pub use self::{client::ClientCertificate, listen::incoming_with};
+pub use addresses::PeerAddresses;
+pub use dial::PeerDialer;
+pub use listen::{PeerStream, incoming};
+#[doc(hidden)]
+pub use trust::CertificateStatus;
+pub use trust::{Trust, TrustSource};
+
+use self::{
+    own::OwnCertificate,
+    trust::ClientVerifier,
+    verify::{NamedNode, Verifier},
+};
+use crate::identity::{
+    Identity, IdentityError, NodeKey,
+    authority::{CLOCK_TOLERANCE, LIFETIME, host_of},
+};
+
+/// The other end of a connection: its verified identity (`None`: no certificate), its address (`None`: this process),
+/// and why it is trusted. An extension of each request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Peer(pub Option<Identity>, pub Option<SocketAddr>, pub Verified);
+
+/// What was verified about a client's certificate, apart from its identity.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Verified {
+    /// Why it is trusted.
+    pub by: TrustSource,
+    /// The key that the client holds, SubjectPublicKeyInfo in DER. Empty without a certificate.
+    pub public_key: Bytes,
+}
+
+impl Verified {
+    /// For a client without a certificate.
+    pub fn none() -> Self {
+        Self {
+            by: TrustSource::None,
+            public_key: Bytes::new(),
+        }
+    }
+}
+
+/// Former name of [`TrustSource`].
+#[deprecated = "use `TrustSource`"]
+pub type Voucher = TrustSource;
+/// Former name of [`Verified`].
+#[deprecated = "use `Verified`"]
+pub type Vouched = Verified;
+
+/// A node's certificate, key and trust. Cheap to clone; a renewed certificate reaches all clones.
+#[derive(Clone)]
+pub struct NodeTls {
+    identity: Identity,
+    authority: CertificateDer<'static>,
+    trust: Arc<Trust>,
+    own: Arc<OwnCertificate>,
+}
+
+/// Why keys and certificates cannot be used for TLS.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TlsError {
+    /// A certificate that cannot be read.
+    #[error("{file} is not a certificate in PEM: {problem}")]
+    Unreadable {
+        /// Which file.
+        file: &'static str,
+        /// What is wrong with it.
+        problem: String,
+    },
+    /// It has no identity.
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+    /// Certificate, key and CA do not match.
+    #[error("certificate, key and CA do not match: {0}; restore all of them from one backup")]
+    Mismatch(String),
+    /// The certificate of another node.
+    #[error("node.crt is for {found}, not for {expected}; restore the certificate of this node")]
+    Stranger {
+        /// Whom it names.
+        found: String,
+        /// Whom it should name.
+        expected: String,
+    },
+    /// The clock is behind the start of the certificate.
+    #[error(
+        "this machine's clock says {now}, but the node's certificate was issued at {made}; \
+         set the clock (for instance with chrony) and start again"
+    )]
+    ClockBehind {
+        /// What the clock says.
+        now: String,
+        /// When the certificate was issued.
+        made: String,
+    },
+    /// The clock is past the expiry of the CA.
+    #[error(
+        "this machine's clock says {now}, but the cluster CA expires at {end}; \
+         set the clock (for instance with chrony) and start again"
+    )]
+    ClockAhead {
+        /// What the clock says.
+        now: String,
+        /// When the CA expires.
+        end: String,
+    },
+}
+
+impl NodeTls {
+    /// From the certificates of the CA and the node (PEM) and the node's key. Checks them against `now`, because a wrong
+    /// clock would otherwise cause unclear handshake errors.
+    pub fn load(
+        authority: &str,
+        certificate: &str,
+        key: &NodeKey,
+        now: SystemTime,
+    ) -> Result<Self, TlsError> {
+        let authority = read_pem("ca.crt", authority)?;
+        let certificate = read_pem("node.crt", certificate)?;
+        check_clock(&authority, &certificate, now)?;
+        let identity = Identity::from_certificate(&certificate)?;
+        let trust = Trust::new(identity.cluster(), authority.clone()).map_err(mismatch)?;
+        let own = certified(&authority, &certificate, key)?;
+        Ok(Self {
+            identity,
+            authority,
+            trust: Arc::new(trust),
+            own: Arc::new(OwnCertificate::new(own)),
+        })
+    }
+
+    /// Refuses the certificate of another node or cluster.
+    pub fn expect_node(self, cluster: &str, name: &NodeName) -> Result<Self, TlsError> {
+        match &self.identity {
+            Identity::Node {
+                cluster: c,
+                name: n,
+                ..
+            } if c == cluster && n == name => Ok(self),
+            other => Err(TlsError::Stranger {
+                found: format!("{other} of cluster {}", other.cluster()),
+                expected: format!("node/{name} of cluster {cluster}"),
+            }),
+        }
+    }
+
+    /// The identity of this node.
+    pub fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// What it trusts.
+    pub fn trust(&self) -> &Arc<Trust> {
+        &self.trust
+    }
+
+    /// The CA certificate that it was loaded with.
+    pub fn authority(&self) -> &CertificateDer<'static> {
+        &self.authority
+    }
+
+    /// For the port that serves clients and peers.
+    pub fn server_config(&self) -> Arc<ServerConfig> {
+        self.server_config_for(&[&rustls::version::TLS13], &[HTTP2])
+    }
+
+    /// For the etcd port, whose older clients need TLS 1.2 or HTTP/1.1. rustls has only AEAD suites with forward secrecy.
+    #[doc(hidden)]
+    pub fn etcd_server_config(&self) -> Arc<ServerConfig> {
+        let versions = [&rustls::version::TLS13, &rustls::version::TLS12];
+        self.server_config_for(&versions, &[HTTP2, b"http/1.1"])
+    }
+
+    fn server_config_for(
+        &self,
+        versions: &[&'static rustls::SupportedProtocolVersion],
+        protocols: &[&[u8]],
+    ) -> Arc<ServerConfig> {
+        let verifier = Arc::new(ClientVerifier(self.trust.clone()));
+        let mut config = ServerConfig::builder_with_provider(provider())
+            .with_protocol_versions(versions)
+            .expect("the provider knows TLS 1.2 and 1.3")
+            .with_client_cert_verifier(verifier)
+            .with_cert_resolver(self.own.clone());
+        config.alpn_protocols = protocols.iter().map(|name| name.to_vec()).collect();
+        // No resumption: a session would outlive a replaced certificate.
+        config.send_tls13_tickets = 0;
+        config.session_storage = Arc::new(rustls::server::NoServerSessionStorage {});
+        Arc::new(config)
+    }
+
+    /// For a connection to the node of this name; any other node is rejected.
+    pub fn client_config(&self, name: &NodeName) -> Arc<ClientConfig> {
+        let expected = NamedNode::new(self.trust.clone(), name.clone());
+        let mut config = client_builder(Arc::new(Verifier::new(expected)))
+            .with_client_cert_resolver(self.own.clone());
+        config.alpn_protocols = vec![HTTP2.to_vec()];
+        config.resumption = rustls::client::Resumption::disabled();
+        Arc::new(config)
+    }
+
+    /// Whether less than a third of the certificate's validity remains, or it was signed in the future.
+    pub fn is_due(&self, now: SystemTime) -> bool {
+        let own = self.own.in_use();
+        let [certificate, authority] = &own.cert[..] else {
+            return true;
+        };
+        let ends_soon = validity(certificate)
+            .is_none_or(|(_, end)| end < seconds(now) + RENEW_BEFORE.as_secs() as i64);
+        ends_soon || (begins_after(certificate, now) && !begins_after(authority, now))
+    }
+
+    /// Whether the certificate names the host of this address (`HOST:PORT`).
+    pub fn names_address(&self, address: &str) -> bool {
+        let own = self.own.in_use();
+        let Some((host, certificate)) = host_of(address).zip(own.cert.first()) else {
+            return false;
+        };
+        names_host(certificate, host)
+    }
+
+    /// Replaces the certificate by that of `other`.
+    pub fn take_over(&self, other: &Self) {
+        self.own.replace(other.own.in_use());
+    }
+
+    /// Also presents the certificate of `other`, to clients that name its CA.
+    pub fn show_next(&self, other: &Self) {
+        self.own.show_next(other.own.in_use(), &other.authority);
+    }
+
+    /// Ends a rotation: presents only the certificate of `other`, and uses its CA.
+    pub fn settle(&self, other: &Self) {
+        self.own.settle(other.own.in_use());
+        self.trust.settle(other.authority.clone());
+    }
+}
+
+/// A client configuration up to the choice of its own certificate.
+#[doc(hidden)]
+pub fn client_builder(
+    verifier: Arc<dyn rustls::client::danger::ServerCertVerifier>,
+) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
+    ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .expect("the provider knows TLS 1.3")
+        .dangerous() // required for a custom verifier; ours checks chain and identity
+        .with_custom_certificate_verifier(verifier)
+}
+
+/// aws-lc-rs, with X25519MLKEM768 first.
+#[doc(hidden)]
+pub fn provider() -> Arc<CryptoProvider> {
+    static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
+        let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+        // The feature `prefer-post-quantum` of rustls would also reorder the groups for the program's other connections.
+        provider
+            .kx_groups
+            .sort_by_key(|group| group.name() != rustls::NamedGroup::X25519MLKEM768);
+        Arc::new(provider)
+    });
+    PROVIDER.clone()
+}
+
+/// The chain includes the CA, so that a joining node can compare it with the pin in its token.
+fn certified(
+    authority: &CertificateDer<'static>,
+    certificate: &CertificateDer<'static>,
+    key: &NodeKey,
+) -> Result<CertifiedKey, TlsError> {
+    let chain = vec![certificate.clone(), authority.clone()];
+    CertifiedKey::from_der(chain, key.private_key(), &provider()).map_err(mismatch)
+}
+
+fn check_clock(
+    authority: &CertificateDer<'_>,
+    certificate: &CertificateDer<'_>,
+    now: SystemTime,
+) -> Result<(), TlsError> {
+    // If the CA is valid, the clock was ahead when the certificate was signed, and the node renews it.
+    let is_behind = begins_after(authority, now);
+    let now = seconds(now);
+    if let Some((start, _)) = validity(certificate)
+        && now < start
+        && is_behind
+    {
+        let made = start + CLOCK_TOLERANCE.as_secs() as i64;
+        return Err(TlsError::ClockBehind {
+            now: utc(now),
+            made: utc(made),
+        });
+    }
+    if let Some((_, end)) = validity(authority)
+        && now > end
+    {
+        return Err(TlsError::ClockAhead {
+            now: utc(now),
+            end: utc(end),
+        });
+    }
+    Ok(())
+}
+
+fn names_host(certificate: &CertificateDer<'_>, host: &str) -> bool {
+    let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
+        return false;
+    };
+    let ip = host.parse::<std::net::IpAddr>().ok().map(|ip| match ip {
+        std::net::IpAddr::V4(v4) => v4.octets().to_vec(),
+        std::net::IpAddr::V6(v6) => v6.octets().to_vec(),
+    });
+    let Ok(Some(names)) = parsed.subject_alternative_name() else {
+        return false;
+    };
+    names.value.general_names.iter().any(|name| match name {
+        GeneralName::DNSName(dns) => dns.eq_ignore_ascii_case(host),
+        GeneralName::IPAddress(bytes) => ip.as_deref() == Some(*bytes),
+        _ => false,
+    })
+}
+
+fn read_pem(file: &'static str, pem: &str) -> Result<CertificateDer<'static>, TlsError> {
+    CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|error| TlsError::Unreadable {
+        file,
+        problem: error.to_string(),
+    })
+}
+
+/// Whether a certificate is not valid yet.
+pub(crate) fn begins_after(certificate: &CertificateDer<'_>, now: SystemTime) -> bool {
+    validity(certificate).is_some_and(|(start, _)| start > seconds(now))
+}
+
+/// Seconds since 1970 from when and until when a certificate is valid.
+fn validity(certificate: &CertificateDer<'_>) -> Option<(i64, i64)> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    let validity = parsed.validity();
+    Some((
+        validity.not_before.timestamp(),
+        validity.not_after.timestamp(),
+    ))
+}
+
+fn seconds(time: SystemTime) -> i64 {
+    let since = time
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default();
+    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
+}
+
+fn utc(seconds: i64) -> String {
+    x509_parser::time::ASN1Time::from_timestamp(seconds).map_or_else(
+        |_| format!("{seconds} s after 1970"),
+        |time| time.to_string(),
+    )
+}
+
+fn mismatch(error: rustls::Error) -> TlsError {
+    TlsError::Mismatch(error.to_string())
+}
+
+const HTTP2: &[u8] = b"h2";
+const RENEW_BEFORE: Duration = Duration::from_secs(LIFETIME.as_secs() / 3);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,184 @@
+//! Connects to peers over mTLS, with one channel for each purpose.
+
+use std::{collections::HashMap, io, sync::Arc, time::Duration};
+
+use futures::future::select_ok;
+use holdfast_proto::coalescing_writer::CoalescingWriter;
+use holdfast_proto::{NodeId, NodeName};
+use holdfast_raft::{Dial, DialError, PeerNode, Purpose};
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use rustls::ClientConfig;
+use rustls_pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, client::TlsStream};
+use tonic::transport::{Channel, Endpoint, Uri};
+
+use super::{NodeTls, PeerAddresses};
+
+/// Connects to peers. Cheap to clone; clones share their channels.
+#[derive(Clone)]
+pub struct PeerDialer {
+    tls: NodeTls,
+    generation: u64,
+    addresses: Arc<PeerAddresses>,
+    channels: Arc<Mutex<HashMap<(NodeId, Purpose), Cached>>>,
+}
+
+struct Cached {
+    name: String,
+    address: String,
+    channel: Channel,
+}
+
+impl PeerDialer {
+    /// A dialer with the identity and the trust of `tls`.
+    pub fn new(tls: NodeTls) -> Self {
+        Self {
+            tls,
+            generation: 0,
+            addresses: Arc::default(),
+            channels: Arc::default(),
+        }
+    }
+
+    /// For a node of the generation with this revision.
+    #[doc(hidden)]
+    pub fn of_generation(self, generation: u64) -> Self {
+        Self { generation, ..self }
+    }
+
+    /// Where peers are looked for besides their addresses in the member list.
+    pub fn addresses(&self) -> &Arc<PeerAddresses> {
+        &self.addresses
+    }
+}
+
+impl Dial for PeerDialer {
+    fn channel(&self, peer: &PeerNode, purpose: Purpose) -> Result<Channel, DialError> {
+        let mut channels = self.channels.lock();
+        if let Some(cached) = channels.get(&(peer.id, purpose))
+            && cached.address == peer.address
+            && cached.name == peer.name
+        {
+            return Ok(cached.channel.clone());
+        }
+        let failed = |why: String| DialError {
+            address: peer.address.clone(),
+            why,
+        };
+        let name: NodeName = peer
+            .name
+            .parse()
+            .map_err(|error| failed(format!("{error}")))?;
+        let (addresses, listed) = (self.addresses.clone(), peer.clone());
+        let find = move || addresses.of(&listed.name, &listed.address);
+        let config = self.tls.client_config(&name);
+        let channel = connect_to_any(&peer.address, find, config, purpose, self.generation);
+        let channel = channel.map_err(failed)?;
+        let cached = Cached {
+            name: peer.name.clone(),
+            address: peer.address.clone(),
+            channel: channel.clone(),
+        };
+        channels.insert((peer.id, purpose), cached);
+        Ok(channel)
+    }
+
+    fn forget(&self, peer: &PeerNode, purpose: Purpose) {
+        self.channels.lock().remove(&(peer.id, purpose));
+    }
+}
+
+/// A channel over TLS that connects on first use and reconnects after errors.
+#[doc(hidden)]
+pub fn connect(address: &str, config: Arc<ClientConfig>) -> Result<Channel, String> {
+    connect_as_node(address, config, 0)
+}
+
+/// Like [`connect`], for a node of this generation.
+pub(crate) fn connect_as_node(
+    address: &str,
+    config: Arc<ClientConfig>,
+    generation: u64,
+) -> Result<Channel, String> {
+    let only: Vec<Arc<str>> = vec![address.into()];
+    let find = move || only.clone();
+    connect_to_any(address, find, config, Purpose::Heartbeat, generation)
+}
+
+/// The generation of the node that has sent a request. It is in the user agent, which a channel adds to every request.
+pub(crate) fn generation_of(headers: &http::HeaderMap) -> u64 {
+    let named = || {
+        let agent = headers.get(http::header::USER_AGENT)?.to_str().ok()?;
+        agent.strip_prefix(AGENT)?.split(' ').next()?.parse().ok()
+    };
+    named().unwrap_or(0)
+}
+
+/// Like [`connect`], at whichever of the addresses that `find` returns for each connection.
+fn connect_to_any(
+    address: &str,
+    find: impl Fn() -> Vec<Arc<str>> + Send + Sync + 'static,
+    config: Arc<ClientConfig>,
+    purpose: Purpose,
+    generation: u64,
+) -> Result<Channel, String> {
+    let ping_timeout = match purpose {
+        Purpose::Heartbeat => CONNECT_TIMEOUT,
+        Purpose::Append | Purpose::Snapshot => BULK_PING_TIMEOUT,
+    };
+    // `http`, because the connector below adds TLS.
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))
+        .and_then(|endpoint| endpoint.user_agent(format!("{AGENT}{generation}")))
+        .map_err(|error| error.to_string())?
+        .connect_timeout(CONNECT_TIMEOUT)
+        .http2_keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_timeout(ping_timeout)
+        .keep_alive_while_idle(true);
+    let connector = TlsConnector::from(config);
+    Ok(
+        endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+            let (connector, addresses) = (connector.clone(), find());
+            async move {
+                let attempts = addresses
+                    .iter()
+                    .map(|address| Box::pin(open(&connector, address)));
+                let (stream, _) = select_ok(attempts).await?;
+                Ok::<_, io::Error>(TokioIo::new(stream))
+            }
+        })),
+    )
+}
+
+/// Makes one handshake to verify the server.
+#[doc(hidden)]
+pub async fn probe(address: &str, config: Arc<ClientConfig>) -> Result<(), String> {
+    let connector = TlsConnector::from(config);
+    match tokio::time::timeout(PROBE_TIMEOUT, open(&connector, address)).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!("no answer within {PROBE_TIMEOUT:?}")),
+    }
+}
+
+async fn open(
+    connector: &TlsConnector,
+    address: &str,
+) -> io::Result<CoalescingWriter<TlsStream<TcpStream>>> {
+    let stream = TcpStream::connect(address).await?;
+    stream.set_nodelay(true)?;
+    // Required by rustls and ignored: the verifier checks the identity in the certificate.
+    let name = ServerName::try_from("holdfast").map_err(io::Error::other)?;
+    connector
+        .connect(name, stream)
+        .await
+        .map(CoalescingWriter::new)
+}
+
+const AGENT: &str = "holdfast-generation/";
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A ping waits behind the data of a whole flow-control window, which is 1 MiB.
+const BULK_PING_TIMEOUT: Duration = Duration::from_secs(15);
+const KEEP_ALIVE: Duration = Duration::from_secs(2);

@@ -1,0 +1,93 @@
+//! Encrypts and decrypts versions of secrets with this node's keyring.
+//!
+//! Ciphertext is bound to the next version and the newest epoch of a state. If either has changed when
+//! the command is applied, it is refused and the caller encrypts again.
+
+use std::time::Duration;
+
+use holdfast_core::{Refusal, State, VersionId};
+use holdfast_proto::{Key, Value, v1};
+use holdfast_seal::{Context, Keyring, Kind, OsRandom, SecretBytes, envelope};
+use tonic::Status;
+
+use super::Keys;
+use crate::status::{self, Reason, invalid};
+
+/// How long a node may need to open a new epoch. Later it sends its callers to other nodes.
+pub const OPENS_SOON: Duration = Duration::from_secs(2);
+
+/// Creates the put that stores `plaintext` as the next version of a key.
+pub fn seal(
+    keys: &Keys,
+    state: &State,
+    key: &Key,
+    plaintext: &SecretBytes,
+) -> Result<v1::PutOperation, Status> {
+    state
+        .check_keyring()
+        .map_err(|refusal: Refusal| status::refused(&refusal))?;
+    let keyring = keys.opened(state)?;
+    let version = state
+        .get(key.as_bytes())
+        .map_or(1, |entry| entry.meta.version + 1);
+    let newest = keyring.newest();
+    let sealed = envelope::seal(
+        &mut OsRandom,
+        newest,
+        &context(key, version),
+        plaintext.expose(),
+    )
+    .map_err(invalid)?;
+    Ok(v1::PutOperation {
+        key: key.to_bytes(),
+        value: Some(Value::Sealed(sealed.payload.into()).into()),
+        seal: Some(v1::Seal {
+            version,
+            epoch: newest.epoch().number(),
+            wrap: sealed.wrap.into(),
+        }),
+        ..v1::PutOperation::default()
+    })
+}
+
+/// Decrypts one version.
+pub fn open(
+    keys: &Keys,
+    state: &State,
+    id: &VersionId,
+    version: u64,
+    payload: &[u8],
+) -> Result<SecretBytes, Status> {
+    open_with(&*keys.opened(state)?, state, id, version, payload)
+}
+
+/// Like [`open`], for a state that may be older than the keyring.
+pub fn open_with(
+    keyring: &Keyring,
+    state: &State,
+    id: &VersionId,
+    version: u64,
+    payload: &[u8],
+) -> Result<SecretBytes, Status> {
+    let wrap = state.wrap(id.key.as_bytes(), id.revision).ok_or_else(|| {
+        Reason::Destroyed.status(format!(
+            "version {} of {} was destroyed and cannot be recovered",
+            id.revision, id.key
+        ))
+    })?;
+    envelope::open(keyring, &context(&id.key, version), payload, &wrap.wrap).map_err(|error| {
+        tracing::error!(version = %id, %error, "cannot decrypt a secret");
+        Reason::SecretDamaged.status(format!(
+            "cannot decrypt version {} of {}: {error}",
+            id.revision, id.key
+        ))
+    })
+}
+
+fn context(key: &Key, version: u64) -> Context<'_> {
+    Context {
+        key: key.as_bytes(),
+        version,
+        kind: Kind::Secret,
+    }
+}

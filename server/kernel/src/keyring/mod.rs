@@ -1,0 +1,174 @@
+//! The keyring of a node: the keys that seal and open secrets.
+//!
+//! The replicated state holds ciphertext only: epoch keys wrapped for each member, and data keys sealed by epoch
+//! keys. A node opens its own wrap of the newest epoch with its node key, follows the chain to the older epochs,
+//! and keeps the keys in memory only.
+//!
+//! * [`epochs`] creates a new epoch for the members that hold keys.
+//! * [`envelopes`] seals and opens versions of secrets.
+//!
+//! Not here: the file of the node key ([`crate::dir::node_key`]), background maintenance
+//! ([`crate::tasks::keyring`]), and the services ([`crate::api::keyring`], [`crate::api::secrets`]).
+//!
+//! Invariant: a node that cannot open the newest epoch says so, and neither seals nor reveals.
+
+pub mod envelopes;
+pub(crate) mod epochs;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use arc_swap::ArcSwapOption;
+use holdfast_core::{EpochInfo, State};
+use holdfast_proto::NodeId;
+use holdfast_seal::{Check, Epoch, EpochRecord, Keyring, Lineage, NodeKey, Protector};
+use parking_lot::Mutex;
+use tonic::Status;
+
+use crate::{
+    dir::{NodeDir, NodeKeyFileError},
+    status::Reason,
+};
+
+/// The keys that this node holds.
+pub struct Keys {
+    /// None on a witness, which never has one.
+    node: Option<Arc<NodeKey>>,
+    protector: Protector,
+    opened: ArcSwapOption<Keyring>,
+    /// When the newest epoch was last verified, as cluster time in milliseconds; 0 means never.
+    verified_at_ms: AtomicU64,
+    problem: Mutex<String>,
+}
+
+impl Keys {
+    /// Opens the node key. A witness has none.
+    pub fn of(dir: &NodeDir) -> Result<Self, NodeKeyFileError> {
+        let configuration = dir.configuration();
+        let (node, protector) = match configuration.witness {
+            true => (None, Protector::File),
+            false => (Some(dir.open_node_key()?), configuration.key_protector),
+        };
+        Ok(Self {
+            node: node.cloned(),
+            protector,
+            opened: ArcSwapOption::empty(),
+            verified_at_ms: AtomicU64::new(0),
+            problem: Mutex::default(),
+        })
+    }
+
+    /// Returns the keyring if this node has opened the newest epoch of `state`.
+    pub fn opened(&self, state: &State) -> Result<Arc<Keyring>, Status> {
+        let newest = state.newest_epoch().map_or(0, |epoch| epoch.epoch);
+        match self.opened.load_full() {
+            Some(keyring) if keyring.newest().epoch().number() == newest => Ok(keyring),
+            _ if newest == 0 => Err(Reason::NoKeyring.status(
+                "this cluster has no keyring yet, so it cannot store secrets; create recovery shares with \
+                 `kvctl keyring init-recovery`",
+            )),
+            _ => Err(Reason::KeyringClosed.status(format!(
+                "this node cannot open epoch {newest} of the keyring{}; use another node",
+                match self.problem() {
+                    problem if problem.is_empty() => " yet".to_owned(),
+                    problem => format!(": {problem}"),
+                }
+            ))),
+        }
+    }
+
+    /// The public part of the node key.
+    pub(crate) fn public(&self) -> Option<&holdfast_seal::PublicKey> {
+        self.node().map(NodeKey::public)
+    }
+
+    /// The node key, or `None` on a witness.
+    pub fn node(&self) -> Option<&NodeKey> {
+        self.node.as_deref()
+    }
+
+    /// How the node key is protected on disk.
+    pub(crate) fn protector(&self) -> Protector {
+        self.protector
+    }
+
+    /// The newest epoch that this node has opened, or 0.
+    pub fn epoch(&self) -> u64 {
+        let opened = self.opened.load();
+        opened
+            .as_ref()
+            .map_or(0, |keyring| keyring.newest().epoch().number())
+    }
+
+    /// When this node last verified that it can open the newest epoch, as cluster time in milliseconds.
+    pub(crate) fn verified_at_ms(&self) -> u64 {
+        self.verified_at_ms.load(Ordering::Relaxed)
+    }
+
+    /// Describes why this node cannot open the keyring, or is empty.
+    pub(crate) fn problem(&self) -> String {
+        self.problem.lock().clone()
+    }
+
+    /// Opens all epochs that are wrapped for this node.
+    pub fn open(
+        &self,
+        own: NodeId,
+        lineage: &Lineage,
+        epochs: &[Arc<EpochInfo>],
+    ) -> Result<(), String> {
+        let Some(newest) = epochs.last() else {
+            return Ok(());
+        };
+        let Some(wrap) = newest.wrap_of(own) else {
+            return Err(format!(
+                "epoch {} is not wrapped for this node yet; another node does that shortly",
+                newest.epoch
+            ));
+        };
+        let records = epochs
+            .iter()
+            .map(|epoch| record(epoch))
+            .collect::<Option<Vec<_>>>();
+        let records = records.ok_or("an epoch in the state has an unknown format")?;
+        let last = records.last().ok_or("there is no epoch")?;
+        let node = self.node.as_ref().ok_or("a witness has no node key")?;
+        let key = node
+            .open_epoch(lineage, last.epoch, own.0, &wrap.wrap, &last.check)
+            .map_err(|error| error.to_string())?;
+        let keyring = Keyring::open(key, records).map_err(|error| error.to_string())?;
+        self.opened.store(Some(Arc::new(keyring)));
+        Ok(())
+    }
+
+    /// Stores the result of opening the keyring. Returns whether it differs from the previous one.
+    pub(crate) fn note(&self, result: &Result<(), String>, now_ms: u64) -> bool {
+        let problem = match result {
+            Ok(()) => String::new(),
+            Err(why) => why.clone(),
+        };
+        if result.is_ok() {
+            self.verified_at_ms.store(now_ms, Ordering::Relaxed);
+        }
+        let mut before = self.problem.lock();
+        let changed = *before != problem;
+        *before = problem;
+        changed
+    }
+}
+
+/// Returns the lineage that the cluster's ciphertext is bound to.
+pub fn lineage(state: &State) -> Option<Lineage> {
+    Lineage::new(&state.cluster()?.lineage)
+}
+
+/// Converts an epoch for `holdfast_seal`.
+pub fn record(epoch: &EpochInfo) -> Option<EpochRecord<'_>> {
+    Some(EpochRecord {
+        epoch: Epoch::new(epoch.epoch)?,
+        check: Check::from_bytes(<[u8; 32]>::try_from(&*epoch.check).ok()?),
+        sealed_previous: &epoch.sealed_previous,
+    })
+}

@@ -1,0 +1,60 @@
+//! What every Holdfast node does, whatever its features: keys, watches, leases, locks, membership, identities, rights,
+//! the keyring and the audit log.
+//!
+//! ```text
+//! native API ─┬─► gate ─► admission ─► raft ─► core::apply
+//! etcd API ───┘              ▲
+//! leader task ───────────────┘
+//! ```
+//!
+//! | module | contains |
+//! |---|---|
+//! | [`gate`] | authenticates, audits and counts each call of both APIs |
+//! | [`api`] | the gRPC services |
+//! | [`tasks`] | background work: membership, node certificates, the keyring, leases, clocks |
+//! | [`health`] | the status, and findings: what needs attention |
+//! | [`admission`], [`cluster_version`] | the one way from a request to the log |
+//! | [`feature`] | the trait through which the modules above call the features |
+//! | [`access`] | callers and their rights |
+//! | [`context`] | what services and tasks share: replica, peers, clocks, fence |
+//! | [`keyring`], [`audit`] | the keys for secrets; the audit log |
+//! | [`dir`] | the node's folder and `node.toml` |
+//! | [`identity`] | the cluster CA, certificates, join tokens, TLS |
+//! | [`status`] | errors as clients see them |
+//!
+//! Invariants:
+//!
+//! * **Every node serves every request.** A write is forwarded to the leader; a linearizable read is a barrier
+//!   followed by a local read. Followers ask the leader to renew leases and to change the membership.
+//! * **Access is denied by default**, for every method, range and event.
+//! * **Every change of keys passes `admission`**, also those of the leader's own tasks.
+//! * **An error says whether the write may have been applied.** It carries a code, one sentence, and a reason that
+//!   programs can match.
+//! * **Watchers have no queue.** A watch, like a waiting lock, is a cursor over the changes in the store. A slow
+//!   reader lags and costs nothing.
+//! * **No single wall clock decides anything.** Leases use the leader's monotonic clock; cluster time follows a
+//!   wall clock only while most voters' clocks agree with it.
+//! * **Values are never logged**, neither in spans nor in errors.
+//!
+//! Not here: the features and the start of a node (`holdfast-server`), the etcd API (`holdfast-etcd`), the SDK, consensus
+//! (`holdfast-raft`), the meaning of a command (`holdfast-core`), the files of the store (`holdfast-disk`).
+//!
+//! Programs use `holdfast-server`, which exports [`dir`], [`identity`] and [`status`] without their hidden items. The rest is
+//! public only for the two crates above this one.
+
+#![allow(missing_docs, reason = "most items are internal to the server")]
+
+pub mod access;
+pub mod admission;
+pub mod api;
+pub mod audit;
+pub mod cluster_version;
+pub mod context;
+pub mod dir;
+pub mod feature;
+pub mod gate;
+pub mod health;
+pub mod identity;
+pub mod keyring;
+pub mod status;
+pub mod tasks;
