@@ -3,18 +3,18 @@
 //! It has its own runtime with one thread. Do not use it inside another tokio runtime, which it
 //! would block (tokio panics in this case).
 
-use std::{fmt, future::Future, ops::Deref, path::Path, sync::Arc, time::Duration};
+use std::{fmt, future::Future, path::Path, sync::Arc, time::Duration};
 
 use holdfast_proto::{Key, KeyRange, LeaseId, Revision, Value};
 use serde::{Serialize, de::DeserializeOwned};
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Builder;
 
 use crate::{
     ClientOptions, ConfigBuilder, ConnectError, Context, DeleteOptions, Deleted, DestroyOptions,
     Diff, Found, History, HistoryOptions, LockError, LockOptions, Mirror, Page, PutOptions,
     RangeOptions, ReadError, ReadOptions, RevealOptions, Revealed, RolledBack, Secret,
     SecretPutOptions, SecretWritten, Transacted, Transaction, TypedReadError, WatchError,
-    WatchItem, WatchOptions, WriteError, Written,
+    WatchItem, WatchOptions, WriteError, Written, client::runtime::OwnedRuntime,
 };
 
 /// A blocking client of one cluster. Clones share the connections.
@@ -364,25 +364,5 @@ impl LockGuard {
     pub fn release(self) -> Result<(), LockError> {
         let Self { guard, runtime } = self;
         runtime.block_on(guard.release())
-    }
-}
-
-/// A runtime that one of its own tasks may drop.
-#[derive(Debug)]
-pub(crate) struct OwnedRuntime(Option<Runtime>);
-
-impl Deref for OwnedRuntime {
-    type Target = Runtime;
-
-    fn deref(&self) -> &Runtime {
-        self.0.as_ref().expect("only `drop` takes the runtime")
-    }
-}
-
-impl Drop for OwnedRuntime {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.0.take() {
-            runtime.shutdown_background();
-        }
     }
 }

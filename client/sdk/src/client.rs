@@ -1,6 +1,14 @@
-//! The client handle.
+//! The client handle, and how it makes a call: failover, hedging and retries over the nodes of [`transport`](crate::transport).
 
+pub(crate) mod call;
 mod contact;
+mod discovery;
+pub(crate) mod earlier_mirrors;
+pub(crate) mod forward;
+mod nearness;
+mod renewal;
+#[cfg(feature = "blocking")]
+pub(crate) mod runtime;
 
 use std::{
     fmt,
@@ -14,17 +22,13 @@ use holdfast_seal::SymmetricKey;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
+use self::{call::Call, discovery::Discovery, earlier_mirrors::EarlierMirrors};
 use crate::{
     ClientOptions, ConnectError, Context, ReadRouting,
-    config::{
-        mirror::{EarlierMirrors, SecretFilter},
-        overrides::ClusterCa,
-    },
+    context::srv_name,
     transport::{
-        call::Call,
         connect::Dialer,
         credentials::Credentials,
-        discovery::{Discovery, srv_name},
         node::{Needs, Node, Nodes, Route},
         session::{InFlight, Sessions},
         tls,
@@ -45,8 +49,11 @@ pub struct Client {
     pub(crate) first_node: Option<Arc<Node>>,
     /// The runtime of a blocking client. The tasks of mirrors have handles, so it runs until the last mirror is dropped.
     #[cfg(feature = "blocking")]
-    pub(crate) runtime: Option<Arc<crate::blocking::OwnedRuntime>>,
+    pub(crate) runtime: Option<Arc<runtime::OwnedRuntime>>,
 }
+
+/// Whether a secret is needed.
+pub(crate) type SecretFilter = Arc<dyn Fn(&holdfast_proto::Key) -> bool + Send + Sync>;
 
 pub(crate) struct Inner {
     pub(crate) nodes: Nodes,
@@ -56,8 +63,6 @@ pub(crate) struct Inner {
     cluster: OnceLock<String>,
     /// Encrypts caches on disk. Only for a client without a private key.
     cache_key: Option<SymmetricKey>,
-    /// Verifies the signatures of emergency overrides.
-    cluster_ca: Option<ClusterCa>,
     /// The agent's socket, for a client that connects through one.
     agent: Option<PathBuf>,
     /// The name of the replica in this process, for its client.
@@ -94,13 +99,7 @@ impl Client {
         let renewal = Arc::clone(&dialer.renewal);
         let nodes = Nodes::from_endpoints(&context.endpoints, dialer)?;
         let name_server = options.name_server;
-        let client = Self::new(
-            nodes,
-            options,
-            context.cluster.clone(),
-            None,
-            Some(ClusterCa::of(context).renewed_by(&renewal.credentials)),
-        );
+        let client = Self::new(nodes, options, context.cluster.clone(), None);
         let mut tasks = JoinSet::new();
         tasks.spawn(Arc::clone(&renewal.credentials).follow_files());
         tasks.spawn(renewal.run(Arc::downgrade(&client.inner)));
@@ -139,7 +138,7 @@ impl Client {
     ) -> Result<Self, ConnectError> {
         require_runtime()?;
         let nodes = Nodes::agent(socket, crate::transport::agent::dial(socket, &options)?);
-        let mut client = Self::new(nodes, options, cluster.to_owned(), None, None);
+        let mut client = Self::new(nodes, options, cluster.to_owned(), None);
         if let Some(inner) = Arc::get_mut(&mut client.inner) {
             inner.agent = Some(socket.to_owned());
         }
@@ -161,7 +160,6 @@ impl Client {
             ClientOptions::default(),
             cluster.to_owned(),
             cache_key,
-            None,
         )
     }
 
@@ -172,9 +170,8 @@ impl Client {
         self
     }
 
-    /// [`crate::default_instance`], with the name of an embedded replica instead of the host's.
-    pub(crate) fn default_instance(&self, node: Option<&str>) -> String {
-        crate::default_instance(node.or(self.inner.replica.get().map(String::as_str)))
+    pub(crate) fn replica_name(&self) -> Option<&str> {
+        self.inner.replica.get().map(String::as_str)
     }
 
     /// Creates a client from existing channels, one for each node.
@@ -188,7 +185,6 @@ impl Client {
             options,
             cluster.into(),
             None,
-            None,
         ))
     }
 
@@ -197,7 +193,6 @@ impl Client {
         options: ClientOptions,
         cluster: String,
         cache_key: Option<SymmetricKey>,
-        cluster_ca: Option<ClusterCa>,
     ) -> Self {
         Self::of(Arc::new(Inner {
             nodes,
@@ -208,7 +203,6 @@ impl Client {
                 false => OnceLock::from(cluster),
             },
             cache_key,
-            cluster_ca,
             agent: None,
             replica: OnceLock::new(),
             refreshing: AtomicBool::new(false),
@@ -303,8 +297,12 @@ impl Client {
         }
     }
 
-    pub(crate) fn cluster_ca(&self) -> Option<&ClusterCa> {
-        self.inner.cluster_ca.as_ref()
+    /// Waits for the next change of the certificate or the CA.
+    pub(crate) async fn until_new_credentials(&self) {
+        match self.nodes().renewal() {
+            Some(renewal) => renewal.credentials.until_changed().await,
+            None => std::future::pending().await,
+        }
     }
 
     pub(crate) fn earlier_mirrors(&self) -> &EarlierMirrors {

@@ -24,10 +24,7 @@ use std::{
 use rustls_pki_types::{CertificateDer, pem::PemObject as _};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    guarded_fs::{Access, Location, Writers},
-    transport::discovery::{is_dns_name, srv_name},
-};
+use crate::guarded_fs::{Access, Location, Writers};
 
 /// The cluster, its addresses and this client's credentials. `Debug` omits the private key.
 #[derive(Clone, Default)]
@@ -432,6 +429,24 @@ fn configuration_folder() -> PathBuf {
             .unwrap_or_default()
     }
 }
+
+/// The name to resolve, or `None` if the endpoint is an address.
+pub(crate) fn srv_name(endpoint: &str) -> Option<&str> {
+    endpoint.strip_prefix(SRV_SCHEME)
+}
+
+/// Whether `name` is a valid DNS name.
+pub(crate) fn is_dns_name(name: &str) -> bool {
+    let is_label = |label: &str| {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
+        (1..=63).contains(&label.len()) && label.chars().all(is_allowed)
+    };
+    let name = name.strip_suffix('.').unwrap_or(name);
+    name.len() <= 253 && name.split('.').all(is_label)
+}
+
+/// The prefix of an endpoint to resolve.
+pub(crate) const SRV_SCHEME: &str = "srv:";
 
 #[cfg(test)]
 mod tests;

@@ -6,7 +6,7 @@ use holdfast_proto::{Key, Revision};
 use tonic::Status;
 
 use crate::{
-    kv::write::Expected,
+    Expected,
     reason::{self, Reason},
 };
 

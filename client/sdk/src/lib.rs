@@ -42,19 +42,21 @@
 //!
 //! # Modules
 //!
-//! Each folder may use the ones above it:
+//! This page has what most services need. The rest is in the modules, of which each may use those above it:
 //!
-//! | folder | content |
+//! | module | content |
 //! |---|---|
-//! | `transport` | connections, failover, retries, sessions |
-//! | `kv` | reads, writes, transactions, watches, history, secrets |
-//! | `coordination` | leases, locks, elections |
-//! | `admin` | access, members, keyring, backups, audit log, fleet, health, alerts |
-//! | `config` | mirrors, typed configurations, cache, emergency overrides |
+//! | [`kv`] | reads, writes, transactions, watches, history, secrets |
+//! | [`coordination`] | leases, locks, elections |
+//! | [`admin`] | access, members, keyring, backups, audit log, fleet, health, alerts |
+//! | [`identity`] | enrolment tokens, and the certificates of clients |
+//! | [`config`] | mirrors, typed configurations, cache, emergency overrides |
 //! | [`certificates`] | certificates of services |
 //! | [`transit`] | named keys for the data of services |
+//! | [`escrow`] | recovery keys of machines |
 //!
-//! [`Client`], [`Context`], the options and the errors are shared by all of them.
+//! Below all of them are the private modules `client` (failover and retries) and `transport` (connections and sessions).
+//! The items of `kv`, `coordination`, `admin` and `config` can also be named without their module.
 //!
 //! # Features
 //!
@@ -71,21 +73,21 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod admin;
+pub mod admin;
 #[cfg(feature = "blocking")]
 pub mod blocking;
 pub mod certificates;
 mod client;
-mod config;
+pub mod config;
 mod context;
-mod coordination;
+pub mod coordination;
 mod core_dump;
 mod error;
 pub mod escrow;
 #[cfg(feature = "formats")]
 pub mod formats;
 pub mod identity;
-mod kv;
+pub mod kv;
 mod options;
 mod reason;
 #[doc(hidden)]
@@ -114,7 +116,7 @@ pub mod last_good {
 /// What the agent needs to forward requests.
 #[doc(hidden)]
 pub mod forward {
-    pub use crate::{kv::entry::to_wire, transport::forward::*};
+    pub use crate::{client::forward::*, kv::entry::to_wire};
 }
 
 #[doc(hidden)]
@@ -126,90 +128,78 @@ pub mod gather {
     pub use holdfast_proto::coalescing_writer::CoalescingWriter as Gathered;
 }
 
-#[cfg(feature = "schema-checks")]
-pub use holdfast_model::schema::{
-    FieldDescription, SchemaChecker, SchemaError, SchemaProblem, UnknownField,
+pub use client::Client;
+pub use config::{
+    cache::StartPolicy,
+    mirror::Mirror,
+    typed::{Config, ConfigBuilder, ConfigError, Place},
 };
-pub use holdfast_model::{
-    finding::Severity,
-    layer::Layer,
-    proposal::{ChangeState, ProposedChange, ProposedKey},
-    rollout::{Rollout, RolloutState, RolloutStep, RolloutStepError},
-    schema::ConfigSchema,
-    transaction::{Condition, Operation, Relation, Target, Transaction},
+pub use context::{Context, ContextError};
+pub use coordination::{lease::Lease, lock::LockGuard};
+pub use core_dump::forbid_core_dumps;
+pub use error::{ConnectError, ReadError, WriteError};
+pub use holdfast_proto::{Key, KeyRange, Revision, Value};
+pub use kv::{
+    entry::{Entry, Found, Page},
+    secret::{Secret, SecretsClient},
+    watch::{Watch, WatchItem},
+    write::Written,
 };
-pub use holdfast_proto::{
-    Key, KeyError, KeyRange, LeaseId, NodeId, Revision, Timestamp, Value, ValueKind,
-    access::{Capabilities, Capability, Rule, RuleError},
-    limits,
+pub use options::{ClientOptions, Expected, PutOptions, RangeOptions};
+pub use reason::Reason;
+
+// The paths that the items of `admin` had first.
+#[cfg(feature = "identities")]
+#[doc(hidden)]
+pub use admin::ClientKey;
+#[doc(hidden)]
+pub use admin::{
+    AccessClient, AccessDecision, AccessGrant, AccessIdentity, AccessRole, AlertError,
+    AlertReceiver, AlertRule, AlertsClient, AuditClient, AuditDamage, AuditFilter, AuditFrom,
+    AuditRecord, AuditReport, AuditSearch, AuditTail, BackupClient, BackupFile, Backups,
+    Capabilities, Capability, ClusterCa, ClusterClient, ClusterHealth, ClusterInfo, DecidingRule,
+    DestroyedSecret, EpochStatus, FetchedBackup, Finding, Fleet, FleetClient, FleetEntry,
+    ForgetOptions, HolderStatus, IssuedCertificate, JoinToken, KeyringClient, KeyringStatus, Limit,
+    MadeBackup, Member, MemberStatus, Members, NewRecovery, NodeId, ReadableSecret, ReceiverKind,
+    ReceiverName, ReceiverStatus, RecoveryChallenge, RecoveryKey, Removal, Removed, Report,
+    ReportItem, ReportState, ReportedOverride, Reporter, ReporterStatus, RestoreOptions,
+    RestoredKey, RestoredKeys, Role, Rotation, Rule, RuleError, Severity, Standing, Status,
+    Subject, TestDelivery, Traffic, VerifiedBackup, default_instance,
 };
 
-pub use admin::access::{
-    AccessClient, AccessDecision, AccessGrant, AccessIdentity, AccessRole, DecidingRule,
-    IssuedCertificate,
-};
-pub use admin::alerts::{
-    AlertError, AlertReceiver, AlertRule, AlertsClient, ReceiverKind, ReceiverName, ReceiverStatus,
-    TestDelivery,
-};
-pub use admin::audit::{AuditClient, AuditDamage, AuditFrom, AuditRecord, AuditReport, AuditTail};
-pub use admin::audit_search::{AuditFilter, AuditSearch};
-pub use admin::backup::{
-    BackupClient, BackupFile, Backups, FetchedBackup, MadeBackup, RestoreOptions, RestoredKey,
-    RestoredKeys, VerifiedBackup,
-};
-#[cfg(feature = "identities")]
-pub use admin::client_key::ClientKey;
-pub use admin::cluster::{ClusterClient, JoinToken, Member, Members, Role};
-pub use admin::fleet::{
-    Fleet, FleetClient, FleetEntry, ForgetOptions, Report, ReportItem, ReportState,
-    ReportedOverride, Reporter, ReporterStatus, Standing, Subject, default_instance,
-};
-pub use admin::health::{ClusterHealth, Finding, Traffic};
-pub use admin::keyring::{
-    EpochStatus, HolderStatus, KeyringClient, KeyringStatus, NewRecovery, RecoveryChallenge,
-    RecoveryKey,
-};
-pub use admin::removal::{DestroyedSecret, ReadableSecret, Removal};
-pub use admin::rotation::{ClusterCa, Removed, Rotation};
-pub use admin::status::{ClusterInfo, Limit, MemberStatus, Status};
-pub use client::Client;
-pub use config::cache::{CacheError, CacheStatus, StartPolicy};
+// The paths that the items of `config` had first.
 #[cfg(feature = "figment")]
-pub use config::figment_provider::ConfigProvider;
-pub use config::kept_mirror::{KeptMirror, KeptMirrorBuilder, KeptMirrorError};
-pub use config::mirror::{Mirror, MirrorChanges, MirrorRead, MirrorView, Mirrored, MirroredSecret};
-pub use config::overrides::{Override, OverrideError, OverrideFormat, OverrideTerms};
-pub use config::rollout::{NewRollout, RolloutError, RolloutsClient};
-pub use config::typed::{
-    Chosen, Config, ConfigBuilder, ConfigError, ConfigLayers, ConfigRead, ConfigStatus,
-    Explanation, FieldError, InvalidKey, LayerEntry, Place, Rejected,
+#[doc(hidden)]
+pub use config::ConfigProvider;
+#[doc(hidden)]
+pub use config::{
+    CacheError, CacheStatus, Chosen, ConfigLayers, ConfigRead, ConfigSchema, ConfigStatus,
+    Explanation, FieldError, InvalidKey, KeptMirror, KeptMirrorBuilder, KeptMirrorError, Layer,
+    LayerEntry, MirrorChanges, MirrorOptions, MirrorRead, MirrorReveal, MirrorView, Mirrored,
+    MirroredSecret, NewRollout, Override, OverrideError, OverrideFormat, OverrideTerms, Rejected,
+    Rollout, RolloutError, RolloutState, RolloutStep, RolloutStepError, RolloutsClient,
+    TypedReadError,
 };
-pub use config::values::TypedReadError;
-pub use context::{Context, ContextError};
-pub use coordination::election::{Election, Leadership, Observer};
-pub use coordination::hold::Hold;
-pub use coordination::lease::{Lease, LeaseInfo};
-pub use coordination::lock::LockGuard;
-pub use core_dump::forbid_core_dumps;
-pub use error::{ConnectError, LockError, ReadError, WatchError, WriteError};
-pub use kv::change::{ChangeError, ChangesClient, StoredChange};
-pub use kv::entry::{Entry, Found, Page};
-pub use kv::history::{Diff, Difference, History, HistoryOptions, Retention, RolledBack, Version};
-pub use kv::prefix::KeyPrefix;
-pub use kv::secret::{
-    Alphabet, Recipe, RecipeError, Revealed, Secret, SecretError, SecretWritten, SecretsClient,
+#[cfg(feature = "schema-checks")]
+#[doc(hidden)]
+pub use config::{FieldDescription, SchemaChecker, SchemaError, SchemaProblem, UnknownField};
+
+// The paths that the items of `coordination` had first.
+#[doc(hidden)]
+pub use coordination::{
+    Election, Hold, Leadership, LeaseId, LeaseInfo, LockError, LockOptions, Observer,
 };
-pub use kv::transaction::{OperationResult, Transacted};
-pub use kv::watch::{EventKind, Watch, WatchEvent, WatchItem};
-pub use kv::write::{Deleted, Expected, Written};
-pub use options::{
-    ClientOptions, Consistency, DeleteOptions, DestroyOptions, LockOptions, MirrorOptions,
-    MirrorReveal, PutOptions, RangeOptions, ReadOptions, ReadRouting, RevealOptions,
-    SecretPutOptions, WatchOptions,
+
+// The paths that the items of `kv` had first.
+#[doc(hidden)]
+pub use kv::{
+    Alphabet, ChangeError, ChangeState, ChangesClient, Condition, Consistency, DeleteOptions,
+    Deleted, DestroyOptions, Diff, Difference, EventKind, History, HistoryOptions, KeyError,
+    KeyPrefix, Operation, OperationResult, Origin, ProposedChange, ProposedKey, ReadOptions,
+    ReadRouting, Recipe, RecipeError, Relation, Retention, RevealOptions, Revealed, RolledBack,
+    SecretError, SecretPutOptions, SecretWritten, StoredChange, Target, Timestamp, Transacted,
+    Transaction, ValueKind, Version, WatchError, WatchEvent, WatchOptions, limits,
 };
-pub use reason::Reason;
-pub use transport::response_meta::Origin;
 
 /// Compiles the examples of the page for services.
 #[cfg(all(doctest, feature = "blocking", feature = "formats"))]

@@ -1,10 +1,8 @@
 //! Options of the client and of its requests. The defaults suit round trips up to 250 ms.
 
-use std::{net::SocketAddr, time::Duration};
+use std::{fmt, net::SocketAddr, time::Duration};
 
 use holdfast_proto::{LeaseId, Revision};
-
-use crate::kv::write::Expected;
 
 /// Options of a client.
 ///
@@ -252,6 +250,33 @@ impl Default for MirrorOptions {
         Self {
             check: Duration::from_secs(2),
             reveal: None,
+        }
+    }
+}
+
+/// The state of a key that a write requires.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expected {
+    /// The key does not exist.
+    Absent,
+    /// The current version was written at this revision.
+    At(Revision),
+}
+
+impl Expected {
+    pub(crate) fn to_wire(self) -> u64 {
+        match self {
+            Self::Absent => 0,
+            Self::At(revision) => revision.get(),
+        }
+    }
+}
+
+impl fmt::Display for Expected {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Absent => f.write_str("absent"),
+            Self::At(revision) => write!(f, "at revision {revision}"),
         }
     }
 }

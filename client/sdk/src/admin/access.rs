@@ -9,7 +9,19 @@ use holdfast_proto::{
     v1,
 };
 
-use crate::{Client, ReadError, WriteError, identity::Renewal};
+use crate::{Client, ReadError, WriteError};
+
+/// Whether a client may renew its own certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Renewal {
+    /// If it is valid for at least a year; that of an administrator, for at least a day.
+    ByValidity,
+    /// Whatever its validity.
+    Allowed,
+    /// Never.
+    Temporary,
+}
 
 /// Reads and changes the access policy. Created by [`Client::access`].
 ///

@@ -7,9 +7,10 @@ use tonic::Streaming;
 
 use crate::{
     AuditClient, AuditRecord, ReadError,
+    client::call::Call,
     error::Failure,
     reason::describe,
-    transport::{attempt::Attempt, call::Call, header::HasHeader, node::Needs},
+    transport::{attempt::Attempt, header::HasHeader, node::Needs},
 };
 
 /// Selects audit records. The default selects all.

@@ -11,11 +11,11 @@ use tonic::Streaming;
 pub use self::restore::{RestoreOptions, RestoredKey, RestoredKeys};
 use crate::{
     Client, ReadError, WriteError,
+    client::call::{Call, CallResponse},
     error::Failure,
     reason::{FailureClass, describe},
     transport::{
         attempt::Attempt,
-        call::{Call, CallResponse},
         header::HasHeader,
         node::{Needs, Route},
     },
@@ -239,9 +239,9 @@ impl BackupClient {
     /// Makes a call with enough time for the largest state, and without a hedge.
     async fn call<T, A, F>(&self, mut call: Call, attempt: A) -> Result<CallResponse<T>, Failure>
     where
-        T: HasHeader,
-        A: Fn(Attempt) -> F,
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        T: HasHeader + Send + 'static,
+        A: Fn(Attempt) -> F + Sync,
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
         call.timeout = call.timeout.max(CALL_TIMEOUT);
         call.attempt_timeout = call.timeout;

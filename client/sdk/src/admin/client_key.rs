@@ -1,9 +1,10 @@
 //! Keys and certificates of new clients.
 
 use bytes::Bytes;
+use holdfast_pki::pem;
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::{Context, IssuedCertificate, Secret, certificates::pem};
+use crate::{Context, IssuedCertificate, Secret};
 
 /// The private key of a new client, and the request for its certificate. The key never leaves the program.
 ///

@@ -12,9 +12,10 @@ use crate::{
         rotation::{ClusterCa, Removed, Rotation},
         status::{ClusterInfo, Status},
     },
+    client::call::CallResponse,
     error::Failure,
     reason::{FailureClass, deadline_as_unknown, describe},
-    transport::{attempt::Attempt, call::CallResponse, node::Node},
+    transport::{attempt::Attempt, node::Node},
 };
 
 /// Administers the cluster. Created by [`Client::cluster`].
@@ -385,9 +386,9 @@ impl ClusterClient {
     /// Makes a call that changes membership or leadership. It may take long, and is not hedged.
     async fn change<T, A, F>(&self, attempt: A) -> Result<CallResponse<T>, WriteError>
     where
-        T: crate::transport::header::HasHeader,
-        A: Fn(Attempt) -> F,
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        T: crate::transport::header::HasHeader + Send + 'static,
+        A: Fn(Attempt) -> F + Sync,
+        F: Future<Output = Result<tonic::Response<T>, tonic::Status>> + Send,
     {
         let mut call = self.client.write_call();
         call.attempt_timeout = call.timeout;

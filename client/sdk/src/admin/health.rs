@@ -1,8 +1,6 @@
 //! Health findings: everything in a cluster that needs attention.
 
-use std::time::Duration;
-
-use std::future::ready;
+use std::{future::ready, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use holdfast_model::finding::Severity;

@@ -18,3 +18,40 @@ pub(crate) mod recovery;
 pub(crate) mod removal;
 pub(crate) mod rotation;
 pub(crate) mod status;
+
+#[cfg(feature = "identities")]
+pub use self::client_key::ClientKey;
+pub use self::{
+    access::{
+        AccessClient, AccessDecision, AccessGrant, AccessIdentity, AccessRole, DecidingRule,
+        IssuedCertificate,
+    },
+    alerts::{
+        AlertError, AlertReceiver, AlertRule, AlertsClient, ReceiverKind, ReceiverName,
+        ReceiverStatus, TestDelivery,
+    },
+    audit::{AuditClient, AuditDamage, AuditFrom, AuditRecord, AuditReport, AuditTail},
+    audit_search::{AuditFilter, AuditSearch},
+    backup::{
+        BackupClient, BackupFile, Backups, FetchedBackup, MadeBackup, RestoreOptions, RestoredKey,
+        RestoredKeys, VerifiedBackup,
+    },
+    cluster::{ClusterClient, JoinToken, Member, Members, Role},
+    fleet::{
+        Fleet, FleetClient, FleetEntry, ForgetOptions, Report, ReportItem, ReportState,
+        ReportedOverride, Reporter, ReporterStatus, Standing, Subject, default_instance,
+    },
+    health::{ClusterHealth, Finding, Traffic},
+    keyring::{
+        EpochStatus, HolderStatus, KeyringClient, KeyringStatus, NewRecovery, RecoveryChallenge,
+        RecoveryKey,
+    },
+    removal::{DestroyedSecret, ReadableSecret, Removal},
+    rotation::{ClusterCa, Removed, Rotation},
+    status::{ClusterInfo, Limit, MemberStatus, Status},
+};
+pub use holdfast_model::finding::Severity;
+pub use holdfast_proto::{
+    NodeId,
+    access::{Capabilities, Capability, Rule, RuleError},
+};

@@ -280,17 +280,18 @@ impl CertificatesClient {
         .await
     }
 
-    pub(super) async fn write<M: Clone>(
+    pub(super) async fn write<M, F>(
         &self,
         message: M,
-        send: impl AsyncFn(
-            &Attempt,
-            tonic::Request<M>,
-        ) -> Result<tonic::Response<v1::CertificateResponse>, tonic::Status>,
-    ) -> Result<CertificateWritten, WriteError> {
+        send: impl Fn(Attempt, tonic::Request<M>) -> F + Sync,
+    ) -> Result<CertificateWritten, WriteError>
+    where
+        M: Clone + Sync,
+        F: Future<Output = Result<tonic::Response<v1::CertificateResponse>, tonic::Status>> + Send,
+    {
         let sent = self.client.call(self.client.write_call(), |attempt| {
-            let (send, request) = (&send, attempt.request(message.clone()));
-            async move { send(&attempt, request).await }
+            let request = attempt.request(message.clone());
+            send(attempt, request)
         });
         let response = sent.await?.message;
         let text = |text: String| (!text.is_empty()).then_some(text);

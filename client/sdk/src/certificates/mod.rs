@@ -41,7 +41,6 @@ pub use holdfast_model::certificate::{
 };
 #[cfg(feature = "keystore")]
 pub use holdfast_pki::keystore;
-pub(crate) use holdfast_pki::pem;
 pub use holdfast_pki::{
     CertificateChain, CertificateError, CertificateFile, CertificateInfo, KeyUri, KeyedCertificate,
     PrivateKey,

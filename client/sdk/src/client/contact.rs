@@ -11,10 +11,10 @@ use holdfast_proto::{Backoff, v1};
 use super::Client;
 use crate::{
     ConnectError, MemberFile,
+    client::call::is_about_trust,
     reason::{self, FailureClass},
     transport::{
         attempt::Attempt,
-        call::is_about_trust,
         circuit::jittered,
         node::{Needs, Node},
     },

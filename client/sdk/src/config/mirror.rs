@@ -1,7 +1,6 @@
 //! Mirrors: a copy of all keys with a prefix in memory, always at exactly one revision.
 
 mod complete;
-mod earlier;
 mod follower;
 mod probe;
 mod refusal;
@@ -29,9 +28,8 @@ use tokio::{
 
 pub use self::view::{MirrorRead, MirrorView};
 pub(crate) use self::{
-    earlier::EarlierMirrors,
     refusal::{Refusal, Refusals},
-    secret_fetcher::{RevealedSecret, SecretFilter, Secrets},
+    secret_fetcher::{RevealedSecret, Secrets},
     snapshot::{ChangeReceiver, MirrorSnapshot, SecretSnapshot},
 };
 use crate::{
@@ -137,7 +135,7 @@ struct Shared {
     /// Why the mirror cannot follow the cluster.
     problem: watch::Sender<Option<Arc<WatchError>>>,
     /// Selects the secrets to reveal.
-    needs_secret: SecretFilter,
+    needs_secret: crate::client::SecretFilter,
     /// The secrets that a service is using.
     held: ArcSwap<BTreeSet<Key>>,
     /// The revealed secrets.

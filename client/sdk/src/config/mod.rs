@@ -16,3 +16,28 @@ pub(crate) mod rollout;
 pub(crate) mod schema;
 pub(crate) mod typed;
 pub(crate) mod values;
+
+#[cfg(feature = "figment")]
+pub use self::figment_provider::ConfigProvider;
+pub use self::{
+    cache::{CacheError, CacheStatus},
+    kept_mirror::{KeptMirror, KeptMirrorBuilder, KeptMirrorError},
+    mirror::{MirrorChanges, MirrorRead, MirrorView, Mirrored, MirroredSecret},
+    overrides::{Override, OverrideError, OverrideFormat, OverrideTerms},
+    rollout::{NewRollout, RolloutError, RolloutsClient},
+    typed::{
+        Chosen, ConfigLayers, ConfigRead, ConfigStatus, Explanation, FieldError, InvalidKey,
+        LayerEntry, Rejected,
+    },
+    values::TypedReadError,
+};
+pub use crate::options::{MirrorOptions, MirrorReveal};
+#[cfg(feature = "schema-checks")]
+pub use holdfast_model::schema::{
+    FieldDescription, SchemaChecker, SchemaError, SchemaProblem, UnknownField,
+};
+pub use holdfast_model::{
+    layer::Layer,
+    rollout::{Rollout, RolloutState, RolloutStep, RolloutStepError},
+    schema::ConfigSchema,
+};

@@ -19,12 +19,12 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     Client, Lease, LockError, LockOptions, WriteError,
+    client::call::{Call, CallResponse},
     error::Failure,
     kv::entry::InvalidResponse,
     reason::Reason,
     transport::{
         attempt::Attempt,
-        call::{Call, CallResponse},
         header::HasHeader,
         node::{Needs, Route},
     },
@@ -97,8 +97,8 @@ impl Hold {
     /// lost.
     pub(crate) async fn release<A, F>(mut self, ask: A) -> Result<(), LockError>
     where
-        A: Fn(Attempt, Request<v1::LockReleaseRequest>) -> F,
-        F: Future<Output = Result<Response<v1::LockReleaseResponse>, Status>>,
+        A: Fn(Attempt, Request<v1::LockReleaseRequest>) -> F + Sync,
+        F: Future<Output = Result<Response<v1::LockReleaseResponse>, Status>> + Send,
     {
         let write = self.client.begin_write();
         let request = v1::LockReleaseRequest {
@@ -143,10 +143,10 @@ impl Client {
         ask: A,
     ) -> Result<Hold, LockError>
     where
-        T: LockResponse,
-        M: Clone,
-        A: Fn(Attempt, Request<M>) -> F,
-        F: Future<Output = Result<Response<T>, Status>>,
+        T: LockResponse + Send + 'static,
+        M: Clone + Sync,
+        A: Fn(Attempt, Request<M>) -> F + Sync,
+        F: Future<Output = Result<Response<T>, Status>> + Send,
     {
         let lease = self.grant_lease(options.ttl).await?;
         let mut queued = QueuedRequest::new(lease, name, options.wait);

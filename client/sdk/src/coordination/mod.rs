@@ -6,3 +6,11 @@ pub(crate) mod election;
 pub(crate) mod hold;
 pub(crate) mod lease;
 pub(crate) mod lock;
+
+pub use self::{
+    election::{Election, Leadership, Observer},
+    hold::Hold,
+    lease::LeaseInfo,
+};
+pub use crate::{error::LockError, options::LockOptions};
+pub use holdfast_proto::LeaseId;

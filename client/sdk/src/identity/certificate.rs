@@ -6,19 +6,10 @@ use bytes::Bytes;
 use holdfast_model::cluster_version::MACHINES;
 use holdfast_proto::{Timestamp, v1};
 
-use crate::{AccessClient, IssuedCertificate, ReadError, Reason, WriteError, admin::access::time};
-
-/// Whether a client may renew its own certificate.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum Renewal {
-    /// If it is valid for at least a year; that of an administrator, for at least a day.
-    ByValidity,
-    /// Whatever its validity.
-    Allowed,
-    /// Never.
-    Temporary,
-}
+use crate::{
+    AccessClient, IssuedCertificate, ReadError, Reason, WriteError,
+    admin::access::{Renewal, time},
+};
 
 /// A certificate of a client and its renewals, which all have the same key.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -211,7 +211,6 @@ impl Enrolment {
             options,
             self.token.cluster.clone(),
             None,
-            None,
         ))
     }
 

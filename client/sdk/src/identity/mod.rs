@@ -28,6 +28,7 @@ mod token;
 #[cfg(feature = "identities")]
 pub use self::enrolment::{Enrolled, Enrolment, EnrolmentError};
 pub use self::{
-    certificate::{ClientCertificate, Renewal},
+    certificate::ClientCertificate,
     token::{TokenInfo, TokenOptions, TokenState},
 };
+pub use crate::admin::access::Renewal;

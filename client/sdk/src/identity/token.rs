@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_proto::{Timestamp, v1};
 
-use crate::{AccessClient, ReadError, Secret, WriteError, transport::call::Call};
+use crate::{AccessClient, ReadError, Secret, WriteError, client::call::Call};
 
 /// What a new token allows.
 #[derive(Clone, Debug, PartialEq, Eq)]

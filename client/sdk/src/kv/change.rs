@@ -8,9 +8,10 @@ use holdfast_model::{
 };
 use holdfast_proto::{Key, KeyRange, Revision, Value, v1};
 
-use super::{entry::InvalidResponse, write::Expected};
+use super::entry::InvalidResponse;
 use crate::{
-    Client, Entry, PutOptions, RangeOptions, ReadError, RolloutStep, WriteError, error::Failure,
+    Client, Entry, Expected, PutOptions, RangeOptions, ReadError, RolloutStep, WriteError,
+    error::Failure,
 };
 
 /// Proposes, lists, approves and rejects changes.

@@ -12,3 +12,26 @@ pub(crate) mod secret;
 pub(crate) mod transaction;
 pub(crate) mod watch;
 pub(crate) mod write;
+
+pub use self::{
+    change::{ChangeError, ChangesClient, StoredChange},
+    history::{Diff, Difference, History, HistoryOptions, Retention, RolledBack, Version},
+    prefix::KeyPrefix,
+    secret::{Alphabet, Recipe, RecipeError, Revealed, SecretError, SecretWritten},
+    transaction::{OperationResult, Transacted},
+    watch::{EventKind, WatchEvent},
+    write::Deleted,
+};
+pub use crate::{
+    error::WatchError,
+    options::{
+        Consistency, DeleteOptions, DestroyOptions, ReadOptions, ReadRouting, RevealOptions,
+        SecretPutOptions, WatchOptions,
+    },
+    transport::response_meta::Origin,
+};
+pub use holdfast_model::{
+    proposal::{ChangeState, ProposedChange, ProposedKey},
+    transaction::{Condition, Operation, Relation, Target, Transaction},
+};
+pub use holdfast_proto::{KeyError, Timestamp, ValueKind, limits};

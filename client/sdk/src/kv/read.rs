@@ -4,8 +4,9 @@ use holdfast_proto::{Key, KeyRange, Revision, v1};
 
 use crate::{
     Client, Consistency, Found, Page, RangeOptions, ReadError, ReadOptions,
+    client::call::CallResponse,
     kv::entry::{InvalidResponse, entries},
-    transport::{call::CallResponse, node::Needs},
+    transport::node::Needs,
 };
 
 impl Client {

@@ -138,7 +138,7 @@ impl SecretsClient {
             plaintext: secret.into_bytes(),
             lease: options.lease.map_or(0, LeaseId::get),
             note: options.note,
-            expected: options.expected.map(write::Expected::to_wire),
+            expected: options.expected.map(crate::Expected::to_wire),
         };
         let response = self
             .client

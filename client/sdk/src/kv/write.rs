@@ -6,20 +6,12 @@ use holdfast_proto::{Key, KeyRange, LeaseId, Revision, Value, v1};
 use prost::Message as _;
 
 use crate::{
-    Client, DeleteOptions, Entry, PutOptions, ReadError, Transacted, Transaction, WriteError,
+    Client, DeleteOptions, Entry, Expected, PutOptions, ReadError, Transacted, Transaction,
+    WriteError,
     error::Failure,
     kv::entry::{InvalidResponse, entries},
     reason::{self, Reason},
 };
-
-/// The state of a key that a write requires.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Expected {
-    /// The key does not exist.
-    Absent,
-    /// The current version was written at this revision.
-    At(Revision),
-}
 
 /// The result of a put.
 #[derive(Clone, Debug, PartialEq)]
@@ -39,24 +31,6 @@ pub struct Deleted {
     pub deleted: u64,
     /// The previous entries, if requested.
     pub previous: Vec<Entry>,
-}
-
-impl Expected {
-    pub(crate) fn to_wire(self) -> u64 {
-        match self {
-            Self::Absent => 0,
-            Self::At(revision) => revision.get(),
-        }
-    }
-}
-
-impl fmt::Display for Expected {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Absent => f.write_str("absent"),
-            Self::At(revision) => write!(f, "at revision {revision}"),
-        }
-    }
 }
 
 impl Client {

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::sync::Notify;
 
-use crate::{Client, ConnectError, Context, MemberFile, transport::tls};
+use crate::{ConnectError, Context, MemberFile, transport::tls};
 
 /// The TLS configuration of a context.
 pub(crate) struct Credentials {
@@ -202,15 +202,9 @@ impl Credentials {
         }
         Ok(())
     }
-}
 
-impl Client {
-    /// Waits for the next change of the certificate or the CA.
-    pub(crate) async fn until_new_credentials(&self) {
-        match self.nodes().renewal() {
-            Some(renewal) => renewal.credentials.changed.notified().await,
-            None => std::future::pending().await,
-        }
+    pub(crate) async fn until_changed(&self) {
+        self.changed.notified().await;
     }
 }
 

@@ -25,7 +25,7 @@ use tonic::{
 };
 use tower::Service;
 
-use crate::{reason::REASON, transport::forward::refusal};
+use crate::{client::forward::refusal, reason::REASON};
 
 /// The latest generation that a client knows.
 #[derive(Default)]

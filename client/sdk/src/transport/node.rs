@@ -25,12 +25,12 @@ use tonic::{Status, transport::Channel};
 use self::membership::Membership;
 use crate::{
     ConnectError,
+    context::srv_name,
     reason::{self, FailureClass},
     transport::{
         circuit::{CircuitBreaker, FailureKind},
         connect::{Dialer, NodeConnections, TlsAlert},
         connection_pool::ConnectionPool,
-        discovery::srv_name,
         generation::NodeGeneration,
         latency::Latency,
         silence::NodeSilence,

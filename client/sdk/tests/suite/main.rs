@@ -17,6 +17,7 @@ mod lock;
 mod mapping;
 mod mirror;
 mod overrides;
+mod root_paths;
 mod secret;
 mod slow;
 mod tls;

@@ -2,6 +2,8 @@
 
 use std::{env, path::Path};
 
+use crate::Client;
+
 /// `NODE/PROGRAM`, or `HOST/PROGRAM` without a node name. Stable across restarts. If several
 /// processes of a program run on one host, name them explicitly.
 pub fn default_instance(node: Option<&str>) -> String {
@@ -10,6 +12,13 @@ pub fn default_instance(node: Option<&str>) -> String {
         None => holdfast_os::host_name(),
     };
     format!("{host}/{}", program())
+}
+
+impl Client {
+    /// [`default_instance`], with the name of an embedded replica instead of the host's.
+    pub(crate) fn default_instance(&self, node: Option<&str>) -> String {
+        default_instance(node.or(self.replica_name()))
+    }
 }
 
 /// The name of the current executable.

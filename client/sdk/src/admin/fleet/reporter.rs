@@ -22,9 +22,9 @@ use super::{
 };
 use crate::{
     Capability, Client, ReadError, WriteError,
+    client::call::Call,
     error::Failure,
     transport::{
-        call::Call,
         circuit::jittered,
         node::{Needs, Route},
     },

@@ -36,9 +36,6 @@ pub(crate) struct RevealedSecret {
     pub(crate) needs_reason: AtomicBool,
 }
 
-/// Selects secrets by their keys.
-pub(crate) type SecretFilter = Arc<dyn Fn(&Key) -> bool + Send + Sync>;
-
 /// The revealed secrets by key.
 pub(crate) type Secrets = OrdMap<Key, Arc<RevealedSecret>>;
 

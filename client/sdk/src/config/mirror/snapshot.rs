@@ -5,8 +5,8 @@ use std::{sync::Arc, time::SystemTime};
 use holdfast_proto::Key;
 use tokio::sync::watch;
 
-use super::{MirrorView, Refusal, Refusals, RevealedSecret, SecretFilter, Secrets, Shared};
-use crate::{Entry, Secret};
+use super::{MirrorView, Refusal, Refusals, RevealedSecret, Secrets, Shared};
+use crate::{Entry, Secret, client::SecretFilter};
 
 /// The revealed secrets of a mirror at one time.
 pub(crate) struct SecretSnapshot {

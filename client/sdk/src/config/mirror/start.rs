@@ -12,13 +12,10 @@ use tokio::{
     time::{Instant, sleep, sleep_until},
 };
 
-use super::{
-    EarlierMirrors, Mirror, Refusal, Shared, Task, follower::Follower,
-    secret_fetcher::SecretFetcher,
-};
+use super::{Mirror, Refusal, Shared, Task, follower::Follower, secret_fetcher::SecretFetcher};
 use crate::{
     Client, KeyPrefix, MirrorOptions, MirrorReveal, ReadError, Reason, WatchError, WatchOptions,
-    config::cache::CachedState,
+    client::earlier_mirrors::EarlierMirrors, config::cache::CachedState,
 };
 
 impl Client {

@@ -11,7 +11,7 @@ use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
 use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
 use super::OverrideError;
-use crate::{Context, transport::credentials::Credentials};
+use crate::{Client, Context, transport::credentials::Credentials};
 
 /// The signature of a text and the signer's certificate.
 pub(super) struct Proof {
@@ -43,12 +43,13 @@ impl ClusterCa {
         Self::from_pem(&context.cluster, context.ca.clone())
     }
 
-    /// Follows the CA of these credentials.
-    pub(crate) fn renewed_by(self, credentials: &Arc<Credentials>) -> Self {
-        Self {
+    /// The CA of a client with a certificate, also after a rotation.
+    pub(crate) fn of_client(client: &Client) -> Option<Self> {
+        let credentials = &client.nodes().renewal()?.credentials;
+        Some(Self {
             credentials: Some(Arc::clone(credentials)),
-            ..self
-        }
+            ..Self::of(&credentials.in_use().context)
+        })
     }
 
     /// A CA certificate, PEM.

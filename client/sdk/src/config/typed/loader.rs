@@ -22,8 +22,7 @@ use super::{
     unused,
 };
 use crate::{
-    Entry, Layer, MirrorView, Override,
-    config::mirror::{SecretFilter, SecretSnapshot},
+    Entry, Layer, MirrorView, Override, client::SecretFilter, config::mirror::SecretSnapshot,
 };
 
 /// Converts a state of the prefix into a configuration.

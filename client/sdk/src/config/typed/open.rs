@@ -295,10 +295,7 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         if let Some(path) = override_file {
             let ca = match override_authority {
                 Some(pem) => ClusterCa::from_pem(client.cluster_name(), pem),
-                None => client
-                    .cluster_ca()
-                    .cloned()
-                    .ok_or(ConfigError::OverrideAuthority)?,
+                None => ClusterCa::of_client(&client).ok_or(ConfigError::OverrideAuthority)?,
             };
             tasks.spawn(Arc::clone(&administrators).follow(client.clone()));
             let known = Arc::clone(&administrators);

@@ -11,8 +11,10 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use crate::Client;
-use crate::transport::{attempt::Attempt, node::Node};
+use crate::{
+    Client,
+    transport::{attempt::Attempt, node::Node},
+};
 
 pub(super) struct Connection {
     pub(super) node: Arc<Node>,

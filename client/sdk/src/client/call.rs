@@ -12,6 +12,7 @@
 //! 4. A slow attempt is joined by a second one, not cancelled: repeating it would not be faster.
 
 use std::{
+    any::Any,
     future::{Future, poll_fn},
     pin::{Pin, pin},
     sync::Arc,
@@ -19,7 +20,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::future::Either;
+use futures::{
+    FutureExt as _, TryFutureExt as _,
+    future::{BoxFuture, Either},
+};
 use tonic::{Response, Status};
 
 use crate::{
@@ -70,6 +74,13 @@ pub(crate) struct CallResponse<T> {
     pub(crate) age: Duration,
 }
 
+/// The response of any method.
+trait Message: HasHeader + Any + Send {}
+
+impl<T: HasHeader + Any + Send> Message for T {}
+
+type Sending<'a> = BoxFuture<'a, Result<Response<Box<dyn Message>>, Status>>;
+
 /// An attempt in progress.
 #[derive(Clone)]
 struct AttemptInfo {
@@ -103,9 +114,9 @@ impl Client {
         attempt: A,
     ) -> Result<CallResponse<T>, Failure>
     where
-        T: HasHeader,
-        A: Fn(Attempt) -> F,
-        F: Future<Output = Result<Response<T>, Status>>,
+        T: HasHeader + Send + 'static,
+        A: Fn(Attempt) -> F + Sync,
+        F: Future<Output = Result<Response<T>, Status>> + Send,
     {
         self.renew_if_expired(call.timeout).await;
         self.call_as_is(call, attempt).await
@@ -118,10 +129,31 @@ impl Client {
         attempt: A,
     ) -> Result<CallResponse<T>, Failure>
     where
-        T: HasHeader,
-        A: Fn(Attempt) -> F,
-        F: Future<Output = Result<Response<T>, Status>>,
+        T: HasHeader + Send + 'static,
+        A: Fn(Attempt) -> F + Sync,
+        F: Future<Output = Result<Response<T>, Status>> + Send,
     {
+        let erase = |response: Response<T>| response.map(|it| Box::new(it) as Box<dyn Message>);
+        let attempt = |next| attempt(next).map_ok(erase).boxed();
+        let CallResponse {
+            message,
+            origin,
+            age,
+        } = self.make_attempts(call, &attempt).boxed().await?;
+        let message = (message as Box<dyn Any>).downcast();
+        Ok(CallResponse {
+            message: *message.expect("every attempt returns this type"),
+            origin,
+            age,
+        })
+    }
+
+    /// Not generic, because a program would contain a copy for each of the methods.
+    async fn make_attempts<'a>(
+        &self,
+        call: Call,
+        attempt: &(dyn Fn(Attempt) -> Sending<'a> + Sync),
+    ) -> Result<CallResponse<Box<dyn Message>>, Failure> {
         let nodes = self.nodes();
         let (latency, min_hedge) = (nodes.latency(call.route), self.options().hedge_after);
         let hedge_after = latency.hedge_after(min_hedge).min(call.attempt_timeout) + call.transfer;
@@ -237,13 +269,13 @@ impl Client {
         other.or_else(|| may_repeat.then(|| Arc::clone(node)))
     }
 
-    fn complete<T: HasHeader>(
+    fn complete(
         &self,
         needs: Needs,
         node: &Arc<Node>,
         started: Instant,
-        response: Response<T>,
-    ) -> CallResponse<T> {
+        response: Response<Box<dyn Message>>,
+    ) -> CallResponse<Box<dyn Message>> {
         self.nodes().record_response(node, needs);
         let leader = reason::leader_hint(response.metadata());
         let message = response.into_inner();

@@ -21,11 +21,11 @@ use tonic::{
 
 use crate::{
     Client,
+    client::call::Call,
     error::Failure,
     reason::{describe, is_from_stranger},
     transport::{
         attempt::Attempt,
-        call::Call,
         generation::CheckedChannel,
         header::HasHeader,
         node::{Needs, Route},

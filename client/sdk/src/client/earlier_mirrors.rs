@@ -18,7 +18,7 @@ pub(crate) struct EarlierMirrors {
 }
 
 impl EarlierMirrors {
-    pub(super) fn record_change(&self, prefix: &Bytes, revision: u64) {
+    pub(crate) fn record_change(&self, prefix: &Bytes, revision: u64) {
         let mut changes = self.changes.lock();
         if changes.len() >= MAX_PREFIXES && !changes.contains_key(prefix) {
             changes.pop_first();
@@ -28,25 +28,25 @@ impl EarlierMirrors {
     }
 
     /// The oldest state of a prefix that a mirror may start with, unless a quorum confirms an older one.
-    pub(super) fn min_revision(&self, prefix: &Bytes) -> u64 {
+    pub(crate) fn min_revision(&self, prefix: &Bytes) -> u64 {
         self.changes.lock().get(prefix).copied().unwrap_or(0)
     }
 
     /// Forgets a change that a revert has removed.
-    pub(super) fn forget_change(&self, prefix: &Bytes) {
+    pub(crate) fn forget_change(&self, prefix: &Bytes) {
         self.changes.lock().remove(prefix);
     }
 
-    pub(super) fn record_quorum(&self) {
+    pub(crate) fn record_quorum(&self) {
         *self.missed_quorum.lock() = None;
     }
 
-    pub(super) fn record_no_quorum(&self) {
+    pub(crate) fn record_no_quorum(&self) {
         *self.missed_quorum.lock() = Some(Instant::now());
     }
 
     /// How long a new mirror waits for a quorum. A service that opens several in turn waits only once.
-    pub(super) fn quorum_timeout(&self) -> Duration {
+    pub(crate) fn quorum_timeout(&self) -> Duration {
         match *self.missed_quorum.lock() {
             Some(at) if at.elapsed() < QUORUM_TIMEOUT => Duration::ZERO,
             _ => QUORUM_TIMEOUT,

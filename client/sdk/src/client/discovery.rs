@@ -9,25 +9,7 @@ use std::{net::SocketAddr, sync::Weak, time::Duration};
 
 use holdfast_proto::Backoff;
 
-use crate::{client::Inner, transport::circuit::jittered};
-
-/// The prefix of an endpoint to resolve.
-const SCHEME: &str = "srv:";
-
-/// The name to resolve, or `None` if the endpoint is an address.
-pub(crate) fn srv_name(endpoint: &str) -> Option<&str> {
-    endpoint.strip_prefix(SCHEME)
-}
-
-/// Whether `name` is a valid DNS name.
-pub(crate) fn is_dns_name(name: &str) -> bool {
-    let is_label = |label: &str| {
-        let is_allowed = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '_';
-        (1..=63).contains(&label.len()) && label.chars().all(is_allowed)
-    };
-    let name = name.strip_suffix('.').unwrap_or(name);
-    name.len() <= 253 && name.split('.').all(is_label)
-}
+use crate::{client::Inner, context::SRV_SCHEME, transport::circuit::jittered};
 
 /// Resolves SRV names until the client is dropped.
 pub(crate) struct Discovery {
@@ -57,7 +39,7 @@ impl Discovery {
                         next_lookup = next_lookup.min(found.ttl);
                         *known = found.addresses;
                     }
-                    Err(why) => failed = Some(format!("{SCHEME}{name}: {why}")),
+                    Err(why) => failed = Some(format!("{SRV_SCHEME}{name}: {why}")),
                 }
             }
             let Some(client) = self.client.upgrade() else {
