@@ -29,6 +29,7 @@ pub mod http;
 pub mod node;
 
 mod api;
+#[cfg(feature = "programs")]
 mod cli;
 mod features;
 mod setup;

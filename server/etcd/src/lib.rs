@@ -14,6 +14,8 @@
 //! services. There is one module per service. [`check`] validates requests, [`range`] and [`transaction`]
 //! convert reads and transactions, [`lock_queue`] is the queue for locks and elections.
 
+#![allow(rustdoc::private_intra_doc_links, reason = "its readers work on it")]
+
 mod addresses;
 mod auth;
 mod authority_filter;

@@ -4,7 +4,7 @@
 //!
 //! Invariants:
 //!
-//! * **Access is denied by default.** [`table`] lists what each method requires, and a test compares it
+//! * **Access is denied by default.** [`crate::gate`] lists what each method requires, and a test compares it
 //!   with the descriptors. A caller without any right for a method is refused before its message is read.
 //! * **A lagging node never denies access on its own.** It first confirms with a quorum that it has the
 //!   newest policy ([`NodeContext::permit`](crate::context::NodeContext::permit)). Allowed requests need

@@ -42,7 +42,11 @@
 //! Programs use `holdfast-server`, which exports [`dir`], [`identity`] and [`status`] without their hidden items. The rest is
 //! public only for the two crates above this one.
 
-#![allow(missing_docs, reason = "most items are internal to the server")]
+#![allow(
+    missing_docs,
+    rustdoc::private_intra_doc_links,
+    reason = "most items are internal to the server"
+)]
 
 pub mod access;
 pub mod admission;

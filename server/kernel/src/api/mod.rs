@@ -2,7 +2,7 @@
 //!
 //! A service checks the request and the caller's rights, proposes or reads through the
 //! [node's context](crate::context), and converts the answer. Work that goes on without a request belongs to
-//! [`crate::tasks`], the etcd v3 API to [`crate::etcd`].
+//! [`crate::tasks`], the etcd v3 API to `holdfast-etcd`. Services that involve a feature are in `holdfast-server`.
 
 pub mod audit;
 pub mod certificates;

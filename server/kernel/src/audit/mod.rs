@@ -12,7 +12,7 @@
 //!   all into a backup.
 //! * [`settings`] decide about the [`retention`] and about syslog, which a [`follower`] feeds.
 //!
-//! Not here: the service ([`crate::api::audit`]), and the tasks that anchor, copy and forward ([`crate::tasks`]).
+//! Not here: the service ([`crate::api::audit`]), and the tasks that anchor and copy ([`crate::tasks`]).
 //!
 //! Invariants:
 //!

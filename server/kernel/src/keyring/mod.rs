@@ -8,7 +8,7 @@
 //! * [`envelopes`] seals and opens versions of secrets.
 //!
 //! Not here: the file of the node key ([`crate::dir::node_key`]), background maintenance
-//! ([`crate::tasks::keyring`]), and the services ([`crate::api::keyring`], [`crate::api::secrets`]).
+//! ([`crate::tasks::keyring`]), and the services ([`crate::api::keyring`], the service `Secrets`).
 //!
 //! Invariant: a node that cannot open the newest epoch says so, and neither seals nor reveals.
 
