@@ -72,18 +72,13 @@ pub async fn compare(
     deletes_rest: bool,
 ) -> Result<ImportPlan, ImportError> {
     let mut comparison = Comparison::new(document, prefix, deletes_rest)?;
-    let mut range = KeyRange::prefix(import_prefix(prefix));
-    let mut options = RangeOptions::default();
-    loop {
-        let page = client.range(range.clone(), options.clone()).await?;
+    let range = KeyRange::prefix(import_prefix(prefix));
+    let mut pages = client.pages(range, RangeOptions::default());
+    let mut revision = None;
+    while let Some(page) = pages.next().await? {
+        revision = Revision::new(page.revision);
         for current in page.entries.into_iter().filter_map(current) {
             comparison.add(current)?;
-        }
-        // All pages are of the same revision.
-        options.revision = Revision::new(page.revision);
-        match page.next {
-            Some(next) if page.more => range = range.continue_from(next.to_bytes()),
-            _ => break,
         }
     }
     let mut plan = comparison.finish();
@@ -100,7 +95,11 @@ pub async fn compare(
         .filter(|key| Record::possible_at(key.as_bytes()).is_some());
     let mut records: BTreeSet<Key> = deleted.cloned().collect();
     if !records.is_empty() {
-        options.keys_only = true;
+        let options = RangeOptions {
+            keys_only: true,
+            revision,
+            ..RangeOptions::default()
+        };
         let own = client.without_records();
         for entry in own
             .range_all(KeyRange::prefix(import_prefix(prefix)), options)

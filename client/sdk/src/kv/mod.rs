@@ -13,6 +13,8 @@ pub(crate) mod transaction;
 pub(crate) mod watch;
 pub(crate) mod write;
 
+#[doc(hidden)]
+pub use self::read::Pages;
 pub use self::{
     change::{ChangeError, ChangesClient, StoredChange},
     history::{Diff, Difference, History, HistoryOptions, Retention, RolledBack, Version},

@@ -9,6 +9,15 @@ use crate::{
     transport::node::Needs,
 };
 
+/// The pages of a range, all of the same revision.
+#[doc(hidden)]
+pub struct Pages<'a> {
+    client: &'a Client,
+    /// `None` after the last page.
+    rest: Option<KeyRange>,
+    options: RangeOptions,
+}
+
 impl Client {
     /// Reads the latest version of a key. `None`: the key does not exist.
     pub async fn get<K>(&self, key: K) -> Result<Option<Found>, ReadError>
@@ -100,21 +109,42 @@ impl Client {
         range: impl Into<KeyRange>,
         options: RangeOptions,
     ) -> Result<Page, ReadError> {
-        let range = range.into();
-        let mut all = self.range(range.clone(), options.clone()).await?;
-        while let (true, Some(next)) = (all.more, all.next.take()) {
-            let options = RangeOptions {
-                revision: Revision::new(all.revision),
-                ..options.clone()
-            };
-            let rest = range.continue_from(next.to_bytes());
-            let part = self.range(rest, options).await?;
+        let mut pages = self.pages(range.into(), options);
+        let mut all = pages.next().await?.expect("a range has a first page");
+        while let Some(part) = pages.next().await? {
             all.entries.extend(part.entries);
             all.more = part.more;
             all.next = part.next;
             all.age += part.age;
         }
         Ok(all)
+    }
+
+    /// For a range that is too large to keep in memory.
+    #[doc(hidden)]
+    pub fn pages(&self, range: KeyRange, options: RangeOptions) -> Pages<'_> {
+        Pages {
+            client: self,
+            rest: Some(range),
+            options,
+        }
+    }
+}
+
+impl Pages<'_> {
+    /// Reads the next page, if there is one.
+    pub async fn next(&mut self) -> Result<Option<Page>, ReadError> {
+        let Some(range) = &self.rest else {
+            return Ok(None);
+        };
+        let page = self
+            .client
+            .range(range.clone(), self.options.clone())
+            .await?;
+        let next = page.next.as_ref().filter(|_| page.more);
+        self.rest = next.map(|next| range.continue_from(next.to_bytes()));
+        self.options.revision = Revision::new(page.revision);
+        Ok(Some(page))
     }
 }
 

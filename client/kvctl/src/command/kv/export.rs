@@ -171,24 +171,19 @@ impl Export {
             roles: self.role.clone(),
             node: self.node.clone(),
         };
-        let mut options = RangeOptions {
+        let options = RangeOptions {
             revision: self.revision,
             ..RangeOptions::default()
         };
-        let mut range = KeyRange::prefix(prefix.to_owned());
-        let mut fields = Fields::default();
-        loop {
-            let page = client.range(range.clone(), options.clone()).await?;
+        let mut pages = client.pages(KeyRange::prefix(prefix.to_owned()), options);
+        let (mut fields, mut revision) = (Fields::default(), 0);
+        while let Some(page) = pages.next().await? {
+            revision = page.revision;
             for entry in page.entries {
                 fields.add(entry, prefix, &selector)?;
             }
-            // All pages are of the same revision.
-            options.revision = Revision::new(page.revision);
-            match page.next {
-                Some(next) if page.more => range = range.continue_from(next.to_bytes()),
-                _ => return Ok((fields, page.revision)),
-            }
         }
+        Ok((fields, revision))
     }
 
     fn warn_about_left_out(&self, output: &Output, secrets: usize, overrides: &[String]) {

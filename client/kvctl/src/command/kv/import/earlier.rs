@@ -52,19 +52,16 @@ impl Earlier {
             keys_only: true,
             ..RangeOptions::default()
         };
-        let (mut earlier, mut range) = (Self::default(), KeyRange::prefix(prefix.to_owned()));
-        loop {
-            let page = client.range(range.clone(), options.clone()).await?;
+        let mut pages = client.pages(KeyRange::prefix(prefix.to_owned()), options);
+        let mut earlier = Self::default();
+        while let Some(page) = pages.next().await? {
             for entry in &page.entries {
                 earlier.origins.add(prefix, entry);
                 let name = entry.key.as_str().and_then(|key| key.strip_prefix(prefix));
                 earlier.names.extend(name.map(str::to_owned));
             }
-            match page.next {
-                Some(next) if page.more => range = range.continue_from(next.to_bytes()),
-                _ => return Ok(earlier),
-            }
         }
+        Ok(earlier)
     }
 
     fn follow_origin(
