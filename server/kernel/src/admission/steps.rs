@@ -121,12 +121,8 @@ fn deletion_if_unchanged(range: KeyRange, revision: u64) -> Change {
 
 /// The failure of a step would otherwise mean that nothing has changed.
 fn interrupted(failure: Failure) -> Failure {
-    let reason = match failure {
-        Failure::Refused(_) | Failure::Denied(_) => Reason::NotPossible,
-        Failure::NotProposed(_) | Failure::Other(_) => Reason::UnknownOutcome,
-    };
     let why = Status::from(failure);
-    Failure::Other(reason.status(format!(
+    Failure::Other(Reason::UnknownOutcome.status(format!(
         "the range is deleted in steps, and one has failed, so some keys may remain: {}",
         why.message()
     )))
