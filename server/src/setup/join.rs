@@ -19,7 +19,7 @@ use holdfast_kernel::{
         AuthorityError, CertificateAuthority, Identity, JoinToken, KeyError,
         tls::{
             self, dial,
-            verify::{PinnedAuthority, Verifier, WRONG_AUTHORITY},
+            verify::{PinnedAuthority, Verifier},
         },
     },
 };
@@ -212,7 +212,7 @@ async fn ask_one(
     let config = with_http2(config);
     // A separate handshake, because its error tells a wrong cluster from an unreachable one.
     dial::probe(endpoint, config.clone()).await.map_err(|why| {
-        if why.contains(WRONG_AUTHORITY) || why.contains(NOT_OF_THE_CLUSTER) {
+        if verifier.has_met_other_cluster() {
             Failure::Final(Verdict::WrongCluster {
                 endpoint: endpoint.to_owned(),
                 why,
@@ -317,7 +317,6 @@ fn millis(time: SystemTime) -> u64 {
 
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
-const NOT_OF_THE_CLUSTER: &str = "not a node of the token's cluster";
 
 #[cfg(test)]
 mod tests;

@@ -90,6 +90,7 @@ pub struct PinnedAuthority {
     pin: CaPin,
     cluster: String,
     found: Mutex<Option<CertificateDer<'static>>>,
+    has_met_other_cluster: AtomicBool,
 }
 
 impl PinnedAuthority {
@@ -99,7 +100,13 @@ impl PinnedAuthority {
             pin,
             cluster: cluster.to_owned(),
             found: Mutex::default(),
+            has_met_other_cluster: AtomicBool::new(false),
         }
+    }
+
+    fn other_cluster(&self, why: String) -> Error {
+        self.has_met_other_cluster.store(true, Ordering::Relaxed);
+        Error::General(why)
     }
 }
 
@@ -107,6 +114,12 @@ impl Verifier<PinnedAuthority> {
     /// The certificate of the CA, once a server has matched the pin.
     pub fn authority(&self) -> Option<CertificateDer<'static>> {
         self.0.found.lock().clone()
+    }
+
+    /// Whether a handshake has failed because the server is no node of the cluster.
+    #[doc(hidden)]
+    pub fn has_met_other_cluster(&self) -> bool {
+        self.0.has_met_other_cluster.load(Ordering::Relaxed)
     }
 }
 
@@ -212,7 +225,7 @@ impl Check for PinnedAuthority {
                 .is_ok_and(|(_, parsed)| CaPin::of(parsed.public_key().raw) == self.pin)
         });
         let Some(authority) = pinned else {
-            return Err(Error::General(WRONG_AUTHORITY.to_owned()));
+            return Err(self.other_cluster(WRONG_AUTHORITY.to_owned()));
         };
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone().into_owned())?;
@@ -222,7 +235,7 @@ impl Check for PinnedAuthority {
                 *self.found.lock() = Some(authority.clone().into_owned());
                 Ok(())
             }
-            other => Err(Error::General(format!(
+            other => Err(self.other_cluster(format!(
                 "the server is {other} of cluster {}, not a node of the token's cluster",
                 other.cluster()
             ))),
