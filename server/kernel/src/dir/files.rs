@@ -5,9 +5,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-#[doc(hidden)]
-pub use holdfast_os::sync_folder;
-
 use super::DirError;
 
 /// Who may read a file.

@@ -127,7 +127,7 @@ fn names(folder: &Path) -> io::Result<Vec<String>> {
 fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
     let mut folders = [to, from].into_iter().filter_map(Path::parent);
-    folders.try_for_each(files::sync_folder)
+    folders.try_for_each(holdfast_os::sync_folder)
 }
 
 const WORKSPACE: &str = "recovery";

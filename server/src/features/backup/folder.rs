@@ -187,7 +187,7 @@ impl Unpublished {
     pub(crate) fn publish(mut self) -> Result<PathBuf, BackupError> {
         let published = || {
             fs::rename(&self.path, &self.name)?;
-            files::sync_folder(self.name.parent().unwrap_or(Path::new(".")))
+            holdfast_os::sync_folder(self.name.parent().unwrap_or(Path::new(".")))
         };
         published().map_err(|error| BackupError::io(&self.name, "put in place", error))?;
         self.published = true;
