@@ -161,6 +161,12 @@ pub(crate) fn current_folder(settings: &SetSettings) -> Option<PathBuf> {
     }
 }
 
+/// Whether none of the installed files can be read, as after a reboot that empties their folder.
+pub(crate) fn is_gone(settings: &SetSettings, installed: &Installed) -> bool {
+    let mut files = installed.files.iter();
+    !files.any(|file| matches!(read_file(settings, &file.path), Ok(Some(_))))
+}
+
 /// The current state of a file of the set.
 fn read_file(settings: &SetSettings, path: &Path) -> Result<Option<FileOnDisk>, InstallError> {
     let found = match settings.target() {

@@ -73,9 +73,8 @@ impl Reconciler {
         });
         let (serial, staged) = staged.await?;
         self.record.serial = serial;
-        // Files that are only restored have passed it. It may fail now for another reason, such as a typo in its command.
         if let Some(check) = &self.settings.check
-            && !self.is_installed(desired)
+            && !self.restores_lost_files(desired).await
         {
             let context = self.hook_context(staged.folder(), desired.revision);
             if let Err(error) = hook::check(check, &context).await {
@@ -117,6 +116,17 @@ impl Reconciler {
         let saved = self.save_record().await;
         crate::fault::crash_at("recorded");
         Ok(saved?)
+    }
+
+    /// These have passed the check before, and no files are there for it to protect. It may fail now for another reason, such
+    /// as a typo in its command.
+    async fn restores_lost_files(&self, desired: &DesiredSet) -> bool {
+        let installed = self.record.installed.clone();
+        let Some(installed) = installed.filter(|_| self.is_installed(desired)) else {
+            return false;
+        };
+        let settings = Arc::clone(&self.settings);
+        blocking(move || Ok(install::is_gone(&settings, &installed))).await == Ok(true)
     }
 
     /// Decides by the disk whether an interrupted installation took place. If single files were replaced only in
