@@ -8,7 +8,7 @@ mod feed;
 mod mirrors;
 mod templates;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
 use holdfast_client::{
     Chosen, Entry, InvalidKey, MirrorView, MirroredSecret, Place, Secret, Value,
@@ -169,6 +169,12 @@ impl Values {
     /// Whether the values are known to be those of a revision.
     pub(crate) fn are_of(&self, revision: u64) -> bool {
         revision <= self.revision && self.views.iter().all(|view| view.changed() <= revision)
+    }
+
+    /// Whether a key still has a value that was written in these revisions.
+    pub(crate) fn has_change_of(&self, revisions: RangeInclusive<u64>) -> bool {
+        let mut entries = self.views.iter().flat_map(|view| view.iter());
+        entries.any(|entry| revisions.contains(&entry.modified.get()))
     }
 
     /// Whether they include the service CA with its revocations, or further keys that decrypt.

@@ -207,6 +207,11 @@ async fn a_stopped_service_does_not_get_files_that_another_node_has_rejected() {
     node.agent.start().unwrap();
     node.until_finding("hook-failed", "attempt 2").await;
     assert_eq!(node.agent.read("app/current/port"), "80");
+
+    // The report of the other node is not about the correction.
+    put(&node.client, &[("app/port", "81")]).await;
+    node.until_logged("trying the newest again").await;
+    node.until_port("81").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

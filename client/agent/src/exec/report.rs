@@ -129,11 +129,12 @@ impl Reporting {
         self.task.abort();
         let orderly = [0, 128 + Signal::TERM.as_raw(), 128 + Signal::INT.as_raw()];
         let is_orderly = code.is_some_and(|code| orderly.contains(&code.into()));
+        let is_service = self.source.on_change != OnChange::Nothing;
         // Without a server, the reports become stale.
-        if !is_orderly && self.source.on_change != OnChange::Nothing {
+        if is_service && !is_orderly {
             self.report_failure(code);
             self.reporter.sent(LEAVE_TIMEOUT).await;
-        } else if Instant::now() >= self.first_at {
+        } else if is_service || Instant::now() >= self.first_at {
             let subjects = Vec::from_iter(self.source.prefixes.iter().map(Subject::config));
             let leaving = subjects.iter().map(|it| self.reporter.withdraw(it));
             let _ = timeout(LEAVE_TIMEOUT, futures::future::join_all(leaving)).await;

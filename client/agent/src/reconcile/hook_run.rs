@@ -91,7 +91,7 @@ impl Reconciler {
         Err(why)
     }
 
-    /// Whether a node has rejected a change that is newer than the last good state, and its service has taken older files.
+    /// Whether a node has rejected a change that the installed files still have, and its service has taken older files.
     async fn is_rejected_elsewhere(&self, feed: &Feed) -> bool {
         let Some(values) = self.candidate.as_ref().filter(|_| !feed.is_offline()) else {
             return false;
@@ -100,7 +100,7 @@ impl Reconciler {
         let rejects = |report: &Report| {
             report.subject.set_name() == Some(self.settings.name.as_str())
                 && report.state == ReportState::Rejected
-                && report.offered > self.last_good.revision()
+                && values.has_change_of(report.revision.saturating_add(1)..=report.offered)
                 && report.items.iter().any(|item| item.name == FALLBACK_ITEM)
         };
         matches!(reports, Ok(Ok(entries)) if entries.iter().any(|entry| rejects(&entry.report)))

@@ -110,4 +110,16 @@ async fn a_service_that_has_ended_is_a_finding_at_once() {
     .await
     .unwrap();
     assert!(finding.to_string().contains("exit code 3"), "{finding}");
+    exec(&cluster, &options, &["sh", "-c", "true"])
+        .await
+        .success();
+    assert!(
+        client
+            .fleet()
+            .list("app/")
+            .await
+            .unwrap()
+            .entries
+            .is_empty()
+    );
 }
