@@ -88,6 +88,10 @@ pub(crate) fn connect(
         connections_per_endpoint: 1,
         ..options
     };
+    if let Some(state) = state.filter(|_| !is_dry_run) {
+        // The SDK would create it with the umask. If this fails, so does its first use, which says why.
+        let _ = crate::modes::create_public_parents(&state.join("cache"));
+    }
     let client = Client::lazy(&context, options)?;
     let beside = context.file.as_ref().map(|file| file.with_file_name(""));
     let folders = state.map(Path::to_owned).into_iter().chain(beside);
