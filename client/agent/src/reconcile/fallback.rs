@@ -147,10 +147,10 @@ impl Reconciler {
                     // Its hook may have stopped the service.
                     failed.is_harmless = false;
                 }
-                is_tried
-                    && self
-                        .fall_back(feed, &format!("the service failed: {why}"), false)
-                        .await
+                let cause = format!("the service failed: {why}");
+                let has_fallen_back = is_tried && self.fall_back(feed, &cause, false).await;
+                self.is_suspect = is_tried && !has_fallen_back && !self.has_good_files();
+                has_fallen_back
             }
         };
         if has_changed {

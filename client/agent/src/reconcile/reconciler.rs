@@ -59,6 +59,8 @@ pub(crate) struct Reconciler {
     pub(super) followed_rejection: u64,
     /// The [corrections of other sets](crate::monitor::Progress::corrections) that this one has followed.
     pub(super) followed_corrections: u64,
+    /// Whether the service has failed with the installed files, and there were no others to return to.
+    pub(super) is_suspect: bool,
     /// When the service got the installed files.
     pub(super) loaded_at: Instant,
     /// When to try the set again that the record names as failed.
@@ -107,6 +109,7 @@ impl Reconciler {
             followed: 0,
             followed_rejection: 0,
             followed_corrections: 0,
+            is_suspect: false,
             loaded_at: Instant::now(),
             retry: None,
             excused: None,
@@ -354,6 +357,9 @@ impl Reconciler {
         }
         self.keep_if_passing().await;
         if self.install(desired).await {
+            if std::mem::take(&mut self.is_suspect) {
+                self.publish_progress(|progress| progress.corrections += 1);
+            }
             self.finish(values, held_back).await;
         }
     }

@@ -245,7 +245,7 @@ impl Reconciler {
         self.settings.health.is_some() || self.is_needed()
     }
 
-    fn has_good_files(&self) -> bool {
+    pub(super) fn has_good_files(&self) -> bool {
         let both = self.good_files.as_ref().zip(self.record.installed.as_ref());
         both.is_some_and(|(good, installed)| good.digest == installed.digest)
     }

@@ -109,6 +109,8 @@ impl Mix {
                 operator
                     .ok(&format!("member remove {} --yes", cluster.name(1)))
                     .await;
+                // A restore gives out the name again.
+                fs::remove_dir_all(cluster.dir(1)).unwrap();
                 cluster.forget_node(1);
                 self.add_nodes().await;
             }
