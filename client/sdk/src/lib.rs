@@ -148,7 +148,7 @@ pub use kv::{
 pub use options::{ClientOptions, Expected, PutOptions, RangeOptions};
 pub use reason::Reason;
 
-// The paths that the items of `admin` had first.
+// Programs may name the items of `admin` without their module.
 #[cfg(feature = "identities")]
 #[doc(hidden)]
 pub use admin::ClientKey;
@@ -167,7 +167,7 @@ pub use admin::{
     Subject, TestDelivery, Traffic, VerifiedBackup, default_instance,
 };
 
-// The paths that the items of `config` had first.
+// Programs may name the items of `config` without their module.
 #[cfg(feature = "figment")]
 #[doc(hidden)]
 pub use config::ConfigProvider;
@@ -184,13 +184,13 @@ pub use config::{
 #[doc(hidden)]
 pub use config::{FieldDescription, SchemaChecker, SchemaError, SchemaProblem, UnknownField};
 
-// The paths that the items of `coordination` had first.
+// Programs may name the items of `coordination` without their module.
 #[doc(hidden)]
 pub use coordination::{
     Election, Hold, Leadership, LeaseId, LeaseInfo, LockError, LockOptions, Observer,
 };
 
-// The paths that the items of `kv` had first.
+// Programs may name the items of `kv` without their module.
 #[doc(hidden)]
 pub use kv::{
     Alphabet, ChangeError, ChangeState, ChangesClient, Condition, Consistency, DeleteOptions,

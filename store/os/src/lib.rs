@@ -10,8 +10,8 @@
 //! | [`local_socket`] | talk to another process of the same user |
 //! | [`BootTime`] | a clock that all processes share, and that nobody sets |
 //!
-//! The types are concrete. What differs between systems is in the module `platform`, which one `cfg` selects. Only that
-//! for Unix has processes, sockets and the clock.
+//! The types are concrete. What differs between systems is in the module `platform`, which one `cfg` selects.
+//! Processes, signals, sockets and the clock exist only on Unix, and [`guarded_fs`] checks paths only on Linux.
 //!
 //! Not here: anything about Holdfast. This crate serves the other crates of the same version, and promises nothing to others.
 
