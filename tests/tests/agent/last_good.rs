@@ -1,6 +1,6 @@
 //! A change that does not work never replaces the files that did.
 
-use std::fs;
+use std::{fs, path::PathBuf};
 
 use holdfast_client::Client;
 use holdfast_tests::{
@@ -56,21 +56,27 @@ impl Node {
             operator,
             cluster,
         };
+        // A state counts once its mark is written.
         until("a good state", || {
-            node.good_states() == settings.matches("folder =").count()
+            node.good_files("mark").len() == settings.matches("folder =").count()
         })
         .await;
         node
     }
 
     fn good_states(&self) -> usize {
+        self.good_files("cache").len()
+    }
+
+    fn good_files(&self, extension: &str) -> Vec<PathBuf> {
         let files = fs::read_dir(self.agent.join("state/cache/good"))
             .into_iter()
             .flatten()
             .flatten();
         files
-            .filter(|file| file.path().extension().is_some_and(|it| it == "cache"))
-            .count()
+            .map(|file| file.path())
+            .filter(|path| path.extension().is_some_and(|it| it == extension))
+            .collect()
     }
 
     async fn until_port(&self, port: &str) {
@@ -231,6 +237,10 @@ async fn the_advice_undoes_a_change_under_any_prefix_of_a_set() {
 async fn a_removed_set_leaves_no_last_good_state() {
     let mut node = Node::start(APP).await;
     node.agent.kill();
+    // A crash before the first mark is written leaves a state that cannot be loaded.
+    for mark in node.good_files("mark") {
+        fs::remove_file(mark).unwrap();
+    }
     let settings = fs::read_to_string(node.agent.config()).unwrap();
     // Its check refuses everything, so it gets no state of its own.
     let other = settings

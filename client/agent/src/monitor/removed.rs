@@ -60,6 +60,8 @@ async fn update(
         if !removed.set.is_empty() && present.iter().all(|kept| kept.set != removed.set) {
             mirrors.last_good(&removed.set).await.discard().await;
         }
+    }
+    for removed in earlier.difference(&present) {
         let reporter = client.reporter(&removed.instance);
         let subject = Subject::set(&removed.set, &removed.prefix);
         while !reporter.withdraw(&subject).await {

@@ -87,9 +87,9 @@ impl LastGood {
         self.save().await;
     }
 
-    /// Forgets the state.
+    /// Forgets the state. Also deletes a file that could not be loaded, since it may contain secrets.
     pub async fn discard(&mut self) {
-        self.is_saved &= self.state.take().is_none();
+        (self.state, self.is_saved) = (None, false);
         self.save().await;
     }
 
