@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
 mod application;
+#[cfg(feature = "bench")]
+mod benchmark;
 mod client_suite;
 mod differential;
 mod etcdctl;
@@ -10,6 +12,4 @@ mod faults;
 mod gateway;
 mod migration;
 mod patroni;
-#[cfg(feature = "bench")]
-mod side_by_side;
 mod tooz;

@@ -1,9 +1,10 @@
 //! Measures Holdfast through its SDK: three `kvd` processes on loopback, mutual TLS, default settings, clients
-//! on the same machine.
+//! on the same machine. [`compare`] measures it beside etcd.
 //!
 //! `cargo run --release -p holdfast-tests --features bench --bin bench -- all`
 
 mod agent;
+mod compare;
 mod config;
 mod connect;
 mod elections;
@@ -25,12 +26,15 @@ mod throughput;
 mod vault;
 mod watching;
 
-use clap::{Parser, ValueEnum};
+use clap::{Parser, Subcommand, ValueEnum};
 use holdfast_tests::machine;
 
 /// Measures a cluster of three nodes and prints the results as Markdown.
 #[derive(Parser)]
+#[command(args_conflicts_with_subcommands = true)]
 struct Arguments {
+    #[command(subcommand)]
+    command: Option<Command>,
     /// What to measure.
     #[arg(value_enum, default_value = "all")]
     what: Vec<Bench>,
@@ -52,6 +56,12 @@ struct Arguments {
     /// Number of watching clients in `reconnects`.
     #[arg(long, default_value_t = 5_000)]
     watchers: usize,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Compares three etcd with three kvd and prints the ratios.
+    Compare(compare::Arguments),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -90,8 +100,22 @@ enum Bench {
     All,
 }
 
-#[tokio::main]
-async fn main() -> anyhow::Result<()> {
+// The client shares the processors with the servers, so it must be fast, too.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+fn main() -> anyhow::Result<()> {
+    let arguments = Arguments::parse();
+    if cfg!(debug_assertions) {
+        eprintln!("warning: the results of a debug build are meaningless; use --release");
+    }
+    match arguments.command {
+        Some(Command::Compare(arguments)) => compare::run(arguments),
+        None => tokio::runtime::Runtime::new()?.block_on(measure(arguments)),
+    }
+}
+
+async fn measure(arguments: Arguments) -> anyhow::Result<()> {
     let Arguments {
         what,
         rounds,
@@ -100,12 +124,10 @@ async fn main() -> anyhow::Result<()> {
         machines,
         simulate,
         watchers,
-    } = Arguments::parse();
+        ..
+    } = arguments;
     if let [token, from, to] = &simulate[..] {
         return simulation::run(token, from.parse()?..to.parse()?).await;
-    }
-    if cfg!(debug_assertions) {
-        eprintln!("warning: the results of a debug build are meaningless; use --release");
     }
     println!("{}", machine::describe());
     let wants = |bench| what.contains(&bench) || what.contains(&Bench::All);

@@ -6,7 +6,7 @@ use etcd_client::{Client, GetOptions};
 use holdfast_tests::harness::{fabric::Link, vm::VmSnapshot, wait};
 use tokio::time::{sleep, timeout};
 
-use crate::{
+use super::{
     load::{key, value},
     members::Members,
     pair::MEMBERS,

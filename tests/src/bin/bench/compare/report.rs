@@ -5,7 +5,7 @@ use std::path::Path;
 use holdfast_tests::figures;
 use serde::Serialize;
 
-use crate::{pair::Side, samples::Samples};
+use super::{pair::Side, samples::Samples};
 
 /// A row of a table.
 #[derive(Serialize)]

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use etcd_client::Client;
 use holdfast_tests::harness::wait;
 
-use crate::{
+use super::{
     load,
     pair::{MEMBERS, Match, Pair, Side},
     process::{disk_megabytes, processor_time, resident_megabytes},

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use etcd_client::WatchOptions;
 use tokio::{sync::mpsc, task::JoinSet};
 
-use crate::{
+use super::{
     load::{key, value},
     pair::{Pair, Side},
     report::Report,
@@ -117,7 +117,7 @@ impl Delays {
         let quantile = |percent: usize| self.each[(self.each.len() - 1) * percent / 100];
         p50.push(side, quantile(50));
         p99.push(side, quantile(99));
-        last.push(side, crate::samples::median(self.last));
+        last.push(side, super::samples::median(self.last));
     }
 }
 

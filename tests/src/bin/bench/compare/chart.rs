@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 use anyhow::Context as _;
 use holdfast_tests::figures;
 
-use crate::report::{Report, Row};
+use super::report::{Report, Row};
 
 /// Draws the chart of a complete report.
 pub(crate) fn draw(report: &Report) -> anyhow::Result<String> {
@@ -153,7 +153,7 @@ text { font: 13px system-ui, -apple-system, 'Segoe UI', Helvetica, Arial, sans-s
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{pair::Side, samples::Samples};
+    use crate::compare::{pair::Side, samples::Samples};
 
     fn report() -> Report {
         let mut report = Report::new("a <machine>".into(), ["etcd", "Holdfast"]);

@@ -1,9 +1,9 @@
 //! Compares `kvd` with etcd, or with another build of itself, on the same machine at the same time.
 //!
 //! ```sh
-//! cargo run --release -p holdfast-tests --features bench --bin side_by_side               # everything
-//! cargo run --release -p holdfast-tests --features bench --bin side_by_side -- --short    # in three minutes
-//! cargo run --release -p holdfast-tests --features bench --bin side_by_side -- puts gets --against OTHER_KVD
+//! cargo run --release -p holdfast-tests --features bench --bin bench -- compare            # everything
+//! cargo run --release -p holdfast-tests --features bench --bin bench -- compare --short    # in three minutes
+//! cargo run --release -p holdfast-tests --features bench --bin bench -- compare puts gets --against OTHER_KVD
 //! ```
 //!
 //! `docs/performance.md` has the method and the results.
@@ -27,14 +27,14 @@ use std::{
 };
 
 use anyhow::Context as _;
-use clap::{Parser, ValueEnum};
+use clap::{Args, ValueEnum};
 use holdfast_tests::machine;
 use pair::{Match, Pair, Side};
 use report::Report;
 
-/// Compares three etcd with three kvd and prints the ratios.
-#[derive(Parser)]
-struct Arguments {
+#[derive(Args)]
+#[group(skip)]
+pub(crate) struct Arguments {
     /// What to measure.
     #[arg(value_enum, default_value = "all")]
     what: Vec<Subject>,
@@ -87,17 +87,9 @@ enum Subject {
     All,
 }
 
-// The client shares the processors with the servers, so it must be fast, too.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-fn main() -> anyhow::Result<()> {
-    let mut arguments = Arguments::parse();
+pub(crate) fn run(mut arguments: Arguments) -> anyhow::Result<()> {
     if let Some(program) = &mut arguments.against {
         *program = absolute(program)?;
-    }
-    if cfg!(debug_assertions) {
-        eprintln!("warning: the results of a debug build are meaningless; use --release");
     }
     let runtime = match arguments.client_threads {
         0 | 1 => tokio::runtime::Builder::new_current_thread()

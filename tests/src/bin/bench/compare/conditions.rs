@@ -13,7 +13,7 @@ use holdfast_tests::{
 };
 use tokio::time::{sleep, timeout};
 
-use crate::{
+use super::{
     failover::{Failure, LAN_PACE, fail_over},
     load::{key, value},
     members::Members,

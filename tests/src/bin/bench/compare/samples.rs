@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::pair::Side;
+use super::pair::Side;
 
 /// One figure per side and round.
 #[derive(Clone, Debug, Default, Serialize)]

@@ -11,7 +11,7 @@ use hdrhistogram::Histogram;
 use holdfast_tests::etcd::Endpoints;
 use rand::RngExt as _;
 
-use crate::{
+use super::{
     pair::{Pair, Side},
     process::processor_time,
     report::Report,

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use rustix::process::Signal;
 use tokio::{task::JoinSet, time::MissedTickBehavior};
 
-use crate::{
+use super::{
     load::{key, value},
     members::Members,
     pair::{MEMBERS, Match, Pair, Side},

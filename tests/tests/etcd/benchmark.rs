@@ -1,4 +1,4 @@
-//! The benchmark `side_by_side`, with its shortest measurement. The figures themselves are not checked.
+//! `bench compare`, with its shortest measurement. The figures themselves are not checked.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, time::Duration};
 
@@ -9,7 +9,7 @@ use tokio::process::Command;
 /// The JSON output of the fan-out measurement.
 async fn fanout(folder: &Path, arguments: &[&str]) -> anyhow::Result<Value> {
     let file = folder.join("figures.json");
-    let mut command = side_by_side();
+    let mut command = compare();
     command
         .args(["fanout", "--rounds", "1", "--json"])
         .arg(&file);
@@ -19,8 +19,10 @@ async fn fanout(folder: &Path, arguments: &[&str]) -> anyhow::Result<Value> {
     Ok(serde_json::from_slice(&fs::read(file)?)?)
 }
 
-fn side_by_side() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_side_by_side"))
+fn compare() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+    command.arg("compare");
+    command
 }
 
 /// Its rows. Each must have results of both sides.
@@ -62,7 +64,7 @@ async fn two_builds_of_kvd_are_compared() {
 #[tokio::test]
 async fn invalid_arguments_are_refused_at_once() {
     let nowhere = ["--against", "/nowhere/kvd"];
-    let ran = program::run(side_by_side().args(nowhere)).await;
+    let ran = program::run(compare().args(nowhere)).await;
     ran.fails(1, &["/nowhere/kvd", "give the file"]);
 }
 

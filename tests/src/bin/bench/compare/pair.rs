@@ -4,7 +4,7 @@ use std::path::Path;
 
 use holdfast_tests::{etcd::Endpoints, harness::ClusterOptions};
 
-use crate::members::Members;
+use super::members::Members;
 
 /// One of the two clusters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
