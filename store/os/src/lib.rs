@@ -16,7 +16,7 @@
 //! Not here: anything about Holdfast. This crate serves the other crates of the same version, and promises nothing to others.
 
 pub mod guarded_fs;
-#[cfg_attr(unix, path = "unix/mod.rs")]
+#[cfg_attr(unix, path = "linux/mod.rs")]
 #[cfg_attr(not(unix), path = "portable.rs")]
 mod platform;
 mod replacement;
