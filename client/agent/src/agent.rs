@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc, time::Duration};
 
 use holdfast_client::{Client, ClientOptions, Context, MemberFile, Place, default_instance};
-use holdfast_os::StopSignals;
+use holdfast_os::{StopSignals, modes};
 use tokio::sync::watch;
 
 use crate::{
@@ -90,7 +90,7 @@ pub(crate) fn connect(
     };
     if let Some(state) = state.filter(|_| !is_dry_run) {
         // The SDK would create it with the umask. If this fails, so does its first use, which says why.
-        let _ = crate::modes::create_public_parents(&state.join("cache"));
+        let _ = modes::create_public_parents(&state.join("cache"));
     }
     let client = Client::lazy(&context, options)?;
     let beside = context.file.as_ref().map(|file| file.with_file_name(""));

@@ -1,20 +1,17 @@
 //! Runs a command with keys as environment variables.
 //!
-//! `environment` builds the variables; `watcher` follows their changes; `child` is the running command; `signals`
-//! are forwarded to it; `reaper` collects orphaned processes; `runner` combines these; `report` reports to the
-//! fleet list.
+//! `environment` builds the variables; `watcher` follows their changes; `child` starts the command; `runner` combines
+//! these, and forwards signals; `report` reports to the fleet list.
 
 pub(crate) mod child;
 pub(crate) mod environment;
-pub(crate) mod reaper;
 pub(crate) mod report;
 pub(crate) mod runner;
-pub(crate) mod signals;
 pub(crate) mod watcher;
 
 use std::str::FromStr;
 
-use rustix::process::Signal;
+use holdfast_os::Signal;
 
 use crate::settings::SignalName;
 

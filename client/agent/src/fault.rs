@@ -15,12 +15,7 @@ pub(crate) fn crash_at(step: &str) {
         return;
     }
     eprintln!("fault injection: exiting at {step:?}");
-    let own = rustix::process::getpid();
-    // SIGKILL prevents destructors and flushes, which is what the tests need.
-    let _ = rustix::process::kill_process(own, rustix::process::Signal::KILL);
-    loop {
-        std::thread::park();
-    }
+    holdfast_os::crash();
 }
 
 /// Does nothing in release builds.

@@ -16,39 +16,31 @@
 mod access;
 mod desired;
 mod diff;
-mod directory;
 mod drift;
-mod owner;
 mod record;
 mod single_files;
 mod versions;
 mod watched;
 
-use std::path::{Path, PathBuf};
+use std::{
+    ffi::OsStr,
+    io::Write as _,
+    path::{Path, PathBuf},
+};
+
+use holdfast_os::{Access, Directory, Owner};
 
 use self::{desired::DesiredFile, diff::FileOnDisk, record::InstalledFile};
 pub(crate) use self::{
     desired::DesiredSet,
     diff::diff,
     drift::find_drift,
-    owner::Owner,
     record::{FailedSet, HookRun, Installed, Record, RecordFile, now_ms},
 };
 use crate::settings::{SetSettings, Target};
 
 /// Why a set cannot be installed or read. The installed files are unchanged.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum InstallError {
-    #[error("could not {action} {}: {source}", path.display())]
-    Io {
-        path: PathBuf,
-        action: &'static str,
-        source: std::io::Error,
-    },
-    /// The path cannot be used in its current state.
-    #[error("{} {why}", path.display())]
-    Unusable { path: PathBuf, why: &'static str },
-}
+pub(crate) type InstallError = holdfast_os::DirectoryError;
 
 /// A set that is written but not installed.
 pub(crate) enum Staged {
@@ -108,7 +100,7 @@ pub(crate) fn stage(
     match settings.target() {
         Target::Folder(folder) => {
             let owner = Owner::resolve(settings.owner.as_deref(), settings.group.as_deref());
-            let owner = owner.map_err(|why| InstallError::Unusable {
+            let owner = owner.map_err(|why| InstallError::UnknownOwner {
                 path: folder.to_owned(),
                 why,
             })?;
@@ -177,28 +169,41 @@ fn read_file(settings: &SetSettings, path: &Path) -> Result<Option<FileOnDisk>, 
             Err(error) => return Err(error),
         },
     };
-    Ok(found.map(|(stat, content)| FileOnDisk {
+    Ok(found.map(|(entry, content)| FileOnDisk {
         digest: desired::digest(&content),
         content,
-        mode: stat.st_mode & 0o7777,
-        uid: stat.st_uid,
-        gid: stat.st_gid,
+        mode: entry.access.mode,
+        uid: entry.access.owner.uid,
+        gid: entry.access.owner.gid,
     }))
 }
 
-impl InstallError {
-    /// Whether the path does not exist.
-    fn is_not_found(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if source.kind() == std::io::ErrorKind::NotFound)
-    }
-}
-
-fn failed(path: &Path, action: &'static str) -> impl FnOnce(rustix::io::Errno) -> InstallError {
-    move |errno| InstallError::Io {
-        path: path.to_owned(),
-        action,
-        source: errno.into(),
-    }
+/// Writes and syncs a new file.
+fn write_file(
+    folder: &Directory,
+    name: &OsStr,
+    access: Access,
+    content: &[u8],
+) -> Result<(), InstallError> {
+    let mut file = folder.create_file(name, access).map_err(|error| match error {
+        InstallError::OwnerRefused { path } => InstallError::Unusable {
+            path,
+            why: "needs an owner or group that the agent may not give it; run the agent as root, or set owner and \
+                  group to its own",
+        },
+        error => error,
+    })?;
+    let half = content.len() / 2;
+    let written = file.write_all(&content[..half]).and_then(|()| {
+        crate::fault::crash_at("half a file");
+        file.write_all(&content[half..])?;
+        file.sync_all()
+    });
+    written.map_err(|source| InstallError::Io {
+        path: folder.path().join(name),
+        action: "write",
+        source,
+    })
 }
 
 /// Link to the version in use.

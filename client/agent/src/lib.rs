@@ -41,7 +41,6 @@ mod exec;
 mod fault;
 mod install;
 mod logging;
-mod modes;
 mod monitor;
 mod preflight;
 mod reconcile;

@@ -9,11 +9,11 @@ mod sandbox;
 use std::path::Path;
 
 use holdfast_client::{ClientOptions, guarded_fs};
+use holdfast_os::Owner;
 
 pub(crate) use self::{addresses::claim_addresses, sandbox::Sandbox};
 use crate::{
     error::{CommandError, Exit, chain},
-    install::Owner,
     render,
     settings::{PasswordSource, SetSettings, Settings, SocketSettings},
 };

@@ -89,7 +89,7 @@ impl Location {
 
     /// The flags with which the path must be opened.
     #[cfg(target_os = "linux")]
-    pub fn flags(&self) -> i32 {
+    fn flags(&self) -> i32 {
         match self.folder {
             Some(_) => rustix::fs::OFlags::NOFOLLOW.bits().cast_signed(),
             None => 0,
@@ -97,6 +97,7 @@ impl Location {
     }
 
     /// The content of the file, and the other users that may have chosen it.
+    #[cfg_attr(not(target_os = "linux"), expect(unused_mut))]
     pub fn read(mut self) -> io::Result<(Vec<u8>, Writers)> {
         let mut file = self.open(File::options().read(true))?;
         #[cfg(target_os = "linux")]
@@ -158,6 +159,18 @@ pub fn open(path: impl AsRef<Path>) -> io::Result<File> {
     Location::of(path.as_ref(), Access::Read)?.open(File::options().read(true))
 }
 
+/// Like [`open`], but does not wait for the writer of a named pipe.
+#[cfg(target_os = "linux")]
+pub fn open_without_blocking(path: &Path) -> io::Result<File> {
+    use std::os::unix::fs::OpenOptionsExt as _;
+    let location = Location::of(path, Access::Read)?;
+    let flags = location.flags() | rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
+    File::options()
+        .read(true)
+        .custom_flags(flags)
+        .open(&location)
+}
+
 /// Like [`OpenOptions::open`], for options that write.
 pub fn open_to_write(path: impl AsRef<Path>, options: &mut OpenOptions) -> io::Result<File> {
     let location = Location::of(path.as_ref(), Access::Write)?;
@@ -200,10 +213,7 @@ pub fn create_dir_all(path: &Path, mode: u32) -> io::Result<()> {
     if let Some(parent) = path.parent().filter(|parent| !parent.exists()) {
         create_dir_all(parent, mode)?;
     }
-    let mut builder = fs::DirBuilder::new();
-    #[cfg(unix)]
-    std::os::unix::fs::DirBuilderExt::mode(&mut builder, mode);
-    match builder.create(entry(path)?) {
+    match crate::platform::folder_builder(mode).create(entry(path)?) {
         // Another process created it.
         Err(_) if path.is_dir() => Ok(()),
         created => created,

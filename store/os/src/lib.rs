@@ -4,20 +4,24 @@
 //! |---|---|
 //! | [`replace_file`], [`Replacement`] | replace a file, so that a crash leaves the old or the new content |
 //! | [`guarded_fs`] | open paths as root that another user may have redirected |
+//! | [`Directory`] | change the entries of an open directory without following links |
+//! | [`Owner`], [`Access`], [`modes`] | look up users, and set owners and modes |
 //! | [`ProcessGroup`] | run a program with a time limit, and end its children with it |
+//! | [`WrappedCommand`], [`ForwardedSignals`], [`OrphanReaper`] | run a command that gets the terminal and the signals of this process |
+//! | [`Process`] | send a signal to a process that is not a child |
 //! | [`Family`] | find and end all descendants of a process |
-//! | [`StopSignals`] | learn that this process is asked to stop |
-//! | [`local_socket`] | talk to another process of the same user |
+//! | [`StopSignals`], [`ReloadSignal`] | learn that this process is asked to stop, or to reload |
+//! | [`local_socket`] | talk to another process of this machine |
 //! | [`BootTime`] | a clock that all processes share, and that nobody sets |
 //!
 //! The types are concrete. What differs between systems is in the module `platform`, which one `cfg` selects.
-//! Processes, signals, sockets and the clock exist only on Unix, and [`guarded_fs`] checks paths only on Linux.
+//! Other systems than Linux have only what the SDK needs, and [`guarded_fs`] checks no paths there.
 //!
 //! Not here: anything about Holdfast. This crate serves the other crates of the same version, and promises nothing to others.
 
 pub mod guarded_fs;
-#[cfg_attr(unix, path = "linux/mod.rs")]
-#[cfg_attr(not(unix), path = "portable.rs")]
+#[cfg_attr(target_os = "linux", path = "linux/mod.rs")]
+#[cfg_attr(not(target_os = "linux"), path = "portable.rs")]
 mod platform;
 mod replacement;
 

@@ -3,6 +3,7 @@
 use std::{ffi::OsStr, path::Path, process::ExitCode, sync::Arc, time::Duration};
 
 use holdfast_client::{ClientOptions, Place, ReadError};
+use holdfast_os::ForwardedSignals;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
@@ -13,7 +14,6 @@ use crate::{
         environment::EnvironmentError,
         report::FleetReporter,
         runner::{CommandRunner, RunningEnvironment},
-        signals::Signals,
         watcher::{EnvironmentState, EnvironmentWatcher},
     },
     settings::check_name,
@@ -32,7 +32,7 @@ pub(crate) async fn run(exec: Exec) -> Result<ExitCode, CommandError> {
         false,
         ClientOptions::default(),
     )?;
-    let mut signals = Signals::listen().map_err(|error| {
+    let mut signals = ForwardedSignals::listen().map_err(|error| {
         CommandError::new(
             Exit::Failed,
             format!("could not install signal handlers: {error}"),

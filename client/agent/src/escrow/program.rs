@@ -29,7 +29,7 @@ pub(super) async fn run(
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
-    let inherited = rustix::io::dup(&lock).map_err(|error| error.to_string())?;
+    let inherited = holdfast_os::inheritable_copy(&lock).map_err(|error| error.to_string())?;
     let mut child = program::spawn(name, &mut command).map_err(|error| error.to_string())?;
     drop(inherited);
     let errors = child.leader.stderr.take().map(|mut errors| {

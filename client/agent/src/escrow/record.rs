@@ -4,16 +4,13 @@
 use std::{
     fs::{File, TryLockError},
     io,
-    os::unix::fs::OpenOptionsExt as _,
     path::{Path, PathBuf},
     time::SystemTime,
 };
 
 use holdfast_client::{Key, escrow::Deposit, guarded_fs};
-use holdfast_os::replace_file;
+use holdfast_os::{modes, replace_file, write_options};
 use serde::{Deserialize, Serialize};
-
-use crate::modes;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Record {
@@ -65,9 +62,7 @@ impl RecordFile {
         let path = self.0.with_extension("lock");
         let locked = tokio::task::spawn_blocking(move || {
             modes::create_private_folder(&path.with_file_name(""))?;
-            let mut options = File::options();
-            let file =
-                guarded_fs::open_to_write(&path, options.write(true).create(true).mode(0o600))?;
+            let file = guarded_fs::open_to_write(&path, write_options(0o600).create(true))?;
             io::Result::Ok(file.try_lock().map(|()| file))
         });
         match locked

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use holdfast_client::{Client, Place, Report, Reporter, Subject};
-use rustix::process::Signal;
+use holdfast_os::Signal;
 use tokio::{
     sync::watch,
     task::JoinHandle,

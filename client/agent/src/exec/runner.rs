@@ -11,7 +11,7 @@
 use std::{ffi::OsString, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
 use holdfast_client::last_good::Trial;
-use rustix::process::Signal;
+use holdfast_os::{ForwardedSignals, OrphanReaper, Signal, WrappedCommand, is_stop_request};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{Instant, sleep_until},
@@ -19,10 +19,8 @@ use tokio::{
 
 use super::{
     OnChange,
-    child::{Running, exit_code},
+    child::{self, exit_code},
     environment::Environment,
-    reaper::OrphanReaper,
-    signals::{Signals, is_stop_request},
     watcher::{EnvironmentState, Verdict},
 };
 use crate::error::{CommandError, Exit};
@@ -60,13 +58,13 @@ impl CommandRunner {
     pub(crate) async fn run(
         self,
         mut state: watch::Receiver<EnvironmentState>,
-        mut signals: Signals,
+        mut signals: ForwardedSignals,
         running_environment: watch::Sender<RunningEnvironment>,
     ) -> Result<u8, CommandError> {
-        let mut reaper = OrphanReaper::new();
+        let mut reaper = OrphanReaper::listen();
         loop {
             let environment = Arc::clone(&state.borrow_and_update().environment);
-            let running = Running::start(&self.command, &environment)?;
+            let running = child::start(&self.command, &environment)?;
             running_environment.send_replace(RunningEnvironment::new(Arc::clone(&environment)));
             let run = CommandRun {
                 runner: &self,
@@ -101,7 +99,7 @@ impl RunningEnvironment {
 /// One run of the command.
 struct CommandRun<'a> {
     runner: &'a CommandRunner,
-    running: Running,
+    running: WrappedCommand,
     environment: Arc<Environment>,
     /// The latest variables, for which `on_change` has been handled.
     latest: Arc<Environment>,
@@ -118,7 +116,7 @@ impl CommandRun<'_> {
     async fn wait(
         mut self,
         state: &mut watch::Receiver<EnvironmentState>,
-        signals: &mut Signals,
+        signals: &mut ForwardedSignals,
         reaper: &mut OrphanReaper,
         running_environment: &watch::Sender<RunningEnvironment>,
     ) -> Result<Option<u8>, CommandError> {
@@ -269,7 +267,11 @@ impl CommandRun<'_> {
     }
 
     /// Returns `None` if the command can be started again, or its exit code if kvagent should stop meanwhile.
-    async fn wait_for_children(self, status: ExitStatus, signals: &mut Signals) -> Option<u8> {
+    async fn wait_for_children(
+        self,
+        status: ExitStatus,
+        signals: &mut ForwardedSignals,
+    ) -> Option<u8> {
         let mut children = pin!(self.running.wait_for_children(self.deadline()));
         tokio::select! {
             () = &mut children => None,

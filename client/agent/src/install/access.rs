@@ -1,6 +1,8 @@
 //! The owner and the mode of a file: those of the settings, else those of the single file that it replaces.
 
-use super::{InstalledFile, Owner, directory::Access, single_files};
+use holdfast_os::{Access, Owner, UnknownOwner};
+
+use super::{InstalledFile, single_files};
 use crate::settings::{FileSettings, SetSettings};
 
 /// `record` is the file as the agent has installed it. It counts instead of the disk, so that later changes there are
@@ -10,14 +12,14 @@ pub(super) fn choose(
     file: &FileSettings,
     record: Option<&InstalledFile>,
     has_secrets: bool,
-) -> Result<(Access, bool), &'static str> {
+) -> Result<(Access, bool), UnknownOwner> {
     let user = file.owner.as_deref().or(set.owner.as_deref());
     let group = file.group.as_deref().or(set.group.as_deref());
     let mut owner = Owner::resolve(user, group)?;
     let default = Access { owner, mode: 0o644 };
     let present = match (set.is_in_folder(), record) {
         (true, _) => None,
-        (false, Some(record)) => Some(Access::recorded(record)),
+        (false, Some(record)) => Some(record.access()),
         (false, None) => single_files::present_access(&file.path),
     };
     let mut mode = match present {
@@ -49,12 +51,12 @@ pub(super) fn choose(
     Ok((Access { owner, mode }, is_stricter))
 }
 
-impl Access {
-    pub(super) fn recorded(record: &InstalledFile) -> Self {
-        let (uid, gid) = (record.uid, record.gid);
-        Self {
+impl InstalledFile {
+    pub(super) fn access(&self) -> Access {
+        let (uid, gid) = (self.uid, self.gid);
+        Access {
             owner: Owner { uid, gid },
-            mode: record.mode,
+            mode: self.mode,
         }
     }
 }

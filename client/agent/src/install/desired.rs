@@ -2,9 +2,10 @@
 
 use std::{path::PathBuf, sync::Arc, time::SystemTime};
 
+use holdfast_os::{Access, UnknownOwner};
 use zeroize::Zeroizing;
 
-use super::{Installed, access, diff, directory::Access, record::InstalledFile};
+use super::{Installed, access, diff, record::InstalledFile};
 use crate::{
     certificate::CertificateSummary,
     error::chain,
@@ -55,7 +56,7 @@ pub(crate) enum BuildError {
     #[error("{0}; nothing new is installed")]
     Certificate(#[from] CertificateProblem),
     #[error("{} {why}", path.display())]
-    Owner { path: PathBuf, why: &'static str },
+    Owner { path: PathBuf, why: UnknownOwner },
     #[error(
         "there are no keys with the prefix {0}; the installed files are kept. Create the missing keys, or set \
          guard.allow_empty"
@@ -205,7 +206,7 @@ fn kept_file(settings: &SetSettings, record: &InstalledFile) -> Option<DesiredFi
     let on_disk = super::read_file(settings, &record.path).ok()??;
     (on_disk.digest == record.digest).then(|| DesiredFile {
         path: record.path.clone(),
-        access: Access::recorded(record),
+        access: record.access(),
         content: Zeroizing::new(on_disk.content),
         digest: record.digest.clone(),
         source_digest: record.source_digest.clone(),

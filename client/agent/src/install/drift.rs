@@ -5,13 +5,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs::{FileType, Stat};
+use holdfast_os::{Directory, Entry};
 
 use super::{
-    InstallError, Installed, InstalledFile, Owner,
-    desired::digest,
-    directory::{Access, Directory, kind},
-    single_files, versions,
+    InstallError, Installed, InstalledFile, desired::digest, single_files, versions,
     watched::WATCHED,
 };
 use crate::settings::{SetSettings, Target};
@@ -59,11 +56,9 @@ fn compare_watched(
     installed: &Installed,
     found: &mut Vec<String>,
 ) -> Result<(), InstallError> {
-    let kind = Directory::open(folder)?
-        .stat(WATCHED)?
-        .map(|stat| kind(&stat));
-    match (is_wanted, kind) {
-        (true, Some(FileType::Directory)) => {
+    let entry = Directory::open(folder)?.stat(WATCHED)?;
+    match (is_wanted, entry) {
+        (true, Some(entry)) if entry.is_dir() => {
             let mut differences = Vec::new();
             compare_version(folder, WATCHED, installed, &mut differences)?;
             found.extend(
@@ -104,30 +99,27 @@ fn compare_version(
     find_unexpected(&root, Path::new(""), &expected, found)
 }
 
-fn compare(file: &InstalledFile, found: Option<(Stat, Vec<u8>)>, differences: &mut Vec<String>) {
+fn compare(file: &InstalledFile, found: Option<(Entry, Vec<u8>)>, differences: &mut Vec<String>) {
     let path = file.path.display();
-    let Some((stat, content)) = found else {
+    let Some((entry, content)) = found else {
         differences.push(format!("{path} is missing"));
         return;
     };
-    if kind(&stat) != FileType::RegularFile {
+    if !entry.is_file() {
         differences.push(format!("{path} is not a regular file"));
         return;
     }
     if digest(&content) != file.digest {
         differences.push(format!("{path} was edited"));
     }
-    let access = Access::of(&stat);
+    let access = entry.access;
     if access.mode != file.mode {
         differences.push(format!(
             "{path} has mode {:04o} instead of {:04o}",
             access.mode, file.mode
         ));
     }
-    let owner = Owner {
-        uid: file.uid,
-        gid: file.gid,
-    };
+    let owner = file.access().owner;
     if access.owner != owner {
         differences.push(format!(
             "{path} has owner {}:{} instead of {}:{}",
@@ -145,9 +137,7 @@ fn find_unexpected(
 ) -> Result<(), InstallError> {
     for name in here.names()? {
         let path = parent.join(&name);
-        let is_folder = here
-            .stat(&name)?
-            .is_some_and(|stat| kind(&stat) == FileType::Directory);
+        let is_folder = here.stat(&name)?.is_some_and(Entry::is_dir);
         if !expected.contains(&path) {
             found.push(format!("{} is not part of the set", path.display()));
         } else if is_folder {

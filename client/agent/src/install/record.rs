@@ -10,13 +10,12 @@ use std::{
 };
 
 use holdfast_client::guarded_fs;
-use holdfast_os::{Replacement, write_options};
+use holdfast_os::{Replacement, modes, write_options};
 use serde::{Deserialize, Serialize};
 
 use super::DesiredSet;
 use crate::{
     certificate::CertificateSummary,
-    modes,
     settings::{Layout, SetName},
     values::Templates,
 };

@@ -7,12 +7,9 @@ use std::{
     path::Path,
 };
 
-use rustix::fs::FileType;
+use holdfast_os::{Access, Directory, Owner, is_trusted_user};
 
-use super::{
-    DesiredSet, InstallError, Owner,
-    directory::{Access, Directory, kind},
-};
+use super::{DesiredSet, InstallError, write_file};
 
 /// Files that are written but not in place.
 pub(crate) struct Staged {
@@ -44,22 +41,20 @@ pub(super) fn stage_file(
     access: Access,
     content: &[u8],
 ) -> Result<bool, InstallError> {
-    if let Some((stat, present)) = folder.read(name)? {
-        if kind(&stat) != FileType::RegularFile {
+    if let Some((entry, present)) = folder.read(name)? {
+        if !entry.is_file() {
             return Err(InstallError::Unusable {
                 path: folder.path().join(name),
                 why: "is not a regular file and is not replaced; move it away",
             });
         }
-        if Access::of(&stat) == access && present == content {
+        if entry.access == access && present == content {
             return Ok(false);
         }
     }
     let new = new_name(name);
     folder.remove_file(&new)?;
-    folder
-        .write(&new, access, content)
-        .inspect_err(|_| drop(folder.remove_file(&new)))?;
+    write_file(folder, &new, access, content).inspect_err(|_| drop(folder.remove_file(&new)))?;
     crate::fault::crash_at("a file written");
     Ok(true)
 }
@@ -76,15 +71,15 @@ pub(super) fn replace(folder: &Directory, name: &OsStr) -> Result<(), InstallErr
 /// anyone's, so it can only make the mode stricter.
 pub(super) fn present_access(path: &Path) -> Option<Access> {
     let (folder, name) = open(path).ok()?;
-    let stat = folder.stat(name).ok()??;
-    let mut access = Access::of(&stat);
+    let entry = folder.stat(name).ok()??;
+    let mut access = entry.access;
     access.mode &= 0o777;
-    let is_shared = folder.access().ok()?.mode & 0o002 != 0;
-    if is_shared && ![0, rustix::process::geteuid().as_raw()].contains(&access.owner.uid) {
-        access.owner = Owner::resolve(None, None).ok()?;
+    let is_shared = folder.access().ok()?.is_world_writable();
+    if is_shared && !is_trusted_user(access.owner.uid) {
+        access.owner = Owner::current();
         access.mode = 0o600 | (access.mode & 0o044);
     }
-    (kind(&stat) == FileType::RegularFile).then_some(access)
+    entry.is_file().then_some(access)
 }
 
 impl Staged {

@@ -335,7 +335,7 @@ fn owner_is_resolved_by_name_or_number() {
     let root = Owner::resolve(Some("root"), Some("0")).unwrap();
     assert_eq!((root.uid, root.gid), (0, 0));
     let error = Owner::resolve(Some("no-such-user"), None).unwrap_err();
-    assert!(error.contains("does not exist"), "{error}");
+    assert!(error.to_string().contains("does not exist"), "{error}");
     assert!(
         Owner::resolve(Some("4294967295"), None).is_err(),
         "reserved by the system"

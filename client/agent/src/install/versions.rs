@@ -5,13 +5,9 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::fs::Stat;
+use holdfast_os::{Access, Directory, Entry, Owner, is_trusted_user};
 
-use super::{
-    CURRENT, DesiredSet, InstallError, Owner,
-    directory::{Access, Directory},
-    watched,
-};
+use super::{CURRENT, DesiredSet, InstallError, watched, write_file};
 use crate::settings::SetSettings;
 
 /// A version that is written but not in use.
@@ -57,10 +53,8 @@ pub(super) fn stage(
             };
             folders.extend(folder.replace(child));
         }
-        folder
-            .as_ref()
-            .unwrap_or(&new)
-            .write(name, file.access, &file.content)?;
+        let parent = folder.as_ref().unwrap_or(&new);
+        write_file(parent, name, file.access, &file.content)?;
         folders.extend(folder);
         crate::fault::crash_at("a file written");
     }
@@ -149,7 +143,7 @@ pub(super) fn current(folder: &Path) -> Result<Option<PathBuf>, InstallError> {
 }
 
 /// Reads a file of the version in use.
-pub(super) fn read(folder: &Path, path: &Path) -> Result<Option<(Stat, Vec<u8>)>, InstallError> {
+pub(super) fn read(folder: &Path, path: &Path) -> Result<Option<(Entry, Vec<u8>)>, InstallError> {
     let root = match Directory::open(folder) {
         Ok(root) => root,
         Err(error) if error.is_not_found() => return Ok(None),
@@ -168,7 +162,7 @@ pub(super) fn read(folder: &Path, path: &Path) -> Result<Option<(Stat, Vec<u8>)>
 pub(super) fn read_nested(
     root: &Directory,
     path: &Path,
-) -> Result<Option<(Stat, Vec<u8>)>, InstallError> {
+) -> Result<Option<(Entry, Vec<u8>)>, InstallError> {
     let (parents, name) = split(path);
     let mut folder = None::<Directory>;
     for part in parents {
@@ -188,14 +182,14 @@ fn open_root(folder: &Path, access: Access) -> Result<Directory, InstallError> {
     let root = Directory::create(folder, access)?;
     let unusable = |path: PathBuf, why| Err(InstallError::Unusable { path, why });
     let found = root.access()?;
-    let problem = if found.mode & 0o002 != 0 {
+    let problem = if found.is_world_writable() {
         Some("is writable by all users, who could change installed files; run chmod o-w on it")
     } else if found.mode & 0o020 & !access.mode != 0 {
         Some(
             "is writable by a group, whose members could change installed files; run chmod g-w on it, or set \
              folder_mode",
         )
-    } else if ![0, agent_uid(), access.owner.uid].contains(&found.owner.uid) {
+    } else if !is_trusted_user(found.owner.uid) && found.owner.uid != access.owner.uid {
         Some(
             "belongs to another user, who could change installed files; change its owner, or set owner",
         )
@@ -211,10 +205,6 @@ fn open_root(folder: &Path, access: Access) -> Result<Directory, InstallError> {
         return unusable(folder.join(CURRENT), why);
     }
     Ok(root)
-}
-
-fn agent_uid() -> u32 {
-    rustix::process::geteuid().as_raw()
 }
 
 /// Deletes temporary files of an interrupted installation.

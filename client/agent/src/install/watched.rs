@@ -5,13 +5,9 @@
 
 use std::path::Path;
 
-use rustix::fs::FileType;
+use holdfast_os::Directory;
 
-use super::{
-    InstallError,
-    directory::{Access, Directory, kind},
-    single_files,
-};
+use super::{InstallError, single_files};
 
 /// Makes `watched` a copy of a version. If it is not wanted, a folder of this name may be someone else's.
 pub(super) fn update(folder: &Path, version: &str, is_wanted: bool) -> Result<(), InstallError> {
@@ -24,7 +20,7 @@ pub(super) fn update(folder: &Path, version: &str, is_wanted: bool) -> Result<()
 
 fn copy(from: &Directory, parent: &Directory, name: &std::ffi::OsStr) -> Result<(), InstallError> {
     let to = match parent.stat(name)? {
-        Some(stat) if kind(&stat) == FileType::Directory => parent.enter(name)?,
+        Some(entry) if entry.is_dir() => parent.enter(name)?,
         _ => {
             parent.remove_file(name)?;
             parent.make(name, from.access()?)?
@@ -35,21 +31,18 @@ fn copy(from: &Directory, parent: &Directory, name: &std::ffi::OsStr) -> Result<
     // All are written before the first is replaced, so that a certificate and its key differ only for a moment.
     let mut staged = Vec::new();
     for name in &names {
-        let Some((stat, content)) = from.read(name)? else {
+        let Some((entry, content)) = from.read(name)? else {
             continue;
         };
         let content = zeroize::Zeroizing::new(content);
-        if kind(&stat) == FileType::Directory {
+        if entry.is_dir() {
             copy(&from.enter(name)?, &to, name)?;
             continue;
         }
-        if to
-            .stat(name)?
-            .is_some_and(|stat| kind(&stat) != FileType::RegularFile)
-        {
+        if to.stat(name)?.is_some_and(|entry| !entry.is_file()) {
             to.remove_all(name)?;
         }
-        if single_files::stage_file(&to, name, Access::of(&stat), &content)? {
+        if single_files::stage_file(&to, name, entry.access, &content)? {
             staged.push(name);
         }
     }

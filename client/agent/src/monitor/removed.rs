@@ -11,9 +11,10 @@ use std::{
 };
 
 use holdfast_client::{Client, Subject, default_instance, guarded_fs};
+use holdfast_os::modes;
 use serde::{Deserialize, Serialize};
 
-use crate::{agent::Agent, modes, settings::Settings, values::MirrorPool};
+use crate::{agent::Agent, settings::Settings, values::MirrorPool};
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Reported {

@@ -1,16 +1,10 @@
 //! Whether the agent could listen on its ports and its socket.
 //!
-//! An address is also in use if the agent itself runs. So the agent marks each of its own with an abstract socket, which needs
-//! no disk and ends with it.
+//! An address is also in use if the agent itself runs. So the agent marks each of its own with a [`Claim`].
 
-use std::{
-    io,
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{SocketAddr, UnixDatagram},
-    },
-};
+use std::io;
 
+use holdfast_os::local_socket::{self, Claim};
 use tokio::net::TcpListener;
 
 use crate::{
@@ -20,21 +14,18 @@ use crate::{
 };
 
 /// Marks the addresses in these settings as this agent's, until the result is dropped.
-pub(crate) fn claim_addresses(settings: &Settings) -> Vec<UnixDatagram> {
+pub(crate) fn claim_addresses(settings: &Settings) -> Vec<Claim> {
     let ports = listeners(settings).map(|(_, address)| port(&address).to_owned());
     let socket = settings
         .socket
         .iter()
         .map(|it| it.path.display().to_string());
-    let claim = |address: String| UnixDatagram::bind_addr(&mark(settings, &address)?);
+    let claim = |address: String| Claim::new(&mark(settings, &address));
     ports.chain(socket).flat_map(claim).collect()
 }
 
 pub(super) async fn problems(settings: &Settings) -> Vec<String> {
-    let is_own = |address: &str| {
-        let connect = |mark| UnixDatagram::unbound()?.connect_addr(&mark);
-        mark(settings, address).and_then(connect).is_ok()
-    };
+    let is_own = |address: &str| Claim::exists(&mark(settings, address));
     // The ports stay open, so that they conflict with each other as they would in the agent.
     let (mut problems, mut open, mut reused) = (Vec::new(), Vec::new(), None);
     for (table, address) in listeners(settings) {
@@ -50,7 +41,7 @@ pub(super) async fn problems(settings: &Settings) -> Vec<String> {
         }
     }
     if let Some(socket) = &settings.socket {
-        if SocketAddr::from_pathname(socket.path.with_added_extension("new")).is_err() {
+        if !local_socket::is_valid_path(&socket.path.with_added_extension("new")) {
             problems
                 .push("socket.path: it is too long for a socket; use at most 100 bytes".to_owned());
         }
@@ -75,7 +66,7 @@ fn port(address: &str) -> &str {
 }
 
 /// The state folder identifies the agent, also in a draft of its settings.
-fn mark(settings: &Settings, address: &str) -> io::Result<SocketAddr> {
+fn mark(settings: &Settings, address: &str) -> String {
     let name = format!("{} {address}", settings.state.display());
-    SocketAddr::from_abstract_name(format!("kvagent-{}", blake3::hash(name.as_bytes())))
+    format!("kvagent-{}", blake3::hash(name.as_bytes()))
 }

@@ -6,7 +6,6 @@ use std::{
 };
 
 use holdfast_client::Context;
-use rustix::fs::{Access, access};
 
 use super::Sandbox;
 use crate::settings::{
@@ -62,7 +61,7 @@ fn write_problem(folder: &Path) -> Option<String> {
             existing.display()
         ));
     }
-    let error = io::Error::from(access(existing, Access::WRITE_OK).err()?);
+    let error = holdfast_os::check_writable(existing).err()?;
     let solution = match error.kind() {
         io::ErrorKind::ReadOnlyFilesystem => {
             "under systemd, add it to ReadWritePaths= and restart the agent"

@@ -4,21 +4,21 @@
 
 use std::{env, fs, io, path::PathBuf, process::ExitCode, time::Duration};
 
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::{UnixListener, UnixStream},
-    signal::unix::{Signal, SignalKind, signal},
+use holdfast_os::{
+    ReloadSignal,
+    local_socket::{self, Listener, Stream},
 };
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use crate::error::{CommandError, Exit};
 
 pub(super) struct Requests {
-    hangups: Signal,
-    listener: Option<UnixListener>,
+    hangups: ReloadSignal,
+    listener: Option<Listener>,
 }
 
 /// Has a connection if its sender waits for the result.
-pub(super) struct Request(Option<UnixStream>);
+pub(super) struct Request(Option<Stream>);
 
 /// `kvagent reload`.
 pub(crate) async fn request() -> Result<ExitCode, CommandError> {
@@ -28,7 +28,7 @@ pub(crate) async fn request() -> Result<ExitCode, CommandError> {
     })?;
     let mut answer = String::new();
     let asking = async {
-        UnixStream::connect(&path)
+        local_socket::connect_to_any_user(&path)
             .await?
             .read_to_string(&mut answer)
             .await
@@ -46,17 +46,17 @@ impl Requests {
         let listener = path().and_then(|path| {
             // The unit keeps its folder, with the socket of the last run.
             let _ = fs::remove_file(&path);
-            UnixListener::bind(path)
+            Listener::bind(path)
                 .inspect_err(|error| tracing::warn!(%error, "only SIGHUP can reload the agent"))
                 .ok()
         });
-        let hangups = signal(SignalKind::hangup())?;
+        let hangups = ReloadSignal::listen()?;
         Ok(Self { hangups, listener })
     }
 
     pub(super) async fn next(&mut self) -> Request {
         tokio::select! {
-            _ = self.hangups.recv() => Request(None),
+            () = self.hangups.received() => Request(None),
             Some(stream) = accept(self.listener.as_ref()) => Request(Some(stream)),
         }
     }
@@ -73,13 +73,10 @@ impl Request {
 }
 
 /// Waits for a user who could also send the signal.
-async fn accept(listener: Option<&UnixListener>) -> Option<UnixStream> {
-    let allowed = [0, rustix::process::geteuid().as_raw()];
+async fn accept(listener: Option<&Listener>) -> Option<Stream> {
     loop {
         if let Ok((stream, _)) = listener?.accept().await
-            && stream
-                .peer_cred()
-                .is_ok_and(|peer| allowed.contains(&peer.uid()))
+            && local_socket::is_peer_trusted(&stream)
         {
             return Some(stream);
         }

@@ -13,11 +13,11 @@ use std::{
 
 use holdfast_guard::{Deadline, Family, Guarded, Workload as _};
 use holdfast_model::service::ServiceName;
-use holdfast_os::Replacement;
+use holdfast_os::{Replacement, modes};
 use tokio::fs;
 
 use super::{candidate::Complaint, guard::Plan, unit::Unit};
-use crate::{modes, settings::ServiceSettings};
+use crate::settings::ServiceSettings;
 
 /// The place of a service's guard.
 pub(super) struct Launcher {

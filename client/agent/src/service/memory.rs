@@ -9,12 +9,11 @@ use std::{
 
 use holdfast_client::guarded_fs;
 use holdfast_model::service::{Maintenance, ServiceName};
-use holdfast_os::replace_file;
+use holdfast_os::{modes, replace_file};
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, task::spawn_blocking, time::sleep};
 
 use super::candidate::{Complaint, RETRY_DELAY};
-use crate::modes;
 
 /// [`Notes`] with their file. It is written in the background, so a slow or full disk delays no takeover.
 pub(super) struct Memory {

@@ -2,7 +2,7 @@
 
 use std::{fmt, path::PathBuf, str::FromStr, time::Duration};
 
-use rustix::process::Signal;
+use holdfast_os::Signal;
 use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{DurationSetting, InvalidField};

@@ -15,6 +15,7 @@ use std::{
 
 use futures::Stream;
 use holdfast_client::guarded_fs;
+use holdfast_os::modes::{create_public_parents, set_mode};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::{UnixListener, UnixStream},
@@ -28,10 +29,7 @@ use super::{
     access::{AuthenticatedPeer, Peer},
     limits::{ConnectionLimits, ConnectionPermit, MAX_CONNECTIONS_PER_USER},
 };
-use crate::{
-    modes::{create_public_parents, set_mode},
-    settings::{AllowEntry, SocketSettings},
-};
+use crate::settings::{AllowEntry, SocketSettings};
 
 /// The listening socket.
 pub(super) struct Listener {

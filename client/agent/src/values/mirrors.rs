@@ -17,10 +17,9 @@ use holdfast_client::{
     MirrorOptions, MirrorReveal, MirroredSecret, ReadError, StartPolicy,
     last_good::{LastGood, SavedState},
 };
+use holdfast_os::modes;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
-
-use crate::modes;
 
 /// The mirrors of this agent. Each is opened once and then shared.
 pub(crate) struct MirrorPool {

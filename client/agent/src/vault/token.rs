@@ -3,15 +3,14 @@
 use std::{
     fs,
     io::{self, Read as _},
-    os::unix::fs::{MetadataExt as _, fchown},
     path::Path,
 };
 
 use holdfast_client::{guarded_fs, transit::TransitName};
-use holdfast_os::Replacement;
+use holdfast_os::{Access, Owner, Replacement, modes};
 use zeroize::Zeroizing;
 
-use crate::{install::Owner, modes, settings::TokenSettings, socket::Grants};
+use crate::{settings::TokenSettings, socket::Grants};
 
 /// What a token allows.
 pub(super) struct Token {
@@ -51,9 +50,10 @@ fn read(path: &Path, owner: Owner) -> Option<Zeroizing<String>> {
         .ok()
         .filter(fs::Metadata::is_file)?;
     let file = guarded_fs::open(path).ok()?;
-    file.metadata()
-        .ok()
-        .filter(|it| it.uid() == owner.uid && it.mode() & 0o077 == 0)?;
+    let access = Access::of(&file.metadata().ok()?);
+    if access.owner.uid != owner.uid || access.mode & 0o077 != 0 {
+        return None;
+    }
     let mut text = Zeroizing::new(String::with_capacity(MAX_BYTES));
     file.take(MAX_BYTES as u64).read_to_string(&mut text).ok()?;
     let random = text.trim_ascii().strip_prefix(&prefix(path))?;
@@ -72,7 +72,7 @@ fn create(path: &Path, owner: Owner) -> io::Result<Zeroizing<String>> {
         tracing::warn!(to = %kept.display(), "moved a file that is not this entry's token, or has another owner or mode");
     }
     let new = Replacement::begin(guarded_fs::entry(path)?, 0o600)?;
-    fchown(&new.file, Some(owner.uid), None)?;
+    owner.set_as_user_of(&new.file)?;
     new.with(text.as_bytes())?.commit()?;
     Ok(text)
 }

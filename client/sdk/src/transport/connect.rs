@@ -180,10 +180,7 @@ impl Connector {
         stream.set_nodelay(true)?;
         // The kernel of a busy node still acknowledges data. If it does not, the path is broken, and a new connection
         // works sooner after the repair than TCP's next retransmission.
-        #[cfg(target_os = "linux")]
-        if let Err(error) =
-            rustix::net::sockopt::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_TIMEOUT_MS)
-        {
+        if let Err(error) = holdfast_os::set_tcp_user_timeout(&stream, UNACKNOWLEDGED_TIMEOUT_MS) {
             tracing::debug!(%error, "a broken path is noticed only by its silence");
         }
         let tls = TlsConnector::from(self.credentials.current());
@@ -267,5 +264,4 @@ impl AsyncWrite for Connection {
 }
 
 const NEVER: Duration = Duration::from_secs(365 * 24 * 60 * 60);
-#[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_TIMEOUT_MS: u32 = 5_000;

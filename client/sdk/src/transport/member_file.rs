@@ -127,7 +127,7 @@ fn replace(path: &Path, text: &str, syncs: bool) -> io::Result<()> {
 const GENERATION: &str = "generation";
 const MAX_BYTES: u64 = 1024 * 1024;
 
-#[cfg(all(test, unix))]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 
@@ -139,7 +139,7 @@ mod tests {
         let at = |name| folder.path().join(name);
         fs::create_dir(at("foreign")).unwrap();
         fs::set_permissions(at("foreign"), fs::Permissions::from_mode(0o555)).unwrap();
-        if rustix::process::geteuid().is_root() {
+        if holdfast_os::Owner::current().uid == 0 {
             chown(at("foreign"), Some(65_534), None).unwrap();
         }
         symlink(at("foreign"), at("link")).unwrap();

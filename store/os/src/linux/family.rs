@@ -8,6 +8,8 @@ use std::{collections::BTreeSet, fs, time::Duration};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getpid, getrlimit, kill_process, setrlimit};
 use serde::{Deserialize, Serialize};
 
+use super::Stat;
+
 /// Processes that belong together. A member stays one when its parent ends.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Family {
@@ -21,15 +23,6 @@ pub struct Family {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Member {
     pid: i32,
-    started: u64,
-}
-
-/// Fields of `/proc/PID/stat`.
-pub struct Stat {
-    is_alive: bool,
-    parent: i32,
-    /// The id of its process group.
-    pub group: i32,
     started: u64,
 }
 
@@ -113,25 +106,7 @@ impl Family {
 
 impl Member {
     fn is_alive(&self) -> bool {
-        Stat::of(self.pid).is_some_and(|stat| stat.is_alive && stat.started == self.started)
-    }
-}
-
-impl Stat {
-    /// `None` if there is no such process.
-    pub fn of(pid: i32) -> Option<Self> {
-        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
-        // The fields follow the name, which is in parentheses and may contain any byte.
-        let stat = String::from_utf8_lossy(&stat);
-        let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
-        // A process whose first thread has ended looks like a zombie.
-        let has_threads = fields.get(17)?.parse::<u32>().ok()? > 1;
-        Some(Self {
-            is_alive: !matches!(*fields.first()?, "Z" | "X") || has_threads,
-            parent: fields.get(1)?.parse().ok()?,
-            group: fields.get(2)?.parse().ok()?,
-            started: fields.get(19)?.parse().ok()?,
-        })
+        Stat::of(self.pid).is_some_and(|stat| stat.is_alive() && stat.started == self.started)
     }
 }
 
@@ -166,7 +141,7 @@ fn numbers(folder: &str) -> impl Iterator<Item = i32> + use<> {
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
-fn children(pid: i32) -> Vec<i32> {
+pub(super) fn children(pid: i32) -> Vec<i32> {
     // Some kernels are built without the lists of children.
     if !fs::exists("/proc/thread-self/children").unwrap_or(false) {
         let is_child = |other: &i32| Stat::of(*other).is_some_and(|stat| stat.parent == pid);

@@ -1,4 +1,6 @@
-//! A socket between processes: a file, or with a leading `@` an abstract name. Only its own user may be at the other end.
+//! Sockets between processes of one machine.
+//!
+//! [`listen`] and [`connect`] take a file, or with a leading `@` an abstract name. Only their own user may be at the other end.
 
 use std::{
     ffi::OsString,
@@ -6,32 +8,75 @@ use std::{
     io,
     os::{
         fd::AsRawFd as _,
-        unix::ffi::{OsStrExt as _, OsStringExt as _},
+        linux::net::SocketAddrExt as _,
+        unix::{
+            ffi::{OsStrExt as _, OsStringExt as _},
+            net::{SocketAddr, UnixDatagram},
+        },
     },
     path::{Path, PathBuf},
 };
 
-use tokio::net::{UnixListener, UnixStream};
+pub use tokio::net::{UnixListener as Listener, UnixStream as Stream};
+
+/// A name that other processes can see. It needs no disk, and ends with this value or its process.
+#[derive(Debug)]
+pub struct Claim {
+    _socket: UnixDatagram,
+}
+
+impl Claim {
+    /// Fails if the name is claimed already.
+    pub fn new(name: &str) -> io::Result<Self> {
+        let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(name)?)?;
+        Ok(Self { _socket: socket })
+    }
+
+    /// Whether a process has claimed the name.
+    pub fn exists(name: &str) -> bool {
+        let connect = |address| UnixDatagram::unbound()?.connect_addr(&address);
+        SocketAddr::from_abstract_name(name)
+            .and_then(connect)
+            .is_ok()
+    }
+}
 
 /// Fails if another process listens there.
-pub async fn listen(socket: &Path) -> io::Result<UnixListener> {
+pub async fn listen(socket: &Path) -> io::Result<Listener> {
     if connect(socket).await.is_err() {
         remove(socket);
     }
     let (address, _folder) = address(socket)?;
-    UnixListener::bind(address)
+    Listener::bind(address)
 }
 
 /// Also returns the process id of the listener.
-pub async fn connect(socket: &Path) -> io::Result<(UnixStream, i32)> {
+pub async fn connect(socket: &Path) -> io::Result<(Stream, i32)> {
     let (address, _folder) = address(socket)?;
-    let stream = UnixStream::connect(address).await?;
+    let stream = Stream::connect(address).await?;
     let pid = peer(&stream)?;
     Ok((stream, pid))
 }
 
+/// Connects to the file of a socket, whichever user listens there.
+pub async fn connect_to_any_user(path: &Path) -> io::Result<Stream> {
+    Stream::connect(path).await
+}
+
+/// Whether root or the same user is at the other end.
+pub fn is_peer_trusted(stream: &Stream) -> bool {
+    stream
+        .peer_cred()
+        .is_ok_and(|peer| super::is_trusted_user(peer.uid()))
+}
+
+/// Whether a path is short enough to be the address of a socket.
+pub fn is_valid_path(path: &Path) -> bool {
+    SocketAddr::from_pathname(path).is_ok()
+}
+
 /// The process id at the other end, if it is of the same user.
-pub fn peer(stream: &UnixStream) -> io::Result<i32> {
+pub fn peer(stream: &Stream) -> io::Result<i32> {
     let peer = stream.peer_cred()?;
     let is_own = peer.uid() == rustix::process::geteuid().as_raw();
     let pid = peer.pid().filter(|_| is_own);
@@ -58,3 +103,6 @@ fn address(socket: &Path) -> io::Result<(PathBuf, Option<File>)> {
         Some(folder),
     ))
 }
+
+/// Whether this system has such sockets.
+pub const IS_SUPPORTED: bool = true;

@@ -1,22 +1,43 @@
-//! The platform layer for Unix.
+//! The platform layer for Linux.
 
 mod boot_time;
+mod directory;
 mod family;
+mod forwarded_signals;
 pub mod local_socket;
+pub mod modes;
+mod owner;
+mod process;
 mod process_group;
+mod reaper;
 mod signals;
+mod wrapped_command;
 
 use std::{
-    fs::OpenOptions,
-    os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _},
+    fs::{DirBuilder, File, OpenOptions},
+    io,
+    os::unix::{
+        fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _},
+        process::ExitStatusExt as _,
+    },
     path::Path,
+    process::ExitStatus,
 };
+
+pub use rustix::process::Signal;
+use tokio::net::TcpStream;
 
 pub use self::{
     boot_time::BootTime,
-    family::{Family, Stat, mark_descendants},
+    directory::{Directory, DirectoryError, Entry},
+    family::{Family, mark_descendants},
+    forwarded_signals::{ForwardedSignals, is_stop_request},
+    owner::{Access, Owner, UnknownOwner, is_trusted_user},
+    process::{Process, Stat},
     process_group::{ProcessGroup, RunError},
-    signals::StopSignals,
+    reaper::OrphanReaper,
+    signals::{ReloadSignal, StopSignals},
+    wrapped_command::WrappedCommand,
 };
 
 /// The name of this machine.
@@ -32,6 +53,22 @@ pub fn write_options(mode: u32) -> OpenOptions {
     options
 }
 
+pub(crate) fn folder_builder(mode: u32) -> DirBuilder {
+    let mut builder = DirBuilder::new();
+    builder.mode(mode);
+    builder
+}
+
+/// Fails if this process may not write there. Writes nothing.
+pub fn check_writable(path: &Path) -> io::Result<()> {
+    Ok(rustix::fs::access(path, rustix::fs::Access::WRITE_OK)?)
+}
+
+/// A copy of an open file. Programs that start while it exists inherit it, with its lock.
+pub fn inheritable_copy(file: &File) -> io::Result<File> {
+    Ok(rustix::io::dup(file)?.into())
+}
+
 /// Whether a path, or a name in `PATH`, leads to a file that can be run.
 pub fn is_program(name: &str) -> bool {
     let is_executable = |path: &Path| {
@@ -42,5 +79,42 @@ pub fn is_program(name: &str) -> bool {
     match name.contains('/') {
         true => is_executable(Path::new(name)),
         false => std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(name))),
+    }
+}
+
+/// The number of the signal that ended a program.
+pub fn fatal_signal(status: ExitStatus) -> Option<i32> {
+    status.signal()
+}
+
+/// Ends this process with SIGKILL, so without destructors and flushes.
+pub fn crash() -> ! {
+    // A process may always signal itself.
+    let _ = rustix::process::kill_process(rustix::process::getpid(), Signal::KILL);
+    loop {
+        std::thread::park();
+    }
+}
+
+/// Prevents core dumps of this process, and reading its memory from other processes of the same user.
+pub fn forbid_core_dumps() {
+    // Fails only for an invalid argument.
+    let _ = rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable);
+}
+
+/// Makes a connection fail when sent data stays unacknowledged for this long.
+pub fn set_tcp_user_timeout(stream: &TcpStream, millis: u32) -> io::Result<()> {
+    Ok(rustix::net::sockopt::set_tcp_user_timeout(stream, millis)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::{DumpableBehavior, dumpable_behavior};
+
+    #[test]
+    fn process_is_not_dumpable_afterwards() {
+        super::forbid_core_dumps();
+        let behavior = dumpable_behavior().unwrap();
+        assert!(matches!(behavior, DumpableBehavior::NotDumpable));
     }
 }

@@ -1,4 +1,4 @@
-//! The signals that ask a process to stop.
+//! The signals that ask a process to stop, or to reload its settings.
 
 use std::io;
 
@@ -38,5 +38,21 @@ impl StopSignals {
             _ = self.interrupt.recv() => "SIGINT",
             Some(()) = hangup => "SIGHUP",
         }
+    }
+}
+
+/// SIGHUP, for a service. While this exists, and afterwards, it no longer ends the process.
+#[derive(Debug)]
+pub struct ReloadSignal(Signal);
+
+impl ReloadSignal {
+    /// Installs the handler.
+    pub fn listen() -> io::Result<Self> {
+        signal(SignalKind::hangup()).map(Self)
+    }
+
+    /// Waits for the next one.
+    pub async fn received(&mut self) {
+        self.0.recv().await;
     }
 }

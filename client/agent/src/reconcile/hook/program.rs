@@ -1,12 +1,11 @@
 //! Runs a program and waits for it. After the time limit, it is killed with all its child processes.
 
 use std::{
-    os::unix::process::ExitStatusExt as _,
     process::{ExitStatus, Stdio},
     time::Duration,
 };
 
-use holdfast_os::{ProcessGroup, RunError};
+use holdfast_os::{ProcessGroup, RunError, fatal_signal};
 use tokio::process::Command;
 
 use super::{HookContext, HookError};
@@ -58,7 +57,7 @@ pub(crate) async fn wait(
 }
 
 fn describe(status: ExitStatus) -> String {
-    match (status.code(), status.signal()) {
+    match (status.code(), fatal_signal(status)) {
         (Some(code), _) => format!("exit status {code}"),
         (None, Some(signal)) => format!("signal {signal}"),
         (None, None) => "no status".to_owned(),

@@ -3,7 +3,8 @@
 
 use std::{
     ffi::OsStr,
-    io::{Read as _, Write as _},
+    fs::File,
+    io::{self, Read as _},
     os::{fd::OwnedFd, unix::ffi::OsStrExt as _},
     path::{Component, Path, PathBuf},
 };
@@ -13,33 +14,56 @@ use rustix::{
     io::Errno,
 };
 
-use super::{InstallError, Owner, failed};
+use super::{Access, Owner, UnknownOwner};
 
 /// An open directory.
-pub(super) struct Directory {
+pub struct Directory {
     fd: OwnedFd,
     path: PathBuf,
 }
 
-/// Owner and mode of a file or directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Access {
-    pub(super) owner: Owner,
-    pub(super) mode: u32,
+/// The metadata of a name in a directory.
+#[derive(Clone, Copy, Debug)]
+pub struct Entry {
+    /// Its owner and mode.
+    pub access: Access,
+    kind: FileType,
+}
+
+/// Why a directory or one of its entries cannot be used. Each variant names the path.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages show what the fields are")]
+pub enum DirectoryError {
+    /// A system call failed.
+    #[error("could not {action} {}: {source}", path.display())]
+    Io {
+        path: PathBuf,
+        action: &'static str,
+        source: io::Error,
+    },
+    /// The path cannot be used in its current state.
+    #[error("{} {why}", path.display())]
+    Unusable { path: PathBuf, why: &'static str },
+    /// The intended owner does not exist.
+    #[error("{} {why}", path.display())]
+    UnknownOwner { path: PathBuf, why: UnknownOwner },
+    /// Only root may give a new file this owner.
+    #[error("{} needs an owner or group that this process may not give it", path.display())]
+    OwnerRefused { path: PathBuf },
 }
 
 impl Directory {
     /// Opens the directory at an absolute path.
-    pub(super) fn open(path: &Path) -> Result<Self, InstallError> {
+    pub fn open(path: &Path) -> Result<Self, DirectoryError> {
         Self::walk(path, None)
     }
 
-    /// Like [`Self::open`], but creates missing directories. Missing parents belong to the agent's user.
-    pub(super) fn create(path: &Path, access: Access) -> Result<Self, InstallError> {
+    /// Like [`Self::open`], but creates missing directories. Missing parents belong to the user of this process.
+    pub fn create(path: &Path, access: Access) -> Result<Self, DirectoryError> {
         Self::walk(path, Some(access))
     }
 
-    fn walk(path: &Path, create: Option<Access>) -> Result<Self, InstallError> {
+    fn walk(path: &Path, create: Option<Access>) -> Result<Self, DirectoryError> {
         let root = fs::open("/", DIRECTORY, Mode::empty()).map_err(failed(path, "open"))?;
         let mut here = Self {
             fd: root,
@@ -51,18 +75,20 @@ impl Directory {
                 Component::Normal(name) => name,
                 Component::RootDir => continue,
                 _ => {
-                    return Err(InstallError::Unusable {
+                    return Err(DirectoryError::Unusable {
                         path: path.to_owned(),
                         why: "is not an absolute path, or contains `..`; use an absolute path",
                     });
                 }
             };
             here = match (here.enter(name), create) {
-                (Err(InstallError::Io { source, .. }), Some(access))
-                    if source.kind() == std::io::ErrorKind::NotFound =>
-                {
+                (Err(error), Some(access)) if error.is_not_found() => {
+                    let of_parents = Access {
+                        owner: Owner::current(),
+                        mode: 0o755,
+                    };
                     let is_last = parts.peek().is_none();
-                    here.make(name, if is_last { access } else { Access::agent() })?
+                    here.make(name, if is_last { access } else { of_parents })?
                 }
                 (entered, _) => entered?,
             };
@@ -71,7 +97,7 @@ impl Directory {
     }
 
     /// Opens a subdirectory.
-    pub(super) fn enter(&self, name: impl AsRef<OsStr>) -> Result<Self, InstallError> {
+    pub fn enter(&self, name: impl AsRef<OsStr>) -> Result<Self, DirectoryError> {
         let name = name.as_ref();
         let path = self.path.join(name);
         match fs::openat(&self.fd, name, DIRECTORY, Mode::empty()) {
@@ -79,8 +105,8 @@ impl Directory {
             Err(Errno::LOOP | Errno::NOTDIR) => {
                 let is_link = self
                     .stat(name)?
-                    .is_some_and(|stat| kind(&stat) == FileType::Symlink);
-                Err(InstallError::Unusable {
+                    .is_some_and(|entry| entry.kind == FileType::Symlink);
+                Err(DirectoryError::Unusable {
                     path,
                     why: match is_link {
                         true => {
@@ -95,11 +121,7 @@ impl Directory {
     }
 
     /// Creates a subdirectory, which only its creator can enter until it has its owner and mode.
-    pub(super) fn make(
-        &self,
-        name: impl AsRef<OsStr>,
-        access: Access,
-    ) -> Result<Self, InstallError> {
+    pub fn make(&self, name: impl AsRef<OsStr>, access: Access) -> Result<Self, DirectoryError> {
         let name = name.as_ref();
         let path = self.path.join(name);
         fs::mkdirat(&self.fd, name, Mode::RWXU).map_err(failed(&path, "create"))?;
@@ -109,18 +131,17 @@ impl Directory {
     }
 
     /// Sets owner and mode.
-    pub(super) fn set_access(&self, access: Access) -> Result<(), InstallError> {
+    pub fn set_access(&self, access: Access) -> Result<(), DirectoryError> {
         set_access(&self.fd, access).map_err(failed(&self.path, "set the owner and mode of"))
     }
 
-    /// Writes and syncs a new file. Owner and mode are set while it is empty, so that it is never more accessible
+    /// Creates a file to write. Owner and mode are set while it is empty, so that it is never more accessible
     /// than intended.
-    pub(super) fn write(
+    pub fn create_file(
         &self,
         name: impl AsRef<OsStr>,
         access: Access,
-        content: &[u8],
-    ) -> Result<(), InstallError> {
+    ) -> Result<File, DirectoryError> {
         let name = name.as_ref();
         let path = self.path.join(name);
         let flags =
@@ -128,41 +149,26 @@ impl Directory {
         // Group and others get access after the owner is set.
         let first = Mode::from_raw_mode((access.mode & 0o600) as RawMode);
         let fd = fs::openat(&self.fd, name, flags, first).map_err(failed(&path, "create"))?;
-        set_access(&fd, access).map_err(|errno| match errno {
-            Errno::PERM => InstallError::Unusable {
-                path: path.clone(),
-                why: "needs an owner or group that the agent may not give it; run the agent as root, or set owner and \
-                      group to its own",
-            },
-            errno => failed(&path, "set the owner and mode of")(errno),
-        })?;
-        let mut file = std::fs::File::from(fd);
-        let half = content.len() / 2;
-        let written = file.write_all(&content[..half]).and_then(|()| {
-            crate::fault::crash_at("half a file");
-            file.write_all(&content[half..])?;
-            file.sync_all()
-        });
-        written.map_err(|source| InstallError::Io {
-            path,
-            action: "write",
-            source,
-        })
+        match set_access(&fd, access) {
+            Ok(()) => Ok(fd.into()),
+            Err(Errno::PERM) => Err(DirectoryError::OwnerRefused { path }),
+            Err(errno) => Err(failed(&path, "set the owner and mode of")(errno)),
+        }
     }
 
     /// Reads a file and its metadata; `None` if it does not exist. The content is empty if it is not a regular
     /// file.
-    pub(super) fn read(
+    pub fn read(
         &self,
         name: impl AsRef<OsStr>,
-    ) -> Result<Option<(Stat, Vec<u8>)>, InstallError> {
+    ) -> Result<Option<(Entry, Vec<u8>)>, DirectoryError> {
         let name = name.as_ref();
         let path = self.path.join(name);
-        let Some(stat) = self.stat(name)? else {
+        let Some(entry) = self.stat(name)? else {
             return Ok(None);
         };
-        if kind(&stat) != FileType::RegularFile {
-            return Ok(Some((stat, Vec::new())));
+        if !entry.is_file() {
+            return Ok(Some((entry, Vec::new())));
         }
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::NONBLOCK;
         let fd = match fs::openat(&self.fd, name, flags, Mode::empty()) {
@@ -173,27 +179,23 @@ impl Directory {
         // Of the opened file, which may have replaced the one above.
         let stat = fs::fstat(&fd).map_err(failed(&path, "inspect"))?;
         let mut content = Vec::new();
-        let read = std::fs::File::from(fd).read_to_end(&mut content);
-        read.map_err(|source| InstallError::Io {
-            path,
-            action: "read",
-            source,
-        })?;
-        Ok(Some((stat, content)))
+        let read = File::from(fd).read_to_end(&mut content);
+        read.map_err(failed(&path, "read"))?;
+        Ok(Some((Entry::of(&stat), content)))
     }
 
     /// Metadata of an entry; symbolic links are not followed.
-    pub(super) fn stat(&self, name: impl AsRef<OsStr>) -> Result<Option<Stat>, InstallError> {
+    pub fn stat(&self, name: impl AsRef<OsStr>) -> Result<Option<Entry>, DirectoryError> {
         let name = name.as_ref();
         match fs::statat(&self.fd, name, AtFlags::SYMLINK_NOFOLLOW) {
-            Ok(stat) => Ok(Some(stat)),
+            Ok(stat) => Ok(Some(Entry::of(&stat))),
             Err(Errno::NOENT) => Ok(None),
             Err(errno) => Err(failed(&self.path.join(name), "inspect")(errno)),
         }
     }
 
     /// The target of a symbolic link; `None` if the entry is not a link or does not exist.
-    pub(super) fn link(&self, name: &str) -> Result<Option<PathBuf>, InstallError> {
+    pub fn link(&self, name: &str) -> Result<Option<PathBuf>, DirectoryError> {
         match fs::readlinkat(&self.fd, name, Vec::new()) {
             Ok(target) => Ok(Some(OsStr::from_bytes(target.as_bytes()).into())),
             Err(Errno::NOENT | Errno::INVAL) => Ok(None),
@@ -202,22 +204,22 @@ impl Directory {
     }
 
     /// Creates a symbolic link.
-    pub(super) fn create_link(&self, name: &str, target: &str) -> Result<(), InstallError> {
+    pub fn create_link(&self, name: &str, target: &str) -> Result<(), DirectoryError> {
         fs::symlinkat(target, &self.fd, name).map_err(failed(&self.path.join(name), "create"))
     }
 
     /// Renames an entry, replacing an existing one.
-    pub(super) fn rename(
+    pub fn rename(
         &self,
         from: impl AsRef<OsStr>,
         to: impl AsRef<OsStr>,
-    ) -> Result<(), InstallError> {
+    ) -> Result<(), DirectoryError> {
         let (from, to) = (from.as_ref(), to.as_ref());
         fs::renameat(&self.fd, from, &self.fd, to).map_err(failed(&self.path.join(to), "replace"))
     }
 
     /// Sets the times of a file to now.
-    pub(super) fn touch(&self, name: &OsStr) -> Result<(), InstallError> {
+    pub fn touch(&self, name: &OsStr) -> Result<(), DirectoryError> {
         let now = fs::Timespec {
             tv_sec: 0,
             tv_nsec: fs::UTIME_NOW,
@@ -231,7 +233,7 @@ impl Directory {
     }
 
     /// Deletes a file or link, if it exists.
-    pub(super) fn remove_file(&self, name: impl AsRef<OsStr>) -> Result<(), InstallError> {
+    pub fn remove_file(&self, name: impl AsRef<OsStr>) -> Result<(), DirectoryError> {
         let name = name.as_ref();
         match fs::unlinkat(&self.fd, name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
@@ -240,12 +242,12 @@ impl Directory {
     }
 
     /// Deletes an entry with everything in it, if it exists.
-    pub(super) fn remove_all(&self, name: impl AsRef<OsStr>) -> Result<(), InstallError> {
+    pub fn remove_all(&self, name: impl AsRef<OsStr>) -> Result<(), DirectoryError> {
         let name = name.as_ref();
-        let Some(stat) = self.stat(name)? else {
+        let Some(entry) = self.stat(name)? else {
             return Ok(());
         };
-        if kind(&stat) != FileType::Directory {
+        if !entry.is_dir() {
             return self.remove_file(name);
         }
         let inner = self.enter(name)?;
@@ -257,7 +259,7 @@ impl Directory {
     }
 
     /// The names of all entries.
-    pub(super) fn names(&self) -> Result<Vec<std::ffi::OsString>, InstallError> {
+    pub fn names(&self) -> Result<Vec<std::ffi::OsString>, DirectoryError> {
         let listed = fs::Dir::read_from(&self.fd).and_then(|entries| {
             let mut names = Vec::new();
             for entry in entries {
@@ -273,49 +275,65 @@ impl Directory {
     }
 
     /// Syncs the list of entries.
-    pub(super) fn sync(&self) -> Result<(), InstallError> {
+    pub fn sync(&self) -> Result<(), DirectoryError> {
         fs::fsync(&self.fd).map_err(failed(&self.path, "sync"))
     }
 
-    pub(super) fn access(&self) -> Result<Access, InstallError> {
+    /// Its owner and mode.
+    pub fn access(&self) -> Result<Access, DirectoryError> {
         let stat = fs::fstat(&self.fd).map_err(failed(&self.path, "inspect"))?;
-        Ok(Access::of(&stat))
+        Ok(Entry::of(&stat).access)
     }
 
-    pub(super) fn path(&self) -> &Path {
+    /// The path by which it was opened.
+    pub fn path(&self) -> &Path {
         &self.path
     }
 }
 
-impl Access {
-    /// Of directories that the agent creates for itself.
-    fn agent() -> Self {
+impl Entry {
+    fn of(stat: &Stat) -> Self {
+        let (uid, gid) = (stat.st_uid, stat.st_gid);
         Self {
-            owner: Owner {
-                uid: rustix::process::geteuid().as_raw(),
-                gid: rustix::process::getegid().as_raw(),
+            access: Access {
+                owner: Owner { uid, gid },
+                mode: stat.st_mode & 0o7777,
             },
-            mode: 0o755,
+            kind: FileType::from_raw_mode(stat.st_mode),
         }
     }
 
-    pub(super) fn of(stat: &Stat) -> Self {
-        Self {
-            owner: Owner {
-                uid: stat.st_uid,
-                gid: stat.st_gid,
-            },
-            mode: stat.st_mode & 0o7777,
-        }
+    /// Whether it is a regular file.
+    pub fn is_file(self) -> bool {
+        self.kind == FileType::RegularFile
+    }
+
+    /// Whether it is a directory, and not a link to one.
+    pub fn is_dir(self) -> bool {
+        self.kind == FileType::Directory
     }
 }
 
-pub(super) fn kind(stat: &Stat) -> FileType {
-    FileType::from_raw_mode(stat.st_mode)
+impl DirectoryError {
+    /// Whether the path does not exist.
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
+    }
+}
+
+fn failed<E: Into<io::Error>>(
+    path: &Path,
+    action: &'static str,
+) -> impl FnOnce(E) -> DirectoryError {
+    move |error| DirectoryError::Io {
+        path: path.to_owned(),
+        action,
+        source: error.into(),
+    }
 }
 
 fn set_access(fd: &OwnedFd, access: Access) -> Result<(), Errno> {
-    let current = Access::of(&fs::fstat(fd)?);
+    let current = Entry::of(&fs::fstat(fd)?).access;
     if current.owner != access.owner {
         let uid = rustix::process::Uid::from_raw(access.owner.uid);
         let gid = rustix::process::Gid::from_raw(access.owner.gid);

@@ -1,4 +1,4 @@
-//! The signals that are forwarded to the command.
+//! The signals that are forwarded to a [wrapped command](super::WrappedCommand).
 
 use std::{future::poll_fn, io, task::Poll};
 
@@ -6,12 +6,12 @@ use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
 /// Receives the forwarded signals.
-pub(crate) struct Signals(Vec<(Signal, unix::Signal)>);
+pub struct ForwardedSignals(Vec<(Signal, unix::Signal)>);
 
-impl Signals {
+impl ForwardedSignals {
     /// Installs the handlers, so that the signals no longer end this process. Signals that were ignored at the
     /// start, as under `nohup`, stay ignored, also by the command.
-    pub(crate) fn listen() -> io::Result<Self> {
+    pub fn listen() -> io::Result<Self> {
         let ignored = ignored();
         let handled = FORWARDED
             .into_iter()
@@ -24,7 +24,7 @@ impl Signals {
     }
 
     /// Waits for the next signal.
-    pub(crate) async fn next(&mut self) -> Signal {
+    pub async fn next(&mut self) -> Signal {
         poll_fn(|context| {
             for (signal, stream) in &mut self.0 {
                 if stream.poll_recv(context).is_ready() {
@@ -37,7 +37,7 @@ impl Signals {
     }
 
     /// Waits for the next signal that asks to stop.
-    pub(crate) async fn next_stop(&mut self) -> Signal {
+    pub async fn next_stop(&mut self) -> Signal {
         loop {
             let signal = self.next().await;
             if is_stop_request(signal) {
@@ -48,13 +48,8 @@ impl Signals {
 }
 
 /// Whether service managers and users send the signal to stop a process.
-pub(crate) fn is_stop_request(signal: Signal) -> bool {
+pub fn is_stop_request(signal: Signal) -> bool {
     [Signal::TERM, Signal::INT, Signal::QUIT].contains(&signal)
-}
-
-/// Whether a terminal sends the signal to its whole foreground group.
-pub(crate) fn is_sent_by_terminal(signal: Signal) -> bool {
-    [Signal::INT, Signal::QUIT, Signal::WINCH].contains(&signal)
 }
 
 /// The signals that this process ignores, one bit each.

@@ -1,4 +1,4 @@
-//! Modes of what other users must reach, whatever the agent's umask is.
+//! Modes of what other users must reach, whatever the umask is.
 
 use std::{
     fs, io,
@@ -9,11 +9,12 @@ use std::{
     path::Path,
 };
 
-use holdfast_client::guarded_fs;
 use rustix::fs::{Mode, OFlags};
 
+use crate::guarded_fs;
+
 /// Creates the missing folders above a path with the mode 0755.
-pub(crate) fn create_public_parents(path: &Path) -> io::Result<()> {
+pub fn create_public_parents(path: &Path) -> io::Result<()> {
     let is_missing = |folder: &&Path| !folder.as_os_str().is_empty() && !folder.exists();
     let missing: Vec<_> = path.ancestors().skip(1).take_while(is_missing).collect();
     for folder in missing.into_iter().rev() {
@@ -26,14 +27,14 @@ pub(crate) fn create_public_parents(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Creates a folder with the mode 0700. Those above it are public, because the state folder also contains what services read.
-pub(crate) fn create_private_folder(folder: &Path) -> io::Result<()> {
+/// Creates a folder with the mode 0700. Those above it are public, because they may also contain files for other users.
+pub fn create_private_folder(folder: &Path) -> io::Result<()> {
     create_public_parents(folder)?;
     guarded_fs::create_dir_all(folder, 0o700)
 }
 
 /// Sets the mode of a new entry, unless the folder's owner has replaced it with a link. Returns its inode.
-pub(crate) fn set_mode(
+pub fn set_mode(
     entry: &guarded_fs::Location,
     is_expected: fn(&fs::FileType) -> bool,
     mode: u32,
