@@ -54,8 +54,8 @@ async fn services_start_and_read_with_all_servers_down() {
     // Then it writes them to its disk.
     let is_kept = |kind: &str| {
         let files = std::fs::read_dir(agent.join("state/cache").join(kind));
-        let is_cache = |path: &std::path::Path| path.extension().is_some_and(|it| it == "cache");
-        files.is_ok_and(|mut files| files.any(|file| is_cache(&file.unwrap().path())))
+        let is_mark = |path: &std::path::Path| path.extension().is_some_and(|it| it == "mark");
+        files.is_ok_and(|mut files| files.any(|file| is_mark(&file.unwrap().path())))
     };
     wait::until_true("it to be kept", TIMEOUT, || {
         is_kept("revealed") && is_kept("plain")
