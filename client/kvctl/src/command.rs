@@ -23,9 +23,13 @@ pub(crate) mod secret;
 pub(crate) mod service;
 mod transit;
 
-use std::process::ExitCode;
+use std::{
+    future::ready,
+    process::{ExitCode, Termination},
+};
 
 use clap::Subcommand;
+use futures::{TryFutureExt as _, future::LocalBoxFuture};
 
 use self::{
     access::{can, enroll, grant, identity, role},
@@ -96,51 +100,60 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> 
     result
 }
 
-async fn dispatch(command: Command, session: &Session) -> Result<ExitCode, CommandError> {
+fn dispatch(command: Command, session: &Session) -> Running<'_> {
     match command {
-        Command::Put(command) => command.run(session).await?,
-        Command::Get(command) => command.run(session).await?,
-        Command::List(command) => command.run(session).await?,
-        Command::Delete(command) => command.run(session).await?,
-        Command::Edit(command) => command.run(session).await?,
-        Command::Txn(command) => command.run(session).await?,
-        Command::History(command) => command.run(session).await?,
-        Command::Diff(command) => command.run(session).await?,
-        Command::Rollback(command) => command.run(session).await?,
-        Command::Watch(command) => command.run(session).await?,
-        Command::Change(command) => command.run(session).await?,
-        Command::Import(command) => command.run(session).await?,
-        Command::Export(command) => command.run(session).await?,
-        Command::Secret(command) => command.run(session).await?,
-        Command::Transit(command) => command.run(session).await?,
-        Command::Escrow(command) => command.run(session).await?,
-        Command::Certificate(command) => command.run(session).await?,
-        Command::Keyring(command) => command.run(session).await?,
-        Command::Audit(command) => return command.run(session).await,
-        Command::Backup(command) => command.run(session).await?,
-        Command::Service(command) => command.run(session).await?,
-        Command::Lock(command) => return command.run(session).await,
-        Command::Member(command) => command.run(session).await?,
-        Command::Ca(command) => command.run(session).await?,
-        Command::Role(command) => command.run(session).await?,
-        Command::Grant(command) => command.run(session).await?,
-        Command::Identity(command) => command.run(session).await?,
-        Command::Enroll(command) => command.run(session).await?,
-        Command::Can(command) => return command.run(session).await,
-        Command::Explain(command) => command.run(session).await?,
-        Command::Schema(command) => return command.run(session).await,
-        Command::Rollout(command) => command.run(session).await?,
-        Command::Fleet(command) => return command.run(session).await,
-        Command::Overrides(command) => return command.run(session).await,
-        Command::Check(command) => return command.run(session).await,
-        Command::Alert(command) => return command.run(session).await,
-        Command::Status(command) => return command.run(session).await,
-        Command::Console(command) => command.run(session).await?,
-        Command::Context(command) => command.run(session).await?,
-        Command::Completion(command) => command.run(session)?,
-        Command::Version => session
-            .output
-            .line(concat!("kvctl ", env!("CARGO_PKG_VERSION")))?,
+        Command::Put(command) => boxed(command.run(session)),
+        Command::Get(command) => boxed(command.run(session)),
+        Command::List(command) => boxed(command.run(session)),
+        Command::Delete(command) => boxed(command.run(session)),
+        Command::Edit(command) => boxed(command.run(session)),
+        Command::Txn(command) => boxed(command.run(session)),
+        Command::History(command) => boxed(command.run(session)),
+        Command::Diff(command) => boxed(command.run(session)),
+        Command::Rollback(command) => boxed(command.run(session)),
+        Command::Watch(command) => boxed(command.run(session)),
+        Command::Change(command) => boxed(command.run(session)),
+        Command::Import(command) => boxed(command.run(session)),
+        Command::Export(command) => boxed(command.run(session)),
+        Command::Secret(command) => boxed(command.run(session)),
+        Command::Transit(command) => boxed(command.run(session)),
+        Command::Escrow(command) => boxed(command.run(session)),
+        Command::Certificate(command) => boxed(command.run(session)),
+        Command::Keyring(command) => boxed(command.run(session)),
+        Command::Audit(command) => boxed(command.run(session)),
+        Command::Backup(command) => boxed(command.run(session)),
+        Command::Service(command) => boxed(command.run(session)),
+        Command::Lock(command) => boxed(command.run(session)),
+        Command::Member(command) => boxed(command.run(session)),
+        Command::Ca(command) => boxed(command.run(session)),
+        Command::Role(command) => boxed(command.run(session)),
+        Command::Grant(command) => boxed(command.run(session)),
+        Command::Identity(command) => boxed(command.run(session)),
+        Command::Enroll(command) => boxed(command.run(session)),
+        Command::Can(command) => boxed(command.run(session)),
+        Command::Explain(command) => boxed(command.run(session)),
+        Command::Schema(command) => boxed(command.run(session)),
+        Command::Rollout(command) => boxed(command.run(session)),
+        Command::Fleet(command) => boxed(command.run(session)),
+        Command::Overrides(command) => boxed(command.run(session)),
+        Command::Check(command) => boxed(command.run(session)),
+        Command::Alert(command) => boxed(command.run(session)),
+        Command::Status(command) => boxed(command.run(session)),
+        Command::Console(command) => boxed(command.run(session)),
+        Command::Context(command) => boxed(command.run(session)),
+        Command::Completion(command) => boxed(ready(command.run(session))),
+        Command::Version => boxed(ready(session.output.line(VERSION))),
     }
-    Ok(ExitCode::SUCCESS)
 }
+
+/// A command's future. Boxing keeps the compiler from merging all commands into one state machine.
+type Running<'a> = LocalBoxFuture<'a, Result<ExitCode, CommandError>>;
+
+/// Accepts commands that return an exit code, and commands that return `()` for success.
+fn boxed<'a, T: Termination + 'a>(
+    command: impl Future<Output = Result<T, CommandError>> + 'a,
+) -> Running<'a> {
+    Box::pin(command.map_ok(T::report))
+}
+
+const VERSION: &str = concat!("kvctl ", env!("CARGO_PKG_VERSION"));

@@ -106,10 +106,13 @@ impl Output {
         headings: [&str; N],
         rows: Vec<[String; N]>,
     ) -> Result<(), CommandError> {
-        let rows: Vec<_> = rows
-            .into_iter()
-            .map(|row| row.map(|cell| self.fit(escape(&cell))))
-            .collect();
+        self.write_rows(&headings, rows.as_flattened())
+    }
+
+    /// The part of [`Self::rows`] that is compiled once for all numbers of columns.
+    fn write_rows(&self, headings: &[&str], cells: &[String]) -> Result<(), CommandError> {
+        let cells: Vec<_> = cells.iter().map(|cell| self.fit(escape(cell))).collect();
+        let rows: Vec<_> = cells.chunks(headings.len()).collect();
         if self.format == Format::Raw {
             return rows.iter().try_for_each(|row| self.lines(row.join("\t")));
         }
@@ -134,7 +137,7 @@ impl Output {
     }
 }
 
-fn table<const N: usize>(headings: [&str; N], rows: Vec<[String; N]>, fit: bool) -> String {
+fn table(headings: &[&str], rows: Vec<&[String]>, fit: bool) -> String {
     let mut table = Table::new();
     table.load_style(presets::NOTHING);
     if fit {
@@ -182,11 +185,9 @@ mod tests {
 
     #[test]
     fn table_has_headings_and_no_trailing_spaces() {
-        let rows = vec![
-            ["a/long/key".to_owned(), "1".to_owned()],
-            ["b".to_owned(), "2".to_owned()],
-        ];
-        let text = anstream::adapter::strip_str(&table(["KEY", "VALUE"], rows, false)).to_string();
+        let cells = ["a/long/key", "1", "b", "2"].map(str::to_owned);
+        let rows = cells.chunks(2).collect();
+        let text = anstream::adapter::strip_str(&table(&["KEY", "VALUE"], rows, false)).to_string();
         assert_eq!(text, "KEY         VALUE\na/long/key  1\nb           2");
     }
 }

@@ -18,6 +18,7 @@ use axum::{
     http::StatusCode,
     response::{IntoResponse as _, Redirect, Response},
 };
+use futures::FutureExt as _;
 use maud::{Markup, html};
 
 use self::parameters::{detail, edit, history, import, tree};
@@ -107,61 +108,63 @@ pub(super) async fn respond(console: &Console, page: &str, request: extract::Req
 
 /// A name starts with its section of the navigation. It has no slash, so all links can be relative.
 async fn route(console: &Console, method: &str, page: &str, request: &Request) -> Outcome {
-    match (method, page) {
-        ("GET", "") => Ok(Reply::redirect(&Link::to("overview"))),
-        ("GET", "overview") => Ok(overview::show(console)),
-        ("GET", "parameters") => tree::show(console, request).await,
-        ("GET", "parameters-key") => detail::show(console, request).await,
-        ("GET", "parameters-new") => Ok(edit::create(request)),
-        ("GET", "parameters-edit") => edit::open(console, request).await,
-        ("POST", "parameters-edit") => edit::reopen(console, request).await,
-        ("POST", "parameters-review") => edit::review(console, request).await,
-        ("POST", "parameters-save") => edit::save(console, request).await,
-        ("POST", "parameters-delete") => detail::delete(console, request).await,
-        ("POST", "parameters-compare") => Ok(history::select(request)),
-        ("GET", "parameters-compare") => history::compare(console, request).await,
-        ("GET", "parameters-rollback") => edit::roll_back(console, request).await,
-        ("GET", "parameters-import") => Ok(import::form(request)),
-        ("POST", "parameters-dry-run") => import::dry_run(console, request).await,
-        ("POST", "parameters-import") => import::apply(console, request).await,
-        ("GET", "changes") => changes::list(console, request).await,
-        ("GET", "changes-proposal") => changes::proposal::show(console, request).await,
-        ("POST", "changes-approve") => changes::proposal::approve(console, request).await,
-        ("POST", "changes-reject") => changes::proposal::reject(console, request).await,
-        ("GET", "changes-rollout") => changes::rollout::show(console, request).await,
-        ("POST", "changes-rollout") => changes::rollout::control(console, request).await,
-        ("GET", "secrets") => secrets::list(console, request).await,
-        ("GET", "secrets-key") => secrets::show(console, request).await,
-        ("POST", "secrets-reveal") => secrets::reveal(console, request).await,
-        ("GET", "escrow") => escrow::find(console, request).await,
-        ("GET", "escrow-report") => escrow::report(console, request).await,
-        ("GET", "escrow-download") => escrow::download(console, request).await,
-        ("GET", "certificates") => certificates::list(console, request).await,
-        ("GET", "certificates-show") => certificates::show(console, request).await,
-        ("GET", "services") => services::list(console).await,
-        ("GET", "services-show") => services::show(console, request).await,
-        ("POST", "services-show") => services::control(console, request).await,
-        ("GET", "fleet") => fleet::show(console, request).await,
-        ("GET", "access") => access::show(console, request).await,
-        ("GET", "access-check") => access::check(console, request).await,
-        ("POST", "access-grant") => access::change_grant(console, request).await,
-        ("GET", "audit") => audit::show(console, request).await,
-        ("GET", "audit-report") => audit_report::show(console, request).await,
-        ("GET", "audit-download") => audit_report::download(console, request).await,
-        ("POST", "audit-verify") => audit::verify(console).await,
-        ("GET", "backups") => backups::list(console, request).await,
-        ("POST", "backups-create") => backups::create(console).await,
-        ("POST", "backups-test") => backups::test_restore(console, request).await,
-        ("GET", "backups-download") => backups::download(console, request).await,
+    // Boxing keeps the compiler from merging all pages into one state machine.
+    let reply = match (method, page) {
+        ("GET", "") => return Ok(Reply::redirect(&Link::to("overview"))),
+        ("GET", "overview") => return Ok(overview::show(console)),
+        ("GET", "parameters") => tree::show(console, request).boxed(),
+        ("GET", "parameters-key") => detail::show(console, request).boxed(),
+        ("GET", "parameters-new") => return Ok(edit::create(request)),
+        ("GET", "parameters-edit") => edit::open(console, request).boxed(),
+        ("POST", "parameters-edit") => edit::reopen(console, request).boxed(),
+        ("POST", "parameters-review") => edit::review(console, request).boxed(),
+        ("POST", "parameters-save") => edit::save(console, request).boxed(),
+        ("POST", "parameters-delete") => detail::delete(console, request).boxed(),
+        ("POST", "parameters-compare") => return Ok(history::select(request)),
+        ("GET", "parameters-compare") => history::compare(console, request).boxed(),
+        ("GET", "parameters-rollback") => edit::roll_back(console, request).boxed(),
+        ("GET", "parameters-import") => return Ok(import::form(request)),
+        ("POST", "parameters-dry-run") => import::dry_run(console, request).boxed(),
+        ("POST", "parameters-import") => import::apply(console, request).boxed(),
+        ("GET", "changes") => changes::list(console, request).boxed(),
+        ("GET", "changes-proposal") => changes::proposal::show(console, request).boxed(),
+        ("POST", "changes-approve") => changes::proposal::approve(console, request).boxed(),
+        ("POST", "changes-reject") => changes::proposal::reject(console, request).boxed(),
+        ("GET", "changes-rollout") => changes::rollout::show(console, request).boxed(),
+        ("POST", "changes-rollout") => changes::rollout::control(console, request).boxed(),
+        ("GET", "secrets") => secrets::list(console, request).boxed(),
+        ("GET", "secrets-key") => secrets::show(console, request).boxed(),
+        ("POST", "secrets-reveal") => secrets::reveal(console, request).boxed(),
+        ("GET", "escrow") => escrow::find(console, request).boxed(),
+        ("GET", "escrow-report") => escrow::report(console, request).boxed(),
+        ("GET", "escrow-download") => escrow::download(console, request).boxed(),
+        ("GET", "certificates") => certificates::list(console, request).boxed(),
+        ("GET", "certificates-show") => certificates::show(console, request).boxed(),
+        ("GET", "services") => services::list(console).boxed(),
+        ("GET", "services-show") => services::show(console, request).boxed(),
+        ("POST", "services-show") => services::control(console, request).boxed(),
+        ("GET", "fleet") => fleet::show(console, request).boxed(),
+        ("GET", "access") => access::show(console, request).boxed(),
+        ("GET", "access-check") => access::check(console, request).boxed(),
+        ("POST", "access-grant") => access::change_grant(console, request).boxed(),
+        ("GET", "audit") => audit::show(console, request).boxed(),
+        ("GET", "audit-report") => audit_report::show(console, request).boxed(),
+        ("GET", "audit-download") => audit_report::download(console, request).boxed(),
+        ("POST", "audit-verify") => audit::verify(console).boxed(),
+        ("GET", "backups") => backups::list(console, request).boxed(),
+        ("POST", "backups-create") => backups::create(console).boxed(),
+        ("POST", "backups-test") => backups::test_restore(console, request).boxed(),
+        ("GET", "backups-download") => backups::download(console, request).boxed(),
         _ => {
             let message = Tone::Bad.message("There is no such page. Select one in the navigation.");
-            Ok(Reply::with_status(
+            return Ok(Reply::with_status(
                 StatusCode::NOT_FOUND,
                 "Not found",
                 message,
-            ))
+            ));
         }
-    }
+    };
+    reply.await
 }
 
 /// Holds the largest value in the encoding of a form. Also the limit for imported files.
