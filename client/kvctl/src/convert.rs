@@ -7,3 +7,4 @@ pub(crate) mod prefix;
 pub(crate) mod text;
 pub(crate) mod time;
 pub(crate) mod value;
+pub(crate) mod view;

@@ -12,7 +12,11 @@ use clap::Subcommand;
 use holdfast_client::{Key, SecretWritten};
 use serde_json::json;
 
-use crate::{convert::entry, error::CommandError, session::Session};
+use crate::{
+    convert::view::{KeyView, join},
+    error::CommandError,
+    session::Session,
+};
 
 /// Store, open and destroy secrets: values that the cluster stores encrypted
 #[derive(Debug, clap::Args)]
@@ -49,10 +53,8 @@ impl Secret {
 /// Reports a stored secret, without its value.
 fn written(session: &Session, key: &Key, written: SecretWritten) -> Result<(), CommandError> {
     if session.is_json() {
-        let mut fields = entry::key_fields(key);
-        fields.insert("revision".to_owned(), json!(written.revision.get()));
-        fields.insert("version".to_owned(), json!(written.version));
-        return session.output.json(&fields.into());
+        let fields = json!({ "revision": written.revision.get(), "version": written.version });
+        return session.output.json(&join(KeyView::new(key), fields));
     }
     session.output.info(format_args!(
         "{key} written at revision {}, version {}",

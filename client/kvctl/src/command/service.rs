@@ -10,6 +10,7 @@ use holdfast_model::{
     cluster_version,
     service::{Event, Service, ServiceName, Stage},
 };
+use serde_json::json;
 
 use crate::{convert::duration, error::CommandError, session::Session};
 
@@ -170,7 +171,9 @@ impl ServiceCommand {
         }
         let holder = service.holder.as_ref();
         match declared_off.filter(|off| holder.is_some_and(|holder| holder.token == off.token)) {
-            _ if session.is_json() => session.output.json(&show::json(&service)),
+            _ if session.is_json() => session
+                .output
+                .json(&json!(show::ServiceView::new(&service))),
             Some(off) => session.output.line(format_args!(
                 "{} is declared switched off; another node starts {name} when its lease has ended",
                 off.node

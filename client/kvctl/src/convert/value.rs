@@ -86,23 +86,8 @@ fn invalid(kind: ValueKind, why: impl std::fmt::Display) -> CommandError {
     CommandError::usage(format!("invalid {kind} value: {why}"))
 }
 
-/// A value as JSON: `{"type": …, "value": …}`.
-pub(crate) fn to_json(value: &Value) -> serde_json::Value {
-    let content = match value {
-        Value::Text(text) | Value::Json(text) => json!(text),
-        Value::Integer(number) => json!(number),
-        Value::Float(number) if number.is_infinite() => json!(number.to_string()),
-        Value::Float(number) => json!(number),
-        Value::Boolean(flag) => json!(flag),
-        Value::Bytes(bytes) => json!(BASE64_STANDARD.encode(bytes)),
-        Value::List(items) => json!(items),
-        Value::Sealed(_) => json!(null),
-    };
-    json!({ "type": value.kind().as_str(), "value": content })
-}
-
-/// A value from JSON: the form of [`to_json`], or a plain string, number, boolean or array of strings.
-pub(crate) fn from_json(json: &serde_json::Value) -> Result<Value, String> {
+/// A value from JSON: the form of [`ValueView`](super::view::ValueView), or a plain string, number, boolean or array of strings.
+pub(crate) fn from_json(json: &serde_json::Value) -> Result<Value, ValueError> {
     use serde_json::Value as Json;
     match json {
         Json::String(text) => Ok(Value::Text(text.clone())),
@@ -110,19 +95,30 @@ pub(crate) fn from_json(json: &serde_json::Value) -> Result<Value, String> {
         Json::Number(number) => match (number.as_i64(), number.as_f64()) {
             (Some(number), _) => Ok(Value::Integer(number)),
             (None, Some(float)) if number.is_f64() => Ok(Value::Float(float)),
-            _ => Err(format!("{number} does not fit 64 bits")),
+            _ => Err(ValueError::TooLarge(number.clone())),
         },
         Json::Array(items) => items
             .iter()
             .map(|item| item.as_str().map(str::to_owned))
             .collect::<Option<_>>()
             .map(Value::List)
-            .ok_or_else(|| "a list may contain only strings".to_owned()),
-        Json::Object(fields) => tagged(fields).ok_or_else(|| {
-            format!("{json} is not {{\"type\": …, \"value\": …}} with a known type")
-        }),
-        Json::Null => Err("null is not a value; use a delete operation".to_owned()),
+            .ok_or(ValueError::MixedList),
+        Json::Object(fields) => tagged(fields).ok_or_else(|| ValueError::Untyped(json.clone())),
+        Json::Null => Err(ValueError::Null),
     }
+}
+
+/// Why JSON does not describe a value.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub(crate) enum ValueError {
+    #[error("{0} does not fit 64 bits")]
+    TooLarge(serde_json::Number),
+    #[error("a list may contain only strings")]
+    MixedList,
+    #[error(r#"{0} is not {{"type": …, "value": …}} with a known type"#)]
+    Untyped(serde_json::Value),
+    #[error("null is not a value; use a delete operation")]
+    Null,
 }
 
 fn tagged(fields: &serde_json::Map<String, serde_json::Value>) -> Option<Value> {
@@ -172,6 +168,7 @@ pub(crate) fn show(value: &Value) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::convert::view::ValueView;
 
     fn argument(text: &str, kind: &str) -> Result<Value, CommandError> {
         parse(
@@ -245,7 +242,7 @@ mod tests {
             Value::Bytes(vec![0, 255].into()),
             Value::List(Vec::new()),
         ] {
-            let text = to_json(&value).to_string();
+            let text = json!(ValueView::new(&value)).to_string();
             assert!(
                 from_json(&serde_json::from_str(&text).unwrap()) == Ok(value),
                 "{text}"

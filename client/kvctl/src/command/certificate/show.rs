@@ -104,7 +104,11 @@ impl Show {
 pub(super) fn certificate_json(one: &StoredCertificate) -> Json {
     let settings = one.settings.as_ref().ok();
     let chain = one.chain.as_ref().and_then(|chain| chain.as_ref().ok());
-    let mut json = json!({
+    let problem = match &one.chain {
+        Some(Err(error)) => Some(error.to_string()),
+        _ => one.problem.clone(),
+    };
+    json!({
         "name": one.name.as_str(),
         "purpose": settings.map(|settings| settings.purpose.as_str()),
         "source": settings.map(|settings| settings.source.as_str()),
@@ -116,12 +120,8 @@ pub(super) fn certificate_json(one: &StoredCertificate) -> Json {
         "previous": one.previous.iter().map(chain_json).collect::<Vec<_>>(),
         "key_uri": one.key_uri,
         "signing_request": one.signing_request,
-        "problem": one.problem,
-    });
-    if let Some(Err(error)) = &one.chain {
-        json["problem"] = json!(error.to_string());
-    }
-    json
+        "problem": problem,
+    })
 }
 
 fn chain_json(chain: &CertificateChain) -> Json {

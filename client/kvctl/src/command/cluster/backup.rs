@@ -8,7 +8,7 @@ mod verify;
 
 use clap::Subcommand;
 use holdfast_client::{BackupFile, Client};
-use serde_json::{Value as Json, json};
+use serde::Serialize;
 
 use crate::{
     convert::{text::hex, time},
@@ -73,27 +73,54 @@ async fn find(client: &Client, name: Option<&str>) -> Result<BackupFile, Command
     })
 }
 
-fn backup_json(backup: &BackupFile) -> Json {
-    if !backup.problem.is_empty() {
-        return json!({
-            "name": backup.name,
-            "node": backup.member_name,
-            "problem": backup.problem,
-        });
+/// A backup as JSON. Its content is unknown if it has a problem.
+#[derive(Serialize)]
+struct BackupView<'a> {
+    name: &'a str,
+    node: &'a str,
+    #[serde(flatten)]
+    content: Option<ContentView<'a>>,
+    problem: &'a str,
+}
+
+impl<'a> BackupView<'a> {
+    fn new(backup: &'a BackupFile) -> Self {
+        Self {
+            name: &backup.name,
+            node: &backup.member_name,
+            content: backup.problem.is_empty().then(|| ContentView::new(backup)),
+            problem: &backup.problem,
+        }
     }
-    json!({
-        "name": backup.name,
-        "node": backup.member_name,
-        "at": time::rfc3339(backup.at),
-        "bytes": backup.bytes,
-        "index": backup.index,
-        "revision": backup.revision,
-        "keys": backup.keys,
-        "sealed": backup.sealed,
-        "scheduled": backup.scheduled,
-        "epoch": (backup.epoch != 0).then_some(backup.epoch),
-        "state_hash": hex(&backup.state_hash),
-        "cluster_id": backup.cluster,
-        "problem": backup.problem,
-    })
+}
+
+#[derive(Serialize)]
+struct ContentView<'a> {
+    at: String,
+    bytes: u64,
+    index: u64,
+    revision: u64,
+    keys: u64,
+    sealed: bool,
+    scheduled: bool,
+    epoch: Option<u64>,
+    state_hash: String,
+    cluster_id: &'a str,
+}
+
+impl<'a> ContentView<'a> {
+    fn new(backup: &'a BackupFile) -> Self {
+        Self {
+            at: time::rfc3339(backup.at),
+            bytes: backup.bytes,
+            index: backup.index,
+            revision: backup.revision,
+            keys: backup.keys,
+            sealed: backup.sealed,
+            scheduled: backup.scheduled,
+            epoch: (backup.epoch != 0).then_some(backup.epoch),
+            state_hash: hex(&backup.state_hash),
+            cluster_id: &backup.cluster,
+        }
+    }
 }

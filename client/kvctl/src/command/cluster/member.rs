@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::{Subcommand, ValueEnum};
 use holdfast_client::{Client, Member as Node, NodeId, Role, WriteError};
+use serde::Serialize;
 use serde_json::{Value as Json, json};
 
 use super::find_member::{find, resolve};
@@ -193,7 +194,7 @@ async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<
     if session.is_json() {
         return session.output.json(&json!({
             "leader": members.leader.map(|leader| leader.0),
-            "members": members.members.iter().map(member_json).collect::<Vec<_>>(),
+            "members": members.members.iter().map(MemberView::new).collect::<Vec<_>>(),
         }));
     }
     let rows = members.members.iter().map(|member| {
@@ -241,14 +242,25 @@ async fn token(
     }
 }
 
-pub(super) fn member_json(member: &Node) -> Json {
-    json!({
-        "id": member.id.0,
-        "name": member.name,
-        "address": member.address,
-        "role": role_name(member.role),
-        "joined_at": time::rfc3339(member.joined_at),
-    })
+#[derive(Serialize)]
+pub(super) struct MemberView<'a> {
+    id: u64,
+    name: &'a str,
+    address: &'a str,
+    role: &'static str,
+    joined_at: String,
+}
+
+impl<'a> MemberView<'a> {
+    pub(super) fn new(member: &'a Node) -> Self {
+        Self {
+            id: member.id.0,
+            name: &member.name,
+            address: &member.address,
+            role: role_name(member.role),
+            joined_at: time::rfc3339(member.joined_at),
+        }
+    }
 }
 
 pub(super) fn role_name(role: Role) -> &'static str {

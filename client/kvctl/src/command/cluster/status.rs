@@ -13,13 +13,14 @@ use serde_json::{Value as Json, json};
 
 use super::{
     findings,
-    member::{member_json, role_name},
+    member::{MemberView, role_name},
 };
 use crate::{
     convert::{
         duration,
         text::{count, hex, size},
         time,
+        view::join,
     },
     error::{CommandError, Exit},
     output::{FAINT, Output, STRONG},
@@ -222,16 +223,9 @@ impl Observed {
             show(&session.output, self)?;
             return findings::show(&session.output, problems, &self.findings);
         }
-        let mut json = status_json(client.cluster_name(), status, problems);
-        json["name"] = json!(self.name);
-        json["cluster_version"] = json!(self.version);
-        json["recovered_at"] = json!(self.recovered_at.map(time::rfc3339));
-        for (place, member) in status.members.iter().enumerate() {
-            json["members"][place]["lag_seconds"] = json!(self.lag_seconds(member));
-        }
-        json["notices"] = json!(self.notices);
-        json["findings"] = self.findings.iter().map(findings::json).collect();
-        session.output.json(&json)
+        session
+            .output
+            .json(&status_json(client.cluster_name(), self))
     }
 }
 
@@ -426,7 +420,9 @@ fn limit_row(limit: &Limit) -> [String; 3] {
     [limit.name.clone(), used, size(limit.most, &limit.unit)]
 }
 
-fn status_json(cluster: &str, status: &sdk::Status, problems: &[String]) -> Json {
+fn status_json(cluster: &str, observed: &Observed) -> Json {
+    let status = &observed.status;
+    let member = |member| member_status_json(member, observed.lag_seconds(member));
     json!({
         "cluster": cluster,
         "cluster_id": status.cluster,
@@ -441,24 +437,31 @@ fn status_json(cluster: &str, status: &sdk::Status, problems: &[String]) -> Json
         "past": { "state": status.past, "rows": status.past_rows },
         "log": { "first": status.log_first, "last": status.log_last, "archive": status.snapshot },
         "cluster_time": time::rfc3339(status.cluster_time),
-        "members": status.members.iter().map(member_status_json).collect::<Vec<_>>(),
+        "members": status.members.iter().map(member).collect::<Vec<_>>(),
         "limits": status.limits.iter().map(limit_json).collect::<Vec<_>>(),
-        "problems": problems,
+        "problems": observed.problems,
+        "name": observed.name,
+        "cluster_version": observed.version,
+        "recovered_at": observed.recovered_at.map(time::rfc3339),
+        "notices": observed.notices,
+        "findings": observed.findings.iter().map(findings::json).collect::<Vec<_>>(),
     })
 }
 
-fn member_status_json(status: &MemberStatus) -> Json {
-    let mut json = member_json(&status.member);
-    json["leader"] = json!(status.leader);
-    json["reachable"] = json!(status.reachable);
-    json["applied"] = json!(status.applied);
-    json["lag"] = json!(status.lag);
-    json["revision"] = json!(status.revision);
-    json["state_hash"] = json!(hex(&status.state_hash));
-    json["version"] = json!(status.version);
-    json["problem"] = json!(status.problem);
-    json["backup_at"] = json!(status.backup_at.map(time::rfc3339));
-    json
+fn member_status_json(status: &MemberStatus, lag_seconds: Option<f64>) -> Json {
+    let state = json!({
+        "leader": status.leader,
+        "reachable": status.reachable,
+        "applied": status.applied,
+        "lag": status.lag,
+        "revision": status.revision,
+        "state_hash": hex(&status.state_hash),
+        "version": status.version,
+        "problem": status.problem,
+        "backup_at": status.backup_at.map(time::rfc3339),
+        "lag_seconds": lag_seconds,
+    });
+    join(MemberView::new(&status.member), state)
 }
 
 fn limit_json(limit: &Limit) -> Json {

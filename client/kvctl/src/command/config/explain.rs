@@ -1,13 +1,14 @@
 //! `explain`: the layers of a configuration field and the one in effect.
 
 use holdfast_client::{Client, ConfigLayers, FleetEntry, Key, Layer, LayerEntry, Place};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 use crate::{
     convert::{
         arguments::parse_key,
-        entry::{self, type_and_value},
+        entry::type_and_value,
         time,
+        view::{EntryView, KeyView, join},
     },
     error::CommandError,
     output::STRONG,
@@ -75,11 +76,15 @@ impl Explain {
         let schemas = Schemas::read_if_allowed(&client, &self.key.to_string()).await;
         let expectations = schemas.expectations(&self.key);
         if session.is_json() {
-            let mut json = layers_json(&self.key, &layers, &overridden);
-            let expected = expectations.iter().map(Expectation::to_json);
-            json["expected"] = expected.collect::<Vec<_>>().into();
-            json["canaries"] = json!(canaries);
-            return session.output.json(&json);
+            let fields = json!({
+                "store_revision": layers.revision,
+                "layers": Vec::from_iter(layers.entries.iter().map(layer_json)),
+                "odd": Vec::from_iter(layers.odd.iter().map(Key::to_string)),
+                "overridden": overridden,
+                "expected": Vec::from_iter(expectations.iter().map(Expectation::to_json)),
+                "canaries": canaries,
+            });
+            return session.output.json(&join(KeyView::new(&self.key), fields));
         }
         for expectation in &expectations {
             session.output.info(expectation.describe());
@@ -211,22 +216,11 @@ async fn reports(client: &Client, key: &Key) -> Vec<FleetEntry> {
         .unwrap_or_default()
 }
 
-fn layers_json(key: &Key, layers: &ConfigLayers, overridden: &[String]) -> Json {
-    let mut fields = entry::key_fields(key);
-    let all = layers.entries.iter().map(|entry| {
-        let mut fields = Map::new();
-        fields.insert("layer".to_owned(), layer(&entry.layer).into());
-        fields.insert("applies".to_owned(), entry.applies.into());
-        fields.insert("counts".to_owned(), entry.counts.into());
-        if let Json::Object(entry) = entry::entry_json(&entry.entry) {
-            fields.extend(entry);
-        }
-        Json::Object(fields)
+fn layer_json(entry: &LayerEntry) -> Json {
+    let fields = json!({
+        "layer": layer(&entry.layer),
+        "applies": entry.applies,
+        "counts": entry.counts,
     });
-    let odd = layers.odd.iter().map(ToString::to_string);
-    fields.insert("store_revision".to_owned(), json!(layers.revision));
-    fields.insert("layers".to_owned(), all.collect::<Vec<_>>().into());
-    fields.insert("odd".to_owned(), odd.collect::<Vec<_>>().into());
-    fields.insert("overridden".to_owned(), json!(overridden));
-    Json::Object(fields)
+    join(fields, EntryView::new(&entry.entry))
 }

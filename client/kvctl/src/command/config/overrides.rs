@@ -11,7 +11,7 @@ use std::{
 
 use clap::Subcommand;
 use holdfast_client::{Override, guarded_fs};
-use serde_json::{Map, Value as Json, json};
+use serde::Serialize;
 
 use crate::{
     convert::time::{self, from_system_time},
@@ -58,18 +58,26 @@ async fn list(session: &Session) -> Result<(), CommandError> {
 }
 
 /// Everything except the values.
-fn described(read: &Override) -> Map<String, Json> {
-    let fields = json!({
-        "prefix": read.prefix(),
-        "signer": read.signer(),
-        "signed_at": time::rfc3339(from_system_time(read.signed())),
-        "expires_at": time::rfc3339(from_system_time(read.expires())),
-        "reason": read.reason(),
-        "fields": read.fields(),
-    });
-    match fields {
-        Json::Object(fields) => fields,
-        _ => Map::new(),
+#[derive(Serialize)]
+struct OverrideView<'a> {
+    prefix: &'a str,
+    signer: &'a str,
+    signed_at: String,
+    expires_at: String,
+    reason: &'a str,
+    fields: Vec<String>,
+}
+
+impl<'a> OverrideView<'a> {
+    fn new(read: &'a Override) -> Self {
+        Self {
+            prefix: read.prefix(),
+            signer: read.signer(),
+            signed_at: time::rfc3339(from_system_time(read.signed())),
+            expires_at: time::rfc3339(from_system_time(read.expires())),
+            reason: read.reason(),
+            fields: read.fields(),
+        }
     }
 }
 

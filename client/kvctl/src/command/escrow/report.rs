@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use holdfast_client::escrow::EscrowProblem;
-use serde_json::{Value as Json, json};
+use serde::Serialize;
+use serde_json::json;
 
-use super::deposit_json;
 use crate::{
     convert::{duration, time},
     error::CommandError,
@@ -80,38 +80,60 @@ pub(crate) fn columns(problem: &EscrowProblem) -> [String; 6] {
 
 /// The report as CSV or JSON.
 pub(crate) fn export(problems: &[EscrowProblem], format: ReportFormat) -> String {
-    let rows = problems.iter().map(|problem| {
-        let deposit = problem
-            .deposit
-            .as_ref()
-            .map(deposit_json)
-            .unwrap_or_default();
-        let mut row = json!({ "problem": problem.kind.as_str(), "machine": problem.machine });
-        for field in FIELDS
-            .into_iter()
-            .filter(|field| !["problem", "machine"].contains(field))
-        {
-            row[field] = deposit[field].clone();
-        }
-        row
-    });
+    let rows: Vec<_> = problems.iter().map(ProblemView::new).collect();
     if format == ReportFormat::Json {
         let at = time::rfc3339(time::from_system_time(std::time::SystemTime::now()));
-        return format!(
-            "{:#}\n",
-            json!({ "at": at, "problems": rows.collect::<Vec<Json>>() })
-        );
+        return format!("{:#}\n", json!({ "at": at, "problems": rows }));
     }
     let mut text = String::new();
     csv_line(&mut text, &FIELDS, FIELDS.len());
     for row in rows {
-        csv_line(
-            &mut text,
-            &FIELDS.map(|field| row[field].as_str().unwrap_or_default()),
-            3,
-        );
+        csv_line(&mut text, &row.cells(), 3);
     }
     text
+}
+
+#[derive(Serialize)]
+struct ProblemView<'a> {
+    problem: &'a str,
+    machine: &'a str,
+    deposited_at: Option<String>,
+    revealed_at: Option<String>,
+    name: Option<&'a str>,
+    id: Option<&'a str>,
+    key: Option<String>,
+    revealed_by: Option<&'a str>,
+}
+
+impl<'a> ProblemView<'a> {
+    fn new(problem: &'a EscrowProblem) -> Self {
+        let deposit = problem.deposit.as_ref();
+        let revealed = deposit.and_then(|deposit| deposit.revealed.as_ref());
+        Self {
+            problem: problem.kind.as_str(),
+            machine: &problem.machine,
+            deposited_at: deposit.map(|deposit| time::rfc3339(deposit.at)),
+            revealed_at: revealed.map(|(_, at)| time::rfc3339(*at)),
+            name: deposit.map(|deposit| deposit.name.as_str()),
+            id: deposit.map(|deposit| deposit.id.as_str()),
+            key: deposit.map(|deposit| deposit.key.to_string()),
+            revealed_by: revealed.map(|(by, _)| by.as_str()),
+        }
+    }
+
+    /// In the order of [`FIELDS`].
+    fn cells(&self) -> [&str; 8] {
+        [
+            self.problem,
+            self.deposited_at.as_deref().unwrap_or_default(),
+            self.revealed_at.as_deref().unwrap_or_default(),
+            self.machine,
+            self.name.unwrap_or_default(),
+            self.id.unwrap_or_default(),
+            self.key.as_deref().unwrap_or_default(),
+            self.revealed_by.unwrap_or_default(),
+        ]
+    }
 }
 
 const FIELDS: [&str; 8] = [

@@ -8,9 +8,9 @@ use serde_json::json;
 use crate::{
     convert::{
         arguments::{expected, parse_key},
-        entry,
         prefix::Prefix,
         text::count,
+        view::KeyView,
     },
     error::CommandError,
     schemas,
@@ -127,7 +127,7 @@ async fn show_keys(
         return session.output.json(&json!({
             "dry_run": true,
             "deleted": page.entries.len(),
-            "keys": keys().map(entry::key_fields).collect::<Vec<_>>(),
+            "keys": keys().map(KeyView::new).collect::<Vec<_>>(),
         }));
     }
     keys().try_for_each(|key| session.output.line(key))?;

@@ -8,10 +8,10 @@ use crate::{
     arguments::Format,
     convert::{
         arguments::{parse_key, parse_revision},
-        entry,
         prefix::Prefix,
         text::escape,
         value,
+        view::{EntryView, KeyView, join},
     },
     error::CommandError,
     output::{BAD, GOOD, Output, STRONG},
@@ -102,13 +102,11 @@ impl Diff {
 }
 
 fn difference_json(difference: &Difference) -> Json {
-    let side = |entry: &Option<holdfast_client::Entry>| {
-        entry.as_ref().map_or(Json::Null, entry::entry_json)
-    };
-    let mut fields = entry::key_fields(&difference.key);
-    fields.insert("before".to_owned(), side(&difference.before));
-    fields.insert("after".to_owned(), side(&difference.after));
-    Json::Object(fields)
+    let sides = json!({
+        "before": difference.before.as_ref().map(EntryView::new),
+        "after": difference.after.as_ref().map(EntryView::new),
+    });
+    join(KeyView::new(&difference.key), sides)
 }
 
 /// Prints the change of one key: text line by line, other types as a whole.

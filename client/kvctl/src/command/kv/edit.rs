@@ -9,8 +9,8 @@ use super::diff;
 use crate::{
     convert::{
         arguments::parse_key,
-        entry,
         value::{self, RawValue},
+        view::{KeyView, join},
     },
     error::CommandError,
     schemas::Schemas,
@@ -105,9 +105,8 @@ impl Edit {
         revision: u64,
     ) -> Result<(), CommandError> {
         if session.is_json() {
-            let mut fields = entry::key_fields(&self.key);
-            fields.insert("revision".to_owned(), json!(revision));
-            return session.output.json(&fields.into());
+            let json = join(KeyView::new(&self.key), json!({ "revision": revision }));
+            return session.output.json(&json);
         }
         diff::show(&session.output, &self.key, Some(before), Some(after))?;
         session

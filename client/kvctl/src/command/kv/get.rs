@@ -7,9 +7,9 @@ use crate::{
     arguments::Format,
     convert::{
         arguments::{consistency, parse_key, parse_revision},
-        entry,
         text::escape,
         time, value,
+        view::{EntryView, join},
     },
     error::CommandError,
     output::STRONG,
@@ -60,9 +60,8 @@ impl Get {
         match output.format {
             Format::Raw => output.bytes(&found.value().to_canonical()),
             Format::Json => {
-                let mut json = entry::entry_json(&found.entry);
-                json["store_revision"] = json!(found.revision);
-                output.json(&json)
+                let revision = json!({ "store_revision": found.revision });
+                output.json(&join(EntryView::new(&found.entry), revision))
             }
             Format::Table => {
                 let entry = &found.entry;

@@ -1,10 +1,17 @@
 //! `history`: the versions of a key with author, time and note.
 
 use holdfast_client::{self as sdk, Client, HistoryOptions, Key, Version};
-use serde_json::{Value as Json, json};
+use serde::Serialize;
+use serde_json::json;
 
 use crate::{
-    convert::{arguments::parse_key, entry, text::hex, time},
+    convert::{
+        arguments::parse_key,
+        entry,
+        text::hex,
+        time,
+        view::{KeyView, MetadataView, ValueView, join},
+    },
     error::CommandError,
     session::Session,
 };
@@ -31,11 +38,9 @@ impl History {
         let history = read_all(&client, &self.key, self.limit, !self.no_values).await?;
         let output = &session.output;
         if session.is_json() {
-            let mut fields = entry::key_fields(&self.key);
-            let versions: Vec<_> = history.versions.iter().map(version_json).collect();
-            fields.insert("versions".to_owned(), versions.into());
-            fields.insert("more".to_owned(), json!(history.more));
-            return output.json(&fields.into());
+            let versions: Vec<_> = history.versions.iter().map(VersionView::new).collect();
+            let fields = json!({ "versions": versions, "more": history.more });
+            return output.json(&join(KeyView::new(&self.key), fields));
         }
         let rows = history.versions.iter().map(|version| {
             let entry = &version.entry;
@@ -92,13 +97,24 @@ pub(crate) async fn read_all(
     Ok(history)
 }
 
-fn version_json(version: &Version) -> Json {
-    let mut fields = entry::version_fields(&version.entry);
-    fields.insert("deleted".to_owned(), json!(version.deleted));
-    fields.insert("digest".to_owned(), json!(hex(&version.digest)));
-    let value = version.entry.value.as_ref().filter(|_| !version.deleted);
-    if let Json::Object(value) = entry::optional_json(value) {
-        fields.extend(value);
+#[derive(Serialize)]
+struct VersionView<'a> {
+    #[serde(flatten)]
+    metadata: MetadataView<'a>,
+    deleted: bool,
+    digest: String,
+    #[serde(flatten)]
+    value: Option<ValueView>,
+}
+
+impl<'a> VersionView<'a> {
+    fn new(version: &'a Version) -> Self {
+        let value = version.entry.value.as_ref().filter(|_| !version.deleted);
+        Self {
+            metadata: MetadataView::new(&version.entry),
+            deleted: version.deleted,
+            digest: hex(&version.digest),
+            value: value.map(ValueView::new),
+        }
     }
-    Json::Object(fields)
 }

@@ -7,9 +7,10 @@ use crate::{
     arguments::Format,
     convert::{
         arguments::{consistency, parse_revision},
-        entry::{self, type_and_value},
+        entry::type_and_value,
         prefix::{self, PrefixArgument},
         text::count,
+        view::EntryView,
     },
     error::CommandError,
     selection::Selection,
@@ -79,7 +80,7 @@ impl List {
                 "revision": page.revision,
                 "count": page.count,
                 "more": page.more,
-                "entries": entries.iter().map(entry::entry_json).collect::<Vec<_>>(),
+                "entries": entries.iter().map(EntryView::new).collect::<Vec<_>>(),
             }));
         }
         if entries.is_empty() {

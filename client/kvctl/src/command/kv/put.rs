@@ -11,8 +11,8 @@ use serde_json::json;
 use crate::{
     convert::{
         arguments::{expected, parse_key},
-        entry,
         value::{self, RawValue},
+        view::{KeyView, join},
     },
     error::CommandError,
     schemas::Schemas,
@@ -89,9 +89,9 @@ impl Put {
         let written = client.put_with(self.key.clone(), value, options).await;
         let written = written.map_err(|error| self.failure(error))?;
         if session.is_json() {
-            let mut fields = entry::key_fields(&self.key);
-            fields.insert("revision".to_owned(), json!(written.revision.get()));
-            return session.output.json(&fields.into());
+            let revision = written.revision.get();
+            let json = join(KeyView::new(&self.key), json!({ "revision": revision }));
+            return session.output.json(&json);
         }
         session.output.info(format_args!(
             "{} written at revision {}",

@@ -8,9 +8,9 @@ use super::diff;
 use crate::{
     convert::{
         arguments::{parse_key, parse_revision},
-        entry,
         prefix::Prefix,
         text::count,
+        view::KeyView,
     },
     error::CommandError,
     schemas,
@@ -126,7 +126,7 @@ async fn show_changes(
     });
     schemas::warn_about_refused(&session.output, client, restored).await;
     if session.is_json() {
-        let keys = differences.iter().map(|one| entry::key_fields(&one.key));
+        let keys = differences.iter().map(|one| KeyView::new(&one.key));
         return session.output.json(&json!({
             "dry_run": true,
             "changed": differences.len(),

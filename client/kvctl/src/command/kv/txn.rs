@@ -8,7 +8,7 @@ use holdfast_client::{OperationResult, Transacted, guarded_fs};
 use serde_json::{Value as Json, json};
 
 use crate::{
-    convert::{entry, text::count},
+    convert::{entry, text::count, view::EntryView},
     error::CommandError,
     session::Session,
 };
@@ -135,7 +135,7 @@ fn results_json(results: &[OperationResult]) -> Vec<Json> {
                 count,
             } => json!({
                 "get": {
-                    "entries": entries.iter().map(entry::entry_json).collect::<Vec<_>>(),
+                    "entries": entries.iter().map(EntryView::new).collect::<Vec<_>>(),
                     "more": more,
                     "count": count,
                 }

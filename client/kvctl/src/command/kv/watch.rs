@@ -15,10 +15,11 @@ use crate::{
     arguments::Format,
     convert::{
         arguments::parse_revision,
-        duration, entry,
+        duration,
         prefix::{self, Prefix, PrefixArgument},
         text::{count, escape},
         time, value,
+        view::{EntryView, join},
     },
     error::CommandError,
     output::{BAD, FAINT, GOOD, Output, STRONG},
@@ -134,7 +135,7 @@ impl Watch {
                     json!({
                         "kind": "reset",
                         "revision": revision,
-                        "entries": entries.iter().map(entry::entry_json).collect::<Vec<_>>(),
+                        "entries": entries.iter().map(EntryView::new).collect::<Vec<_>>(),
                     })
                 };
                 view.clear();
@@ -233,9 +234,7 @@ fn event_json(event: &WatchEvent) -> Json {
         EventKind::Put => "put",
         EventKind::Delete => "delete",
     };
-    let mut json = entry::entry_json(&event.entry);
-    json["kind"] = json!(kind);
-    json
+    join(EntryView::new(&event.entry), json!({ "kind": kind }))
 }
 
 fn raw_line(event: &WatchEvent) -> String {
@@ -285,6 +284,7 @@ mod tests {
     use holdfast_client::Value;
 
     use super::*;
+    use crate::convert::entry;
 
     fn event(kind: EventKind) -> WatchEvent {
         let mut entry = entry::sample("a/b", Value::from("x\ny"));

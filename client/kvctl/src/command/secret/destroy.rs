@@ -6,8 +6,8 @@ use serde_json::json;
 use crate::{
     convert::{
         arguments::{parse_key, parse_revision},
-        entry,
         text::count,
+        view::{KeyView, join},
     },
     error::CommandError,
     prompt::Prompt,
@@ -58,9 +58,8 @@ impl Destroy {
         let destroyed = secrets.destroy(self.key.clone(), options).await?;
         self.warn_of_leftovers(session, &client).await?;
         if session.is_json() {
-            let mut fields = entry::key_fields(&self.key);
-            fields.insert("destroyed".to_owned(), json!(destroyed));
-            return session.output.json(&fields.into());
+            let json = join(KeyView::new(&self.key), json!({ "destroyed": destroyed }));
+            return session.output.json(&json);
         }
         session.output.info(format_args!(
             "{} of {} destroyed; backups made earlier still contain it",

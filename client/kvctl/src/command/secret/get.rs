@@ -4,14 +4,15 @@ use std::path::PathBuf;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use holdfast_client::{Key, ReadError, Reason, RevealOptions, Revealed, Revision, SecretsClient};
-use serde::{Serialize, Serializer, ser::SerializeMap as _};
+use serde::Serialize;
 use zeroize::Zeroizing;
 
 use crate::{
     arguments::Format,
     convert::{
         arguments::{consistency, file_to_write, parse_key, parse_revision},
-        entry, time,
+        time,
+        view::{KeyView, MetadataView},
     },
     error::CommandError,
     plaintext::{self, is_printable},
@@ -128,9 +129,12 @@ impl Get {
             (Reason::ReasonRequired, _) => Err(CommandError::failed(format!(
                 "{message}; nothing was opened, add --reason TEXT"
             ))),
-            (Reason::KeyMissing, _) => Err(CommandError::failed(match message.contains("kvctl") {
-                true => message.clone(),
-                false => format!("{message}; `kvctl secret list` shows all secrets"),
+            (Reason::KeyMissing, _) => Err(CommandError::failed(match self.revision {
+                None => format!(
+                    "there is no secret {}; `kvctl secret list` shows the existing ones",
+                    self.key
+                ),
+                Some(_) => format!("{message}; `kvctl secret list` shows all secrets"),
             })),
             _ => Err(error.into()),
         }
@@ -140,42 +144,41 @@ impl Get {
 /// The JSON document, in memory that is wiped.
 fn json(revealed: &Revealed) -> Result<Zeroizing<Vec<u8>>, CommandError> {
     let plaintext = revealed.secret.expose();
+    let encoded;
+    let (kind, value) = match revealed.secret.text() {
+        Ok(text) => ("text", text),
+        Err(_) => {
+            encoded = Zeroizing::new(BASE64_STANDARD.encode(plaintext));
+            ("bytes", encoded.as_str())
+        }
+    };
+    let view = RevealedView {
+        key: KeyView::new(&revealed.entry.key),
+        kind,
+        value,
+        metadata: MetadataView::new(&revealed.entry),
+        store_revision: revealed.revision,
+    };
     // JSON escapes take up to six bytes per byte. Allocated once: growing would leave unwiped copies behind.
     let mut document = Zeroizing::new(Vec::with_capacity(6 * plaintext.len() + METADATA_CAPACITY));
-    serde_json::to_writer_pretty(&mut *document, &RevealedJson(revealed)).map_err(|error| {
+    serde_json::to_writer_pretty(&mut *document, &view).map_err(|error| {
         CommandError::failed(format!("could not write the secret as JSON: {error}"))
     })?;
     document.push(b'\n');
     Ok(document)
 }
 
-/// Serializes a revealed secret with the fields of an entry.
-struct RevealedJson<'a>(&'a Revealed);
-
-impl Serialize for RevealedJson<'_> {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let Self(revealed) = self;
-        let mut map = serializer.serialize_map(None)?;
-        for (name, field) in entry::key_fields(&revealed.entry.key) {
-            map.serialize_entry(&name, &field)?;
-        }
-        match revealed.secret.text() {
-            Ok(text) => {
-                map.serialize_entry("type", "text")?;
-                map.serialize_entry("value", text)?;
-            }
-            Err(_) => {
-                let encoded = Zeroizing::new(BASE64_STANDARD.encode(revealed.secret.expose()));
-                map.serialize_entry("type", "bytes")?;
-                map.serialize_entry("value", encoded.as_str())?;
-            }
-        }
-        for (name, field) in entry::version_fields(&revealed.entry) {
-            map.serialize_entry(&name, &field)?;
-        }
-        map.serialize_entry("store_revision", &revealed.revision)?;
-        map.end()
-    }
+/// A revealed secret with the fields of an entry. It borrows the plaintext, so that no unwiped copy is made.
+#[derive(Serialize)]
+struct RevealedView<'a> {
+    #[serde(flatten)]
+    key: KeyView,
+    #[serde(rename = "type")]
+    kind: &'static str,
+    value: &'a str,
+    #[serde(flatten)]
+    metadata: MetadataView<'a>,
+    store_revision: u64,
 }
 
 /// Bytes for everything except the plaintext: key, author and note.
@@ -188,6 +191,7 @@ mod tests {
     use holdfast_client::{Origin, Secret, Value};
 
     use super::*;
+    use crate::convert::entry;
 
     fn revealed(bytes: &[u8]) -> Revealed {
         Revealed {

@@ -5,7 +5,11 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     command::kv::history,
-    convert::{arguments::parse_key, entry, time},
+    convert::{
+        arguments::parse_key,
+        time,
+        view::{KeyView, MetadataView, join},
+    },
     error::CommandError,
     session::Session,
 };
@@ -31,10 +35,9 @@ impl History {
         }
         let output = &session.output;
         if session.is_json() {
-            let mut fields = entry::key_fields(&self.key);
             let versions: Vec<_> = history.versions.iter().map(version_json).collect();
-            fields.insert("versions".to_owned(), versions.into());
-            return output.json(&fields.into());
+            let json = join(KeyView::new(&self.key), json!({ "versions": versions }));
+            return output.json(&json);
         }
         let rows = history.versions.iter().map(|version| {
             let entry = &version.entry;
@@ -69,9 +72,8 @@ pub(crate) fn kind(version: &Version) -> &'static str {
 }
 
 fn version_json(version: &Version) -> Json {
-    let mut fields = entry::version_fields(&version.entry);
-    fields.insert("what".to_owned(), json!(kind(version)));
-    Json::Object(fields)
+    let metadata = MetadataView::new(&version.entry);
+    join(metadata, json!({ "what": kind(version) }))
 }
 
 #[cfg(test)]
@@ -79,6 +81,7 @@ mod tests {
     use holdfast_client::Value;
 
     use super::*;
+    use crate::convert::entry;
 
     #[test]
     fn version_json_has_the_documented_structure_without_value() {

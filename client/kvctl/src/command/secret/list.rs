@@ -8,9 +8,10 @@ use serde_json::{Value as Json, json};
 
 use crate::{
     convert::{
-        duration, entry,
+        duration,
         prefix::{self, PrefixArgument},
         text::count,
+        view::{KeyView, MetadataView, join},
     },
     error::CommandError,
     selection::Selection,
@@ -86,9 +87,7 @@ impl List {
 
 /// The fields of an entry without its value.
 fn entry_json(secret: &Entry) -> Json {
-    let mut fields = entry::key_fields(&secret.key);
-    fields.extend(entry::version_fields(secret));
-    Json::Object(fields)
+    join(KeyView::new(&secret.key), MetadataView::new(secret))
 }
 
 /// Time since the version was written, by this machine's clock.
@@ -103,6 +102,7 @@ mod tests {
     use holdfast_client::Value;
 
     use super::*;
+    use crate::convert::entry;
 
     #[test]
     fn listed_secret_json_has_the_documented_structure_without_value() {

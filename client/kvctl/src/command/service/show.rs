@@ -2,16 +2,20 @@
 
 use holdfast_client::{Client, Entry};
 use holdfast_model::service::{Service, ServiceName, Stage};
+use serde::Serialize;
 use serde_json::{Value as Json, json};
 
-use crate::{convert::time, error::CommandError, session::Session};
+use crate::{
+    convert::{time, view::join},
+    error::CommandError,
+    session::Session,
+};
 
 pub(super) async fn list(session: &Session, client: &Client) -> Result<(), CommandError> {
     let services = client.services().list().await?;
     if session.is_json() {
-        return session
-            .output
-            .json(&json!({ "services": Vec::from_iter(services.iter().map(json)) }));
+        let services = Vec::from_iter(services.iter().map(ServiceView::new));
+        return session.output.json(&json!({ "services": services }));
     }
     if services.is_empty() {
         session.output.info(NO_SERVICES);
@@ -32,9 +36,8 @@ pub(super) async fn status(
     let output = &session.output;
     if session.is_json() {
         let event = |event: &Entry| json!({ "at": time::rfc3339(event.at), "author": event.author, "event": event.note });
-        let mut json = json(&service);
-        json["events"] = events.iter().map(event).collect();
-        return output.json(&json);
+        let events = json!({ "events": Vec::from_iter(events.iter().map(event)) });
+        return output.json(&join(ServiceView::new(&service), events));
     }
     output.line(summary(&service))?;
     output.line("")?;
@@ -153,24 +156,44 @@ pub(crate) fn event_columns(event: &Entry) -> [String; 3] {
     ]
 }
 
-pub(super) fn json(service: &Service) -> Json {
-    let (holder, successors) = (service.holder.as_ref(), service.successors());
-    let candidate = |[node, state, details]: [String; 3]| {
-        let could_take_over = successors.contains(&node.as_str());
-        json!({ "node": node, "state": state, "could_take_over": could_take_over, "details": details })
-    };
-    json!({
-        "name": service.name,
-        "state": service.condition(),
-        "node": service.active(),
-        "since": holder.map(|holder| time::rfc3339(holder.since)),
-        "token": holder.map(|holder| holder.token),
-        "reason": service.state.reason,
-        "problem": service.state.problem,
-        "moving_to": service.state.moving.as_ref().map(|moving| &moving.to),
-        "maintenance": service.stage(),
-        "candidates": Vec::from_iter(candidates(service).into_iter().map(candidate)),
-    })
+#[derive(Serialize)]
+pub(super) struct ServiceView<'a> {
+    name: &'a ServiceName,
+    state: &'a str,
+    node: Option<&'a str>,
+    since: Option<String>,
+    token: Option<u64>,
+    reason: &'a str,
+    problem: Option<&'a str>,
+    moving_to: Option<&'a str>,
+    maintenance: Option<Stage>,
+    candidates: Vec<Json>,
+}
+
+impl<'a> ServiceView<'a> {
+    pub(super) fn new(service: &'a Service) -> Self {
+        let (holder, successors) = (service.holder.as_ref(), service.successors());
+        let candidate = |[node, state, details]: [String; 3]| {
+            let could_take_over = successors.contains(&node.as_str());
+            json!({ "node": node, "state": state, "could_take_over": could_take_over, "details": details })
+        };
+        Self {
+            name: &service.name,
+            state: service.condition(),
+            node: service.active(),
+            since: holder.map(|holder| time::rfc3339(holder.since)),
+            token: holder.map(|holder| holder.token),
+            reason: &service.state.reason,
+            problem: service.state.problem.as_deref(),
+            moving_to: service
+                .state
+                .moving
+                .as_ref()
+                .map(|moving| moving.to.as_str()),
+            maintenance: service.stage(),
+            candidates: candidates(service).into_iter().map(candidate).collect(),
+        }
+    }
 }
 
 pub(crate) const NO_SERVICES: &str =

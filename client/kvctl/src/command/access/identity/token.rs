@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use holdfast_client::identity::{TokenInfo, TokenOptions};
-use serde_json::{Value as Json, json};
+use serde::Serialize;
+use serde_json::json;
 
 use super::parse_id;
 use crate::{
-    convert::{duration, text::count, time},
+    convert::{duration, text::count, time, view::join},
     error::CommandError,
     session::Session,
 };
@@ -84,9 +85,8 @@ impl Token {
             .create_token(options)
             .await?;
         if session.is_json() {
-            let mut json = token_json(&token);
-            json["token"] = text.expose().as_str().into();
-            return session.output.json(&json);
+            let secret = json!({ "token": text.expose().as_str() });
+            return session.output.json(&join(TokenView::new(&token), secret));
         }
         session.output.line(text.expose())?;
         session.output.info(format_args!(
@@ -102,7 +102,7 @@ impl Token {
 async fn list(session: &Session) -> Result<(), CommandError> {
     let tokens = session.connect().await?.access().tokens().await?;
     if session.is_json() {
-        let tokens: Vec<Json> = tokens.iter().map(token_json).collect();
+        let tokens: Vec<_> = tokens.iter().map(TokenView::new).collect();
         return session.output.json(&json!({ "tokens": tokens }));
     }
     let rows = tokens.into_iter().map(|token| {
@@ -128,16 +128,31 @@ async fn list(session: &Session) -> Result<(), CommandError> {
     session.output.rows(headings, rows.collect())
 }
 
-fn token_json(token: &TokenInfo) -> Json {
-    json!({
-        "id": format!("{:016x}", token.id),
-        "state": token.state.as_str(),
-        "roles": token.options.roles,
-        "name": token.options.names,
-        "uses": token.options.uses,
-        "used": token.used,
-        "temporary": token.options.temporary,
-        "expires_at": time::rfc3339(token.expires_at),
-        "author": token.author,
-    })
+#[derive(Serialize)]
+struct TokenView<'a> {
+    id: String,
+    state: &'a str,
+    roles: &'a [String],
+    name: &'a str,
+    uses: u32,
+    used: u32,
+    temporary: bool,
+    expires_at: String,
+    author: &'a str,
+}
+
+impl<'a> TokenView<'a> {
+    fn new(token: &'a TokenInfo) -> Self {
+        Self {
+            id: format!("{:016x}", token.id),
+            state: token.state.as_str(),
+            roles: &token.options.roles,
+            name: &token.options.names,
+            uses: token.options.uses,
+            used: token.used,
+            temporary: token.options.temporary,
+            expires_at: time::rfc3339(token.expires_at),
+            author: &token.author,
+        }
+    }
 }

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::tail::{HEADINGS, action, columns, result};
 use crate::{
-    convert::{arguments::parse_identity, text::escape, time},
+    convert::{arguments::parse_identity, text::escape, time, view::join},
     error::CommandError,
     report::{ReportFormat, csv_line},
     session::Session,
@@ -183,10 +183,9 @@ impl Export {
                 csv_line(text, &cells, 4);
             }
             ReportFormat::Json => {
-                let mut json = record.to_json();
-                json["node"] = node.into();
+                let json = join(record.to_json(), json!({ "node": node }));
                 text.push_str(if self.records == 0 { "\n" } else { ",\n" });
-                text.push_str(&serde_json::to_string(&json).unwrap_or_default());
+                text.push_str(&json.to_string());
             }
         }
         self.records += 1;

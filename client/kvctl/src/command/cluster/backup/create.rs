@@ -4,10 +4,13 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
-use super::{backup_json, fetch};
+use super::{BackupView, fetch};
 use crate::{
     command::cluster::find_member::resolve,
-    convert::text::{count, size},
+    convert::{
+        text::{count, size},
+        view::join,
+    },
     error::CommandError,
     session::Session,
 };
@@ -43,11 +46,9 @@ impl Create {
             })?;
         }
         if session.is_json() {
-            let mut document = backup_json(backup);
-            document["took_ms"] =
-                json!(u64::try_from(created.took.as_millis()).unwrap_or(u64::MAX));
-            document["file"] = json!(self.out);
-            return session.output.json(&document);
+            let took_ms = u64::try_from(created.took.as_millis()).unwrap_or(u64::MAX);
+            let fields = json!({ "took_ms": took_ms, "file": self.out });
+            return session.output.json(&join(BackupView::new(backup), fields));
         }
         session.output.line(format_args!(
             "{} · on {} · revision {} · {} · {} · {} · {} ms",

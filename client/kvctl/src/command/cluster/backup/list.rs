@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::backup_json;
+use super::BackupView;
 use crate::{
     convert::{arguments::only_named, text::size, time},
     error::CommandError,
@@ -23,7 +23,7 @@ impl List {
         all.backups = only_named("backup", all.backups, self.name.as_deref(), |one| &one.name)?;
         if session.is_json() {
             return session.output.json(&json!({
-                "backups": all.backups.iter().map(backup_json).collect::<Vec<_>>(),
+                "backups": all.backups.iter().map(BackupView::new).collect::<Vec<_>>(),
                 "problems": all.problems,
             }));
         }

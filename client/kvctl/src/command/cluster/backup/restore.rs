@@ -6,7 +6,12 @@ use holdfast_client::{RestoreOptions, RestoredKey, Revision, guarded_fs};
 use serde_json::json;
 
 use crate::{
-    convert::{entry, prefix::Prefix, text::count, time},
+    convert::{
+        prefix::Prefix,
+        text::count,
+        time,
+        view::{KeyView, join},
+    },
     error::CommandError,
     session::Session,
 };
@@ -58,9 +63,8 @@ impl Restore {
         }
         if session.is_json() {
             let keys = done.keys.iter().map(|one| {
-                let mut fields = json!(entry::key_fields(&one.key));
-                (fields["change"], fields["secret"]) = (json!(change(one)), json!(one.is_secret));
-                fields
+                let fields = json!({ "change": change(one), "secret": one.is_secret });
+                join(KeyView::new(&one.key), fields)
             });
             return session.output.json(&json!({
                 "dry_run": self.dry_run,

@@ -5,9 +5,9 @@ use serde_json::json;
 
 use super::{
     super::{ca::rotation, find_member},
-    removal,
+    removal::{self, RemovalView},
 };
-use crate::{error::CommandError, session::Session};
+use crate::{convert::view::join, error::CommandError, session::Session};
 
 /// Removes the member with this name or id and rotates the CA.
 pub(super) async fn remove(
@@ -25,11 +25,11 @@ pub(super) async fn remove(
     let ended =
         rotation::complete(session, client, &file, removed.rotation, cut_off_clients).await?;
     if session.is_json() {
-        let mut report = match &removed.removal {
-            Some(report) => removal::removal_json(report),
-            None => json!({ "id": member.id.0 }),
+        let rotation = json!({ "rotation": ended.json() });
+        let report = match &removed.removal {
+            Some(report) => join(RemovalView::new(report), rotation),
+            None => join(json!({ "id": member.id.0 }), rotation),
         };
-        report["rotation"] = ended.json();
         session.output.json(&report)?;
     } else {
         let report = removed.removal.as_ref().map(removal::lines);

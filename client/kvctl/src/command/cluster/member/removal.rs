@@ -1,12 +1,17 @@
 //! `member remove`: confirms, removes the member, and reports what its disk gives access to.
 
 use holdfast_client::{Client, Member, Removal};
+use serde::Serialize;
 use serde_json::{Value as Json, json};
 
-use super::{super::find_member, member_json};
+use super::{super::find_member, MemberView};
 use crate::{
     command::context,
-    convert::{entry::key_fields, text::count, time},
+    convert::{
+        text::count,
+        time,
+        view::{KeyView, join},
+    },
     error::CommandError,
     prompt,
     session::Session,
@@ -32,7 +37,7 @@ pub(super) async fn remove(
         return Ok(());
     };
     if session.is_json() {
-        return session.output.json(&removal_json(&removal));
+        return session.output.json(&json!(RemovalView::new(&removal)));
     }
     let advice = "It has the key of the cluster CA, so its owner could issue certificates in any name. If its disk may be \
                   in the wrong hands, repeat the command with --compromised.";
@@ -117,32 +122,48 @@ fn secret_lines(removal: &Removal) -> Vec<String> {
     lines
 }
 
-pub(super) fn removal_json(removal: &Removal) -> Json {
-    let secrets = removal.secrets.iter().map(|secret| {
-        let mut fields = key_fields(&secret.key);
-        fields.insert("revisions".to_owned(), json!(secret.revisions));
-        fields.insert("changed_since".to_owned(), json!(secret.changed_since));
-        Json::Object(fields)
-    });
-    let destroyed = removal.destroyed.iter().map(|secret| {
-        let mut fields = key_fields(&secret.key);
-        fields.insert("revisions".to_owned(), json!(secret.revisions));
-        Json::Object(fields)
-    });
-    json!({
-        "id": removal.member.id.0,
-        "member": member_json(&removal.member),
-        "removed_at": removal.at.map(time::rfc3339),
-        "revision": removal.revision,
-        "heard_at": removal.heard.map(time::rfc3339),
-        "held_authority": removal.held_authority,
-        "newest_held": removal.newest_held,
-        "epoch": removal.epoch,
-        "secrets": secrets.collect::<Vec<_>>(),
-        "destroyed": destroyed.collect::<Vec<_>>(),
-        "versions": removal.versions,
-        "to_rewrap": removal.to_rewrap,
-    })
+#[derive(Serialize)]
+pub(super) struct RemovalView<'a> {
+    id: u64,
+    member: MemberView<'a>,
+    removed_at: Option<String>,
+    revision: u64,
+    heard_at: Option<String>,
+    held_authority: bool,
+    newest_held: Option<u64>,
+    epoch: Option<u64>,
+    secrets: Vec<Json>,
+    destroyed: Vec<Json>,
+    versions: u64,
+    to_rewrap: u64,
+}
+
+impl<'a> RemovalView<'a> {
+    pub(super) fn new(removal: &'a Removal) -> Self {
+        let secrets = removal.secrets.iter().map(|secret| {
+            let fields =
+                json!({ "revisions": secret.revisions, "changed_since": secret.changed_since });
+            join(KeyView::new(&secret.key), fields)
+        });
+        let destroyed = removal.destroyed.iter().map(|secret| {
+            let fields = json!({ "revisions": secret.revisions });
+            join(KeyView::new(&secret.key), fields)
+        });
+        Self {
+            id: removal.member.id.0,
+            member: MemberView::new(&removal.member),
+            removed_at: removal.at.map(time::rfc3339),
+            revision: removal.revision,
+            heard_at: removal.heard.map(time::rfc3339),
+            held_authority: removal.held_authority,
+            newest_held: removal.newest_held,
+            epoch: removal.epoch,
+            secrets: secrets.collect(),
+            destroyed: destroyed.collect(),
+            versions: removal.versions,
+            to_rewrap: removal.to_rewrap,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -218,7 +239,7 @@ mod tests {
         ] {
             assert!(output.contains(part), "{part} in {output}");
         }
-        let json = removal_json(&report);
+        let json = json!(RemovalView::new(&report));
         assert_eq!(json["id"], 3);
         assert_eq!(json["secrets"][0]["key"], "db/password");
         report.epoch = Some(2);

@@ -109,7 +109,18 @@ fn unreachable_member_has_no_numbers() {
 
 #[test]
 fn status_json_has_the_documented_fields() {
-    let json = status_json("home", &status(Some(1), vec![member(1, true, "")]), &[]);
+    let observed = Observed {
+        name: "home".to_owned(),
+        status: status(Some(1), vec![member(1, true, "")]),
+        is_healthy: true,
+        problems: Vec::new(),
+        notices: Vec::new(),
+        version: 1,
+        findings: Vec::new(),
+        lags: Vec::new(),
+        recovered_at: None,
+    };
+    let json = status_json("home", &observed);
     for field in [
         "cluster", "leader", "revision", "members", "limits", "problems", "log",
     ] {

@@ -11,6 +11,7 @@ use crate::{
         duration,
         text::{count, hex},
         time::{self, from_system_time},
+        view::join,
     },
     error::CommandError,
     session::Session,
@@ -163,7 +164,7 @@ fn entry_json(entry: &FleetEntry) -> Json {
             "failed": item.failed,
         })
     });
-    let mut json = json!({
+    let fields = json!({
         "standing": entry.standing().as_str(),
         "prefix": String::from_utf8_lossy(report.subject.prefix()),
         "set": report.subject.set_name(),
@@ -191,13 +192,10 @@ fn entry_json(entry: &FleetEntry) -> Json {
             "reason": one.reason,
         })),
     });
-    if let Json::Object(fields) = &mut json
-        && std::str::from_utf8(report.subject.prefix()).is_err()
-    {
-        let exact = BASE64_STANDARD.encode(report.subject.prefix());
-        fields.insert("prefix_base64".to_owned(), exact.into());
-    }
-    json
+    let prefix = report.subject.prefix();
+    let is_binary = std::str::from_utf8(prefix).is_err();
+    let exact = is_binary.then(|| json!({ "prefix_base64": BASE64_STANDARD.encode(prefix) }));
+    join(fields, exact)
 }
 
 /// Clients confirm their copy far more often than this.

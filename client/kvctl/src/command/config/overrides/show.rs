@@ -3,11 +3,14 @@
 use std::{path::PathBuf, process::ExitCode, time::SystemTime};
 
 use holdfast_client::Override;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
-use super::{described, read};
+use super::{OverrideView, read};
 use crate::{
-    convert::time::{self, from_system_time},
+    convert::{
+        time::{self, from_system_time},
+        view::join,
+    },
     error::CommandError,
     output::{BAD, GOOD},
     session::Session,
@@ -40,9 +43,7 @@ impl Show {
             }
         };
         if session.is_json() {
-            let mut fields = described(&read);
-            fields.insert("problem".to_owned(), Json::Null);
-            output.json(&Json::Object(fields))?;
+            output.json(&join(OverrideView::new(&read), json!({ "problem": null })))?;
             return Ok(ExitCode::SUCCESS);
         }
         let until = time::short(from_system_time(read.expires()));

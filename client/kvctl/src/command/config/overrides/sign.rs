@@ -8,14 +8,15 @@ use std::{
 
 use clap::ValueEnum;
 use holdfast_client::{Override, OverrideFormat, OverrideTerms};
-use serde_json::Value as Json;
+use serde_json::json;
 
-use super::{described, read};
+use super::{OverrideView, read};
 use crate::{
     convert::{
         arguments::file_to_write,
         duration,
         time::{self, from_system_time},
+        view::join,
     },
     error::CommandError,
     plaintext,
@@ -84,12 +85,9 @@ impl Sign {
         }
         let output = &session.output;
         if session.is_json() {
-            let mut fields = described(&signed);
             let file = out.map(|out| out.display().to_string());
-            fields.insert("file".to_owned(), file.into());
-            let text = out.is_none().then_some(text);
-            fields.insert("text".to_owned(), text.into());
-            output.json(&Json::Object(fields))?;
+            let fields = json!({ "file": file, "text": out.is_none().then_some(text) });
+            output.json(&join(OverrideView::new(&signed), fields))?;
         } else if out.is_none() {
             output.bytes(text.as_bytes())?;
         }

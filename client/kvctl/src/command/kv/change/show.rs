@@ -12,7 +12,8 @@ use crate::{
     convert::{
         prefix::{self, PrefixArgument},
         text::count,
-        time, value,
+        time,
+        view::ValueView,
     },
     error::CommandError,
     schemas,
@@ -155,7 +156,7 @@ fn to_json(found: &StoredChange) -> Json {
         json!({
             "key": proposed.key,
             "replaces": proposed.replaces,
-            "after": proposed.value.as_ref().map(value::to_json),
+            "after": proposed.value.as_ref().map(ValueView::new),
         })
     });
     json!({

@@ -8,7 +8,10 @@ use serde_json::{Value as Json, json};
 
 use super::super::diff;
 use crate::{
-    convert::{entry, text::count},
+    convert::{
+        text::count,
+        view::{KeyView, ValueView, join},
+    },
     error::CommandError,
     output::Output,
     session::Session,
@@ -70,16 +73,13 @@ impl Report<'_> {
             deleted,
         } = ChangeCounts::of(self.plan.changes());
         let changes = self.plan.changes().iter().map(|change| {
-            let mut fields = entry::key_fields(&change.key);
-            let before = change.before.as_ref().map(|before| &before.value);
-            fields.insert("before".to_owned(), entry::optional_json(before));
-            fields.insert(
-                "after".to_owned(),
-                entry::optional_json(change.after.as_ref()),
-            );
-            Json::Object(fields)
+            let sides = json!({
+                "before": change.before.as_ref().map(|before| ValueView::new(&before.value)),
+                "after": change.after.as_ref().map(ValueView::new),
+            });
+            join(KeyView::new(&change.key), sides)
         });
-        let secrets = self.secrets.iter().map(entry::key_fields);
+        let secrets = self.secrets.iter().map(KeyView::new);
         json!({
             "prefix": self.prefix,
             "dry_run": self.done.is_none(),

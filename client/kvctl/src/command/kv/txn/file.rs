@@ -1,9 +1,12 @@
 //! The transaction file of `kvctl txn`: JSON with conditions and operations.
 
-use holdfast_client::{Condition, KeyRange, Operation, Relation, Target, Transaction, limits};
+use holdfast_client::{Condition, Key, KeyRange, Operation, Relation, Target, Transaction, limits};
 use serde::Deserialize;
 
-use crate::convert::{arguments::parse_key, value};
+use crate::convert::{
+    arguments,
+    value::{self, ValueError},
+};
 
 /// Description of the file in `kvctl txn --help`.
 pub(super) const HELP: &str = r#"The file:
@@ -36,8 +39,45 @@ pub(super) struct Parsed {
     pub(super) has_otherwise: bool,
 }
 
-pub(super) fn parse(text: &str) -> Result<Parsed, String> {
-    let file: File = serde_json::from_str(text).map_err(|error| error.to_string())?;
+/// Why a file does not describe a transaction.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum FileError {
+    #[error(transparent)]
+    Syntax(#[from] serde_json::Error),
+    #[error("it contains no operations")]
+    Empty,
+    #[error("it contains {0} operations, the maximum is {max}; split it", max = limits::TRANSACTION_OPERATIONS)]
+    TooLarge(usize),
+    #[error(
+        "transactions can be nested at most {} deep",
+        limits::TRANSACTION_DEPTH
+    )]
+    TooDeep,
+    /// The branch, the position in it from 1, and the error there.
+    #[error(r#""{0}" number {1}: {2}"#)]
+    At(&'static str, usize, Box<Self>),
+    #[error(r#"a condition needs "key" or "prefix""#)]
+    NoKey,
+    #[error("a condition needs exactly one of exists, revision, created, version, lease and value")]
+    NotOneTarget,
+    #[error(
+        "an operation needs exactly one of put, delete, delete_prefix, get, get_prefix and txn"
+    )]
+    NotOneOperation,
+    #[error(r#""value" requires "put"; "limit" requires "get" or "get_prefix""#)]
+    MisplacedField,
+    #[error(r#"a put needs a "value""#)]
+    NoValue,
+    #[error("{0}")]
+    Key(String),
+    #[error(transparent)]
+    Value(#[from] ValueError),
+    #[error("{0:?} is not a lease id of 16 hex digits")]
+    Lease(String),
+}
+
+pub(super) fn parse(text: &str) -> Result<Parsed, FileError> {
+    let file: File = serde_json::from_str(text)?;
     let has_otherwise = !file.otherwise.is_empty();
     let branches = Branches {
         conditions: file.conditions,
@@ -47,13 +87,10 @@ pub(super) fn parse(text: &str) -> Result<Parsed, String> {
     let transaction = branches.build(1)?;
     let operations = transaction.operations();
     if operations == 0 {
-        return Err("it contains no operations".to_owned());
+        return Err(FileError::Empty);
     }
     if operations > limits::TRANSACTION_OPERATIONS {
-        return Err(format!(
-            "it contains {operations} operations, the maximum is {}; split it",
-            limits::TRANSACTION_OPERATIONS
-        ));
+        return Err(FileError::TooLarge(operations));
     }
     Ok(Parsed {
         transaction,
@@ -124,10 +161,9 @@ struct OperationFields {
 }
 
 impl Branches {
-    fn build(self, depth: usize) -> Result<Transaction, String> {
+    fn build(self, depth: usize) -> Result<Transaction, FileError> {
         if depth > limits::TRANSACTION_DEPTH {
-            let max = limits::TRANSACTION_DEPTH;
-            return Err(format!("transactions can be nested at most {max} deep"));
+            return Err(FileError::TooDeep);
         }
         let mut transaction = Transaction::new();
         for (index, condition) in self.conditions.into_iter().enumerate() {
@@ -144,16 +180,16 @@ impl Branches {
     }
 }
 
-fn at(branch: &'static str, index: usize) -> impl FnOnce(String) -> String {
-    move |error| format!("\"{branch}\" number {}: {error}", index + 1)
+fn at(branch: &'static str, index: usize) -> impl FnOnce(FileError) -> FileError {
+    move |error| FileError::At(branch, index + 1, Box::new(error))
 }
 
 impl ConditionFields {
-    fn build(self) -> Result<Condition, String> {
+    fn build(self) -> Result<Condition, FileError> {
         let range = match (self.key, self.prefix) {
             (Some(key), None) => KeyRange::single(&parse_key(&key)?),
             (None, Some(prefix)) => KeyRange::prefix(prefix),
-            _ => return Err("a condition needs \"key\" or \"prefix\"".to_owned()),
+            _ => return Err(FileError::NoKey),
         };
         let relation = match self.relation {
             RelationWord::Equal => Relation::Equal,
@@ -166,7 +202,7 @@ impl ConditionFields {
         if let Some(exists) = self.exists {
             let others = [self.revision, self.created, self.version, lease];
             if others.iter().any(Option::is_some) || value.is_some() {
-                return Err(ONE_TARGET.to_owned());
+                return Err(FileError::NotOneTarget);
             }
             let relation = match exists {
                 true => Relation::Greater,
@@ -185,24 +221,21 @@ impl ConditionFields {
         .flatten();
         match (targets.next(), targets.next()) {
             (Some(target), None) => Ok(Condition::new(range, relation, target)),
-            _ => Err(ONE_TARGET.to_owned()),
+            _ => Err(FileError::NotOneTarget),
         }
     }
 }
 
 impl OperationFields {
-    fn build(self, depth: usize) -> Result<Operation, String> {
+    fn build(self, depth: usize) -> Result<Operation, FileError> {
         let is_get = self.get.is_some() || self.get_prefix.is_some();
         if (self.value.is_some() && self.put.is_none()) || (self.limit.is_some() && !is_get) {
-            return Err(
-                "\"value\" requires \"put\"; \"limit\" requires \"get\" or \"get_prefix\""
-                    .to_owned(),
-            );
+            return Err(FileError::MisplacedField);
         }
         let limit = self.limit.unwrap_or(0);
         let mut operations = Vec::new();
         if let Some(key) = self.put {
-            let value = self.value.ok_or("a put needs a \"value\"")?;
+            let value = self.value.ok_or(FileError::NoValue)?;
             operations.push(Operation::put(&parse_key(&key)?, value::from_json(&value)?));
         }
         if let Some(key) = self.delete {
@@ -223,21 +256,18 @@ impl OperationFields {
         }
         match (operations.pop(), operations.is_empty()) {
             (Some(operation), true) => Ok(operation),
-            _ => Err(
-                "an operation needs exactly one of put, delete, delete_prefix, get, get_prefix and txn"
-                    .to_owned(),
-            ),
+            _ => Err(FileError::NotOneOperation),
         }
     }
 }
 
-fn parse_lease(lease: &str) -> Result<u64, String> {
-    u64::from_str_radix(lease, 16)
-        .map_err(|_| format!("{lease:?} is not a lease id of 16 hex digits"))
+fn parse_lease(lease: &str) -> Result<u64, FileError> {
+    u64::from_str_radix(lease, 16).map_err(|_| FileError::Lease(lease.to_owned()))
 }
 
-const ONE_TARGET: &str =
-    "a condition needs exactly one of exists, revision, created, version, lease and value";
+fn parse_key(key: &str) -> Result<Key, FileError> {
+    arguments::parse_key(key).map_err(FileError::Key)
+}
 
 #[cfg(test)]
 mod tests {
@@ -246,7 +276,7 @@ mod tests {
     fn error(text: &str) -> String {
         match parse(text) {
             Ok(_) => panic!("{text} was accepted"),
-            Err(error) => error,
+            Err(error) => error.to_string(),
         }
     }
 
