@@ -8,6 +8,7 @@ use std::{
 };
 
 use holdfast_client::{Secret, guarded_fs, limits};
+use holdfast_os::{interactive, write_options};
 use zeroize::Zeroizing;
 
 use crate::error::CommandError;
@@ -67,7 +68,7 @@ pub(crate) fn read_password(path: &Path) -> Result<Zeroizing<String>, CommandErr
 /// Reads standard input to its end.
 pub(crate) fn read_input() -> Result<Secret, CommandError> {
     let name = "standard input";
-    platform::input()
+    interactive::unbuffered_stdin()
         .and_then(|file| read(file, limits::VALUE_BYTES))
         .map_err(|error| unread(name, &error))?
         .ok_or_else(|| too_large(name))
@@ -91,12 +92,14 @@ fn read(mut from: impl Read, max: usize) -> io::Result<Option<Secret>> {
 
 /// Writes to standard output, unbuffered.
 pub(crate) fn write_output(bytes: &[u8]) -> Result<(), CommandError> {
-    Ok(platform::output()?.write_all(bytes)?)
+    Ok(interactive::unbuffered_stdout()?.write_all(bytes)?)
 }
 
 /// Creates a file that only its owner can read. Fails if it exists.
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
-    platform::private(guarded_fs::entry(path)?.as_ref())
+    write_options(0o600)
+        .create_new(true)
+        .open(guarded_fs::entry(path)?)
 }
 
 /// Writes a new file that only its owner can read.
@@ -121,52 +124,6 @@ fn too_large(name: impl fmt::Display) -> CommandError {
         "{name} is larger than {} bytes, the maximum size of a secret; nothing was written",
         limits::VALUE_BYTES
     ))
-}
-
-#[cfg(unix)]
-mod platform {
-    use std::{
-        fs::{File, OpenOptions},
-        io,
-        os::{fd::AsFd as _, unix::fs::OpenOptionsExt as _},
-        path::Path,
-    };
-
-    pub(super) fn input() -> io::Result<File> {
-        Ok(io::stdin().as_fd().try_clone_to_owned()?.into())
-    }
-
-    pub(super) fn output() -> io::Result<File> {
-        Ok(io::stdout().as_fd().try_clone_to_owned()?.into())
-    }
-
-    pub(super) fn private(path: &Path) -> io::Result<File> {
-        let mut options = OpenOptions::new();
-        options.write(true).create_new(true).mode(0o600).open(path)
-    }
-}
-
-#[cfg(windows)]
-mod platform {
-    use std::{
-        fs::{File, OpenOptions},
-        io,
-        os::windows::io::AsHandle as _,
-        path::Path,
-    };
-
-    pub(super) fn input() -> io::Result<File> {
-        Ok(io::stdin().as_handle().try_clone_to_owned()?.into())
-    }
-
-    pub(super) fn output() -> io::Result<File> {
-        Ok(io::stdout().as_handle().try_clone_to_owned()?.into())
-    }
-
-    /// Windows: the file inherits the permissions of the user's folder.
-    pub(super) fn private(path: &Path) -> io::Result<File> {
-        OpenOptions::new().write(true).create_new(true).open(path)
-    }
 }
 
 #[cfg(test)]

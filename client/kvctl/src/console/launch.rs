@@ -8,6 +8,7 @@ use std::{
     process::Stdio,
 };
 
+use holdfast_os::interactive;
 use maud::{DOCTYPE, html};
 use tempfile::NamedTempFile;
 use tokio::process::Command;
@@ -33,8 +34,7 @@ pub(super) fn open(origin: &str, token: &str) -> Result<NamedTempFile, CommandEr
         .stdout(Stdio::null())
         .stderr(Stdio::null());
     // Ctrl-c must not close the operator's other tabs.
-    #[cfg(unix)]
-    command.process_group(0);
+    interactive::detach(&mut command);
     command.spawn().map_err(failed)?;
     Ok(file)
 }

@@ -4,6 +4,7 @@ mod boot_time;
 mod directory;
 mod family;
 mod forwarded_signals;
+pub mod interactive;
 pub mod local_socket;
 pub mod modes;
 mod owner;

@@ -3,6 +3,7 @@
 use std::{fs, path::Path, process::Command};
 
 use holdfast_client::{Expected, Key, PutOptions, Value, ValueKind};
+use holdfast_os::interactive;
 use serde_json::json;
 
 use super::diff;
@@ -62,8 +63,7 @@ impl Edit {
             session.output.info(expectation.describe());
         }
         let mut folder = tempfile::Builder::new();
-        #[cfg(unix)]
-        folder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        folder.permissions(interactive::private_folder_permissions());
         let folder = folder.prefix("kvctl-edit-").tempdir();
         let folder = folder.map_err(|error| file_error(&std::env::temp_dir(), &error))?;
         let file = folder.path().join("value");
