@@ -19,9 +19,14 @@ use tokio::process::Command;
 pub struct Commands {
     folder: PathBuf,
     file: &'static str,
-    /// What messages call a command.
     noun: &'static str,
 }
+
+/// Why a command did not run or failed.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct CommandError(String);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,39 +38,18 @@ struct Definition {
 }
 
 impl Commands {
-    /// Commands that obtain certificates from other CAs, such as scripts for certbot, step or AD CS. They read a signing
-    /// request (PEM), and print the certificate with its chain.
+    /// The commands in `file` of the node's folder. Messages call each of them a `noun`.
     #[doc(hidden)]
-    pub fn issuers(folder: &Path) -> Self {
+    pub fn new(folder: &Path, file: &'static str, noun: &'static str) -> Self {
         Self {
             folder: folder.to_owned(),
-            file: "certificate-issuers.toml",
-            noun: "issuer",
-        }
-    }
-
-    /// Commands that read a notification (JSON).
-    #[doc(hidden)]
-    pub fn alerts(folder: &Path) -> Self {
-        Self {
-            folder: folder.to_owned(),
-            file: "alert-commands.toml",
-            noun: "command",
-        }
-    }
-
-    /// Commands that copy a backup away.
-    #[doc(hidden)]
-    pub fn backups(folder: &Path) -> Self {
-        Self {
-            folder: folder.to_owned(),
-            file: "backup-commands.toml",
-            noun: "command",
+            file,
+            noun,
         }
     }
 
     #[doc(hidden)]
-    pub async fn names(&self) -> Result<Vec<String>, String> {
+    pub async fn names(&self) -> Result<Vec<String>, CommandError> {
         Ok(self.all().await?.into_keys().collect())
     }
 
@@ -76,7 +60,7 @@ impl Commands {
         name: &str,
         variable: (&str, &str),
         input: &str,
-    ) -> Result<Vec<u8>, String> {
+    ) -> Result<Vec<u8>, CommandError> {
         let Self { file, noun, .. } = self;
         let Definition {
             exec,
@@ -84,7 +68,7 @@ impl Commands {
         } = self.find(name).await?;
         let (program, arguments) = exec
             .split_first()
-            .ok_or_else(|| format!("the {noun} {name} has no command in {file}"))?;
+            .ok_or_else(|| CommandError(format!("the {noun} {name} has no command in {file}")))?;
         // The environment of the node may contain its passphrase.
         let inherited = ["PATH", "HOME", "LANG"].into_iter();
         let inherited = inherited.filter_map(|name| Some((name, std::env::var_os(name)?)));
@@ -97,11 +81,14 @@ impl Commands {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::inherit());
-        let group = ProcessGroup::spawn(&mut command)
-            .map_err(|error| format!("could not start {program} of the {noun} {name}: {error}"))?;
+        let group = ProcessGroup::spawn(&mut command).map_err(|error| {
+            CommandError(format!(
+                "could not start {program} of the {noun} {name}: {error}"
+            ))
+        })?;
         let limit = Duration::from_secs(timeout_seconds);
         let finished = group.finish(input.as_bytes(), limit).await;
-        finished.map_err(|error| match error {
+        let output = finished.map_err(|error| match error {
             RunError::Failed(status) => format!(
                 "{program} of the {noun} {name} failed ({status}); its messages are in the log of the node"
             ),
@@ -109,24 +96,26 @@ impl Commands {
             RunError::TimedOut => {
                 format!("{program} of the {noun} {name} did not end within {timeout_seconds} s")
             }
-        })
+        });
+        output.map_err(CommandError)
     }
 
-    async fn find(&self, name: &str) -> Result<Definition, String> {
+    async fn find(&self, name: &str) -> Result<Definition, CommandError> {
         let Self { file, noun, .. } = self;
         self.all().await?.remove(name).ok_or_else(|| {
-            format!("there is no {noun} {name} in {file}; add it on every node, since any of them may lead")
+            CommandError(format!("there is no {noun} {name} in {file}; add it on every node, since any of them may lead"))
         })
     }
 
-    async fn all(&self) -> Result<BTreeMap<String, Definition>, String> {
+    async fn all(&self) -> Result<BTreeMap<String, Definition>, CommandError> {
         let Self { folder, file, .. } = self;
         let text = match tokio::fs::read_to_string(folder.join(file)).await {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => String::new(),
-            Err(error) => return Err(format!("could not read {file}: {error}")),
+            Err(error) => return Err(CommandError(format!("could not read {file}: {error}"))),
         };
-        toml::from_str(&text).map_err(|error| format!("{file} is invalid: {}", error.message()))
+        toml::from_str(&text)
+            .map_err(|error| CommandError(format!("{file} is invalid: {}", error.message())))
     }
 }
 
@@ -141,7 +130,7 @@ mod tests {
     #[tokio::test]
     async fn the_timeout_ends_the_children_of_a_command() {
         let folder = tempfile::tempdir().unwrap();
-        let commands = Commands::backups(folder.path());
+        let commands = Commands::new(folder.path(), "commands.toml", "command");
         // The child holds the lock, and ignores SIGTERM.
         let definition = r#"away = { timeout_seconds = 2, exec = ["sh", "-c", "trap '' TERM; flock $LOCK sleep 60 & wait"] }"#;
         std::fs::write(folder.path().join(commands.file), definition).unwrap();
@@ -149,7 +138,7 @@ mod tests {
         let ran = commands
             .run("away", ("LOCK", lock.to_str().unwrap()), "")
             .await;
-        assert!(ran.unwrap_err().contains("did not end within 2 s"));
+        assert!(ran.unwrap_err().0.contains("did not end within 2 s"));
         let lock = std::fs::File::open(lock).unwrap();
         let released = tokio::task::spawn_blocking(move || lock.lock().unwrap());
         tokio::time::timeout(Duration::from_secs(20), released)

@@ -47,13 +47,13 @@ pub(super) async fn send(
     let sending = async move {
         match receiver.kind {
             ReceiverKind::Command => {
-                let commands = Commands::alerts(context.dir.path());
+                let commands = Commands::new(context.dir.path(), COMMANDS, "command");
                 let (title, input) = (notification.title(), format!("{}\n", notification.json()));
                 commands
                     .run(&receiver.target, ("HOLDFAST_ALERT", &title), &input)
                     .await
                     .map(drop)
-                    .map_err(Undelivered::from)
+                    .map_err(|error| error.to_string().into())
             }
             #[cfg(feature = "alerts")]
             ReceiverKind::Email => email::send(&receiver, notification).await,
@@ -69,4 +69,6 @@ pub(super) async fn send(
     })
 }
 
+/// Lists the commands that read a notification (JSON).
+const COMMANDS: &str = "alert-commands.toml";
 pub(super) const TIMEOUT: Duration = Duration::from_secs(15);

@@ -220,10 +220,10 @@ impl Schedule {
 
     /// Runs the commands for each backup after the last one that was copied.
     async fn copy(&self, own: &[BackupReader]) -> Result<(), String> {
-        let failed = |why: String| format!("a backup was not copied: {why}");
         let folder = self.backups.dir().path();
-        let (commands, record) = (Commands::backups(folder), folder.join(COPIED));
-        let names = commands.names().await.map_err(failed)?;
+        let commands = Commands::new(folder, COMMANDS, "command");
+        let record = folder.join(COPIED);
+        let names = commands.names().await.map_err(not_copied)?;
         let last = tokio::fs::read_to_string(&record).await.unwrap_or_default();
         // That backup may have been replaced, or be in the future if the clock was set back.
         let newest = own.first().map_or(0, |newest| newest.header().at_ms);
@@ -241,7 +241,7 @@ impl Schedule {
                 let variable = ("HOLDFAST_BACKUP", &*path.to_string_lossy());
                 outcome = outcome.and(commands.run(name, variable, "").await.map(drop));
             }
-            outcome.map_err(failed)?;
+            outcome.map_err(not_copied)?;
             let (record, text) = (record.clone(), format!("{}\n", backup.header().at_ms));
             let write = move || {
                 Ok(files::write_atomically(
@@ -251,7 +251,7 @@ impl Schedule {
                 )?)
             };
             blocking(write).await.map_err(|_| {
-                failed(format!(
+                not_copied(format!(
                     "could not write {COPIED} in the node's folder; check its disk"
                 ))
             })?;
@@ -289,6 +289,12 @@ impl Schedule {
     }
 }
 
+fn not_copied(why: impl std::fmt::Display) -> String {
+    format!("a backup was not copied: {why}")
+}
+
+/// Lists the commands that copy a backup off the node.
+const COMMANDS: &str = "backup-commands.toml";
 /// The file in the node's folder with the time of the last backup that was copied.
 const COPIED: &str = "backup-copied";
 /// Also the delay after a failure.

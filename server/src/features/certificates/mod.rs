@@ -1,6 +1,6 @@
 //! Certificates of services, as objects of the store.
 //!
-//! A certificate is a group of keys (see [`holdfast_client::certificates`]) that one transaction changes, so
+//! A certificate is a group of keys (see [`holdfast_model::certificate`]) that one transaction changes, so
 //! every reader finds a certificate with its own key. Each change is planned from one state and applies only
 //! if the certificate has not changed since; therefore two nodes never both renew it.
 //!
@@ -58,7 +58,7 @@ impl Feature for Certificates {
     fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
         tasks.spawn(task::run(
             context.clone(),
-            Commands::issuers(context.dir.path()),
+            Commands::new(context.dir.path(), ISSUERS, "issuer"),
         ));
     }
 
@@ -87,3 +87,7 @@ impl Feature for Certificates {
             .collect()
     }
 }
+
+/// Lists the commands that obtain certificates from other CAs, such as scripts for certbot, step or AD CS. They read a signing
+/// request (PEM), and print the certificate with its chain.
+const ISSUERS: &str = "certificate-issuers.toml";

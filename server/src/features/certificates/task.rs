@@ -193,7 +193,8 @@ async fn take(
             match pending.map_err(said)? {
                 Some((issuer, request)) => {
                     let variable = ("HOLDFAST_CERTIFICATE", name.as_str());
-                    Some(issuers.run(&issuer, variable, &request).await?)
+                    let answer = issuers.run(&issuer, variable, &request).await;
+                    Some(answer.map_err(|error| error.to_string())?)
                 }
                 None => return Ok(()),
             }
