@@ -13,6 +13,7 @@ mod certificates;
 mod cluster;
 mod etcd;
 mod kv;
+mod layers;
 mod lease;
 mod lock;
 mod nodes;

@@ -5,8 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use holdfast_proto::{NodeId, Timestamp, v1};
+pub use holdfast_model::audit::AuditRecord;
+use holdfast_proto::{NodeId, v1};
 use tonic::{Status, Streaming};
 
 use crate::{
@@ -40,38 +40,6 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct AuditClient {
     pub(crate) client: Client,
-}
-
-/// An audit record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AuditRecord {
-    /// The member that recorded it.
-    pub member: NodeId,
-    /// Counts the records of that member, starting with 1.
-    pub sequence: u64,
-    /// The time on that member's clock.
-    pub at: Timestamp,
-    /// `client/NAME`, `node/NAME` or `nobody`; empty for a record about the log itself.
-    pub identity: String,
-    /// The full name of the gRPC method, or `audit/…` for a record about the log itself.
-    pub act: String,
-    /// The affected key, or a description.
-    pub target: Vec<u8>,
-    /// The revision of the affected version; 0: none.
-    pub revision: u64,
-    /// Whether access was allowed; `None`: the record is not about a request.
-    pub allowed: Option<bool>,
-    /// The rule that decided.
-    pub rule: String,
-    /// The reason given by the caller.
-    pub reason: String,
-    /// `SESSION:SEQUENCE` for a write.
-    pub request: String,
-    /// The caller's address; empty: the node's own process.
-    pub address: String,
-    /// The number of denied requests before this one that were not recorded, because there were too
-    /// many.
-    pub unrecorded: u64,
 }
 
 /// The records to read.
@@ -277,55 +245,6 @@ impl AuditTail {
         }
         tokio::time::sleep(jittered(RETRY_DELAY)).await;
         Ok(())
-    }
-}
-
-impl AuditRecord {
-    /// The record as `kvctl` prints it and as nodes send it to syslog.
-    pub fn to_json(&self) -> serde_json::Value {
-        let at = jiff::Timestamp::from_millisecond(self.at.as_millis() as i64).unwrap_or_default();
-        let mut json = serde_json::json!({
-            "member": self.member.0,
-            "sequence": self.sequence,
-            "at": format!("{at:.3}"),
-            "identity": self.identity,
-            "act": self.act,
-            "target": String::from_utf8_lossy(&self.target),
-            "revision": (self.revision != 0).then_some(self.revision),
-            "allowed": self.allowed,
-            "rule": self.rule,
-            "reason": self.reason,
-            "request": self.request,
-            "address": self.address,
-            "unrecorded": self.unrecorded,
-        });
-        if str::from_utf8(&self.target).is_err() {
-            json["target_base64"] = BASE64_STANDARD.encode(&self.target).into();
-        }
-        json
-    }
-
-    #[doc(hidden)]
-    pub fn from_wire(member: NodeId, wire: v1::AuditRecord) -> Self {
-        Self {
-            member,
-            allowed: match wire.decision() {
-                v1::AuditDecision::Allowed => Some(true),
-                v1::AuditDecision::Denied => Some(false),
-                v1::AuditDecision::Unspecified => None,
-            },
-            sequence: wire.sequence,
-            at: Timestamp::from_millis(wire.at_ms),
-            identity: wire.identity,
-            act: wire.act,
-            target: wire.target.to_vec(),
-            revision: wire.revision,
-            rule: wire.rule,
-            reason: wire.reason,
-            request: wire.request,
-            address: wire.address,
-            unrecorded: wire.unrecorded,
-        }
     }
 }
 

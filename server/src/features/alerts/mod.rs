@@ -8,6 +8,9 @@
 //! 3. No notification depends on a write. While writes fail, claims and results are in the memory of the nodes that reach
 //!    each other.
 //! 4. No error contains a URL, a password or the answer of a web server.
+//!
+//! This is the only feature that takes its records from the SDK. Their public parsers return `AlertError`, which contains
+//! the client's `WriteError`, so they cannot move to `holdfast-model` without a change of signatures.
 
 pub(crate) mod api;
 mod delivery;

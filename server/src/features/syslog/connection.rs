@@ -3,6 +3,7 @@
 use std::io;
 
 use holdfast_kernel::audit::settings::SyslogReceiver;
+use holdfast_model::audit::AuditRecord;
 use holdfast_proto::{NodeId, v1};
 use tokio::{
     io::AsyncWriteExt as _,
@@ -44,7 +45,7 @@ impl Connection {
         node: (NodeId, &str),
         record: &v1::AuditRecord,
     ) -> io::Result<()> {
-        let mut json = holdfast_client::AuditRecord::from_wire(node.0, record.clone()).to_json();
+        let mut json = AuditRecord::from_wire(node.0, record.clone()).to_json();
         json["node"] = node.1.into();
         let severity = if record.decision() == v1::AuditDecision::Allowed {
             INFO
