@@ -93,6 +93,8 @@ const SECONDS: [f64; 16] = [
 
 #[cfg(test)]
 mod tests {
+    use tracing::{Level, enabled};
+
     use super::*;
 
     #[test]
@@ -101,5 +103,32 @@ mod tests {
         assert_eq!(debug, LogLevel(format!("debug,{QUIET_LIBRARIES}")));
         assert!("warn,holdfast_raft=trace".parse::<LogLevel>().is_ok());
         assert!("holdfast_raft=loud".parse::<LogLevel>().is_err());
+    }
+
+    #[test]
+    fn the_level_of_the_server_covers_kernel_and_etcd() {
+        assert_eq!(
+            debugged("warn,holdfast_server=debug"),
+            ["server", "kernel", "etcd"]
+        );
+        assert_eq!(debugged("debug,holdfast_server=warn"), ["raft"]);
+        assert_eq!(
+            debugged("holdfast_etcd=warn,holdfast_server=debug"),
+            ["server", "kernel"]
+        );
+    }
+
+    /// The crates that log at the level `debug`.
+    fn debugged(directives: &str) -> Vec<&'static str> {
+        let filter = directives.parse::<LogLevel>().unwrap().filter();
+        let logs = tracing_subscriber::fmt().with_env_filter(filter).finish();
+        let _default = tracing::subscriber::set_default(logs);
+        let crates = [
+            enabled!(target: "holdfast_server::node", Level::DEBUG).then_some("server"),
+            enabled!(target: "holdfast_kernel::gate", Level::DEBUG).then_some("kernel"),
+            enabled!(target: "holdfast_etcd::watch", Level::DEBUG).then_some("etcd"),
+            enabled!(target: "holdfast_raft::log", Level::DEBUG).then_some("raft"),
+        ];
+        crates.into_iter().flatten().collect()
     }
 }
