@@ -19,7 +19,7 @@ use holdfast_kernel::{audit, dir::NodeDir, feature::Feature};
 pub(crate) fn all(dir: &Arc<NodeDir>, audit: &audit::Settings) -> Vec<Box<dyn Feature>> {
     vec![
         Box::new(backup::Backup::new(dir)),
-        Box::new(fleet::Fleet),
+        Box::new(fleet::Fleet::default()),
         Box::new(changes::Changes::default()),
         Box::new(certificates::Certificates),
         Box::new(services::Services),

@@ -54,7 +54,7 @@ impl Addresses {
         known.update(answers.into_iter().flatten(), Instant::now());
         known.keep(|id| peers.iter().any(|peer| peer.id == id));
         let mut all = known.all();
-        all.insert(context.id, context.etcd.clone());
+        all.insert(context.id, context.etcd_url.clone());
         all
     }
 }

@@ -201,7 +201,7 @@ where
             return Box::pin(self.inner.call(request));
         }
         let (gate, span) = (Arc::clone(&self.gate), P::span(method, &call.caller));
-        gate.context.traffic.count(method.traffic);
+        gate.context.observed.traffic.count(method.traffic);
         let (ticket, begun) = (gate.context.in_flight.enter(), Instant::now());
         let response = match method.class.is_recorded_first() {
             false => Either::Left(self.inner.call(request)),

@@ -125,7 +125,7 @@ impl Node for PeerService {
                 "other nodes cannot connect to the announced address",
             ));
         }
-        let addresses = &self.context.peer_addresses;
+        let addresses = self.context.peers.addresses();
         if *member.address != *address && addresses.add(member.name.as_str(), &address) {
             tracing::info!(node = %member.name, %address, "a node has announced a new address");
         }

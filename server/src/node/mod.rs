@@ -1,7 +1,6 @@
 //! Starts and stops a node: its replica, services, tasks and listeners.
 //!
-//! What a node does with a request belongs to `holdfast_kernel::api` or `holdfast_etcd`, what it does on its own to
-//! `holdfast_kernel::tasks`.
+//! What a node does with a request and what it does on its own belong to the kernel, the etcd API and the features.
 
 mod bootstrap;
 mod clones;
@@ -199,7 +198,7 @@ impl Node {
             }
         });
         if let Some(etcd) = &etcd {
-            let (url, address) = (&context.etcd, etcd.address);
+            let (url, address) = (&context.etcd_url, etcd.address);
             tracing::info!(%url, %address, "serving the etcd API");
             if configuration.etcd_plaintext {
                 tracing::warn!(

@@ -36,6 +36,7 @@ pub async fn check(
     );
     if refused
         && context
+            .observed
             .clones
             .add(member.name.as_str(), &location, Instant::now())
     {
@@ -55,7 +56,8 @@ async fn find_other(
     }
     let addresses = match request.starting {
         true => context
-            .peer_addresses
+            .peers
+            .addresses()
             .of(member.name.as_str(), &member.address),
         false => vec![member.address.clone()],
     };

@@ -50,31 +50,30 @@ use crate::{
     feature::Feature,
     identity::{
         CertificateAuthority,
-        tls::{PeerAddresses, PeerDialer, Trust},
+        tls::{PeerDialer, Trust},
     },
     keyring::Keys,
     status::{self, Reason, invalid},
 };
 
-/// Shared by all services of one node.
+/// Shared by all services and tasks of one node.
 pub struct NodeContext {
-    pub replica: Replica,
-    pub dir: Arc<NodeDir>,
-    pub features: Vec<Box<dyn Feature>>,
+    // Its identity.
     pub cluster: Arc<str>,
     pub id: NodeId,
     pub name: NodeName,
-    pub peers: Peers,
-    /// Where nodes that moved were announced.
-    pub peer_addresses: Arc<PeerAddresses>,
+    /// A witness votes, but has no keys and serves no clients.
+    pub is_witness: bool,
+    /// Empty without an etcd listener.
+    pub etcd_url: Arc<str>,
     pub instance: Instance,
     pub generation: generation::Generation,
-    pub(crate) clones: RefusedClones,
-    pub refused: refused::RefusedClients,
-    pub(crate) failures: Failures,
-    pub(crate) session: Session,
-    pub(crate) renewals: Renewals,
-    pub fence: Fence,
+
+    // Its components.
+    pub replica: Replica,
+    pub dir: Arc<NodeDir>,
+    pub features: Vec<Box<dyn Feature>>,
+    pub peers: Peers,
     pub clocks: Clocks,
     /// The keyring keys that this node can open.
     pub keys: Keys,
@@ -84,25 +83,37 @@ pub struct NodeContext {
     pub ca: CaKeys,
     /// The certificates that this node accepts.
     pub trust: Arc<Trust>,
-    /// A witness votes, but has no keys and serves no clients.
-    pub is_witness: bool,
-    /// The URL of its etcd listener, or empty.
-    pub etcd: Arc<str>,
+
+    // State that requests share.
+    pub(crate) session: Session,
+    pub(crate) renewals: Renewals,
+    pub range_counts: range_counts::RangeCounts,
+    /// [`Replica::membership_index`], as of a moment ago.
+    pub(crate) members_version: AtomicU64,
+    pub in_flight: InFlight,
+
+    // Its health.
+    pub fence: Fence,
     /// Whether a majority of the voters responds.
     pub quorum: watch::Sender<bool>,
     pub outage: Outage,
-    /// [`Replica::membership_index`], as of a moment ago.
-    pub(crate) members_version: AtomicU64,
-    /// Peers that do not catch up, on the leader.
-    pub(crate) stalls: Stalls,
+    pub observed: Observations,
     /// What needed attention a moment ago.
     pub findings: Findings,
-    pub(crate) traffic: Traffic,
-    pub range_counts: range_counts::RangeCounts,
-    pub(crate) reverts: reverts::Reverts,
-    pub in_flight: InFlight,
     /// Cancelled when the node starts to stop, which ends long waits.
     pub closing: CancellationToken,
+}
+
+/// Events that a node remembers only to report them in its status.
+#[derive(Default)]
+pub struct Observations {
+    pub refused: refused::RefusedClients,
+    pub(crate) clones: RefusedClones,
+    pub(crate) reverts: reverts::Reverts,
+    pub(crate) failures: Failures,
+    /// Peers that do not catch up, on the leader.
+    pub(crate) stalls: Stalls,
+    pub(crate) traffic: Traffic,
 }
 
 /// What a node has opened before its context exists.
@@ -132,7 +143,6 @@ impl NodeContext {
             dir: parts.dir,
             features: parts.features,
             replica: parts.replica,
-            peer_addresses: parts.dialer.addresses().clone(),
             peers: Peers::new(parts.dialer),
             trust: parts.trust,
             ca: CaKeys::new(parts.authority),
@@ -141,21 +151,16 @@ impl NodeContext {
             clocks: parts.clocks,
             keys: parts.keys,
             audit: parts.audit,
-            etcd: parts.etcd_url.into(),
-            clones: RefusedClones::default(),
-            refused: refused::RefusedClients::default(),
-            failures: Failures::default(),
+            etcd_url: parts.etcd_url.into(),
             session: Session::new(),
             renewals: Renewals::default(),
             fence: Fence::down(),
             quorum: watch::Sender::new(false),
             outage: Outage::default(),
             members_version: AtomicU64::new(0),
-            stalls: Stalls::default(),
+            observed: Observations::default(),
             findings: Findings::default(),
-            traffic: Traffic::default(),
             range_counts: range_counts::RangeCounts::default(),
-            reverts: reverts::Reverts::default(),
             in_flight: InFlight::default(),
             closing: CancellationToken::new(),
         }

@@ -6,19 +6,27 @@ use std::{
 };
 
 use holdfast_proto::{limits, peer::v1::node_client::NodeClient};
-use holdfast_raft::{Dial, PeerNode, Purpose};
+use holdfast_raft::{Dial as _, PeerNode, Purpose};
 use tonic::{Request, Status, transport::Channel};
 
-use crate::status::Reason;
+use crate::{
+    identity::tls::{PeerAddresses, PeerDialer},
+    status::Reason,
+};
 
 /// Creates clients for peers. The dialer keeps their connections.
 pub struct Peers {
-    dial: Arc<dyn Dial>,
+    dial: Arc<PeerDialer>,
 }
 
 impl Peers {
-    pub(crate) fn new(dial: Arc<dyn Dial>) -> Self {
+    pub(crate) fn new(dial: Arc<PeerDialer>) -> Self {
         Self { dial }
+    }
+
+    /// Where nodes that moved were announced.
+    pub fn addresses(&self) -> &PeerAddresses {
+        self.dial.addresses()
     }
 
     /// Returns a client for `peer`. It connects on first use.

@@ -1,4 +1,4 @@
-//! Clients whose certificates this node has refused in the last minutes, and those that other nodes report.
+//! Clients whose certificates this node has refused in the last minutes.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,9 @@ use parking_lot::Mutex;
 use super::NodeContext;
 use crate::{access::Caller, audit::search::utc, identity::tls::CertificateStatus};
 
+/// By the id of the certificate.
 #[derive(Default)]
-pub struct RefusedClients {
-    /// By the id of the certificate.
-    own: Mutex<BTreeMap<u64, Attempts>>,
-    reported: Mutex<Vec<v1::RefusedClient>>,
-}
+pub struct RefusedClients(Mutex<BTreeMap<u64, Attempts>>);
 
 struct Attempts {
     first: v1::RefusedClient,
@@ -52,7 +49,7 @@ impl NodeContext {
             _ => return,
         };
         let now_ms = self.replica.now_ms();
-        let mut own = self.refused.own.lock();
+        let mut own = self.observed.refused.0.lock();
         own.retain(|_, one| one.is_recent(now_ms));
         if own.len() < MAX_CLIENTS || own.contains_key(&shown.id) {
             let first = v1::RefusedClient {
@@ -76,7 +73,7 @@ impl NodeContext {
 
 impl RefusedClients {
     /// Those of this node, except clients that have got access since.
-    pub(crate) fn own(&self, state: &State, now_ms: u64) -> Vec<v1::RefusedClient> {
+    pub fn own(&self, state: &State, now_ms: u64) -> Vec<v1::RefusedClient> {
         let has_access = |id, one: &Attempts| match one.cause {
             Cause::Ended => false,
             Cause::Expired => {
@@ -86,23 +83,11 @@ impl RefusedClients {
             }
             Cause::Unknown => !is_unknown(state, &one.first.identity),
         };
-        let own = self.own.lock();
+        let own = self.0.lock();
         own.iter()
             .filter(|(id, one)| one.is_recent(now_ms) && !has_access(**id, one))
             .map(|(_, one)| one.first.clone())
             .collect()
-    }
-
-    /// Those of all nodes, as of the last check.
-    pub fn all(&self, state: &State, now_ms: u64) -> Vec<v1::RefusedClient> {
-        let mut all = self.own(state, now_ms);
-        all.extend_from_slice(&self.reported.lock());
-        all
-    }
-
-    pub fn observe(&self, status: &v1::StatusResponse) {
-        let reports = status.members.iter().filter_map(|row| row.report.as_ref());
-        *self.reported.lock() = reports.flat_map(|it| it.refused_clients.clone()).collect();
     }
 }
 

@@ -210,7 +210,7 @@ fn heard(context: &NodeContext, replica: &ReplicaStatus) -> Vec<v1::Heard> {
     let peers = replica.peers.iter().map(|peer| v1::Heard {
         member: peer.id.0,
         at_ms: peer.last_ack_ms.map_or(0, |ago| now_ms.saturating_sub(ago)),
-        stalled_ms: context.stalls.stalled(peer.id, now).as_millis() as u64,
+        stalled_ms: context.observed.stalls.stalled(peer.id, now).as_millis() as u64,
         lag_ms: lag_ms(context, replica, peer),
     });
     peers.collect()
@@ -267,7 +267,7 @@ fn own_row(
             .unwrap_or_default(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         problem,
-        etcd: context.etcd.to_string(),
+        etcd: context.etcd_url.to_string(),
         keyring_epoch: context.keys.epoch(),
         keyring_opened_at_ms: context.keys.verified_at_ms(),
         keyring_problem: context.keys.problem(),
@@ -310,8 +310,8 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         forked_from: health.forked_from.iter().map(|member| member.0).collect(),
         instance: context.instance.id,
         lacks_quorum: !*context.quorum.borrow(),
-        flapping: context.failures.flapping(),
-        clones: context.clones.recent(Instant::now()),
+        flapping: context.observed.failures.flapping(),
+        clones: context.observed.clones.recent(Instant::now()),
         clock_problem: context.clocks.problem().unwrap_or_default(),
         audit_problem: context.audit.problem().unwrap_or_default(),
         history_problem: history_problem(&replica.store().history_status()).unwrap_or_default(),
@@ -319,16 +319,16 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
         disk_bytes,
         disk_free_bytes,
         sync_ms: replica.sync_time().unwrap_or_default().as_millis() as u64,
-        lost_revision: context.read(|state| context.reverts.lost_revision(state)),
+        lost_revision: context.read(|state| context.observed.reverts.lost_revision(state)),
         lacks_authority: context.ca.newest().is_none(),
         recovered_elsewhere: context.generation.rival().unwrap_or_default(),
         refused_clients: {
             let now_ms = replica.now_ms();
-            context.read(|state| context.refused.own(state, now_ms))
+            context.read(|state| context.observed.refused.own(state, now_ms))
         },
         exposes_context: dir.exposes_context(),
-        reads: context.traffic.reads(),
-        writes: context.traffic.writes(),
+        reads: context.observed.traffic.reads(),
+        writes: context.observed.traffic.writes(),
         ..v1::NodeReport::default()
     }
 }

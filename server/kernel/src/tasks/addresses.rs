@@ -33,7 +33,7 @@ pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
 
 async fn stay_reachable(context: &NodeContext, dir: &NodeDir) {
     let advertise = dir.configuration().advertise.clone();
-    let mut has_moved_peers = !context.peer_addresses.newest().is_empty();
+    let mut has_moved_peers = !context.peers.addresses().newest().is_empty();
     let mut is_checked = !has_moved_peers;
     let mut announced_at = Instant::now();
     while !context.instance.refused.is_cancelled() {
@@ -80,7 +80,7 @@ fn check_names(context: &NodeContext) -> bool {
         let members = state.members().filter(|member| !member.removed);
         members.map(|member| member.name.to_string()).collect()
     });
-    for (name, address) in context.peer_addresses.newest() {
+    for (name, address) in context.peers.addresses().newest() {
         if !members.is_empty() && !members.contains(&name) {
             tracing::warn!(
                 name,
@@ -102,7 +102,7 @@ fn is_listed(context: &NodeContext, advertise: &str) -> bool {
 
 /// Whether the member list has an announced address for each peer that moved.
 fn are_peers_listed(context: &NodeContext) -> bool {
-    let newest = context.peer_addresses.newest();
+    let newest = context.peers.addresses().newest();
     context.read(|state| {
         newest.iter().all(|(name, address)| {
             let mut members = state.members().filter(|member| !member.removed);
@@ -189,7 +189,7 @@ async fn exchange_with(context: &NodeContext, node: &PeerNode, advertise: &str) 
     };
     for known in answer.into_inner().known {
         if known.name != context.name.as_str() {
-            context.peer_addresses.add(&known.name, &known.address);
+            context.peers.addresses().add(&known.name, &known.address);
         }
     }
 }

@@ -13,7 +13,10 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
         loop {
             tokio::time::sleep(INTERVAL).await;
             if let Ok(checked) = health::check(&context).await {
-                context.failures.observe(&checked.0, Instant::now());
+                context
+                    .observed
+                    .failures
+                    .observe(&checked.0, Instant::now());
                 context.findings.checks.send_replace(checked);
             }
         }

@@ -35,6 +35,7 @@ async fn probe_reads(context: &NodeContext) {
         context.quorum.send_if_modified(changed);
         let (status, health) = (context.replica.status(), context.replica.health());
         context
+            .observed
             .stalls
             .observe(&status, &health.receiving_snapshots, Instant::now());
         sleep(if has_quorum { INTERVAL } else { RETRY_DELAY }).await;

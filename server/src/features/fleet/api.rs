@@ -103,7 +103,7 @@ impl Fleet for FleetService {
         self.context.permit(&caller, deadline, check).await?;
         let state = self.context.replica.store().view();
         let now = self.now(&state);
-        let refused = self.context.refused.all(&state, now.as_millis());
+        let refused = super::refused_clients(&self.context, &state, now.as_millis());
         let listed =
             history::on_blocking_thread(move || Ok(list(&state, &request.prefix, refused, now)));
         let mut answer = listed.await?;

@@ -51,7 +51,7 @@ pub(super) async fn verify(
         History::Unknown => Ok(has_copy),
         History::Different if is_accepted => Ok(true),
         History::Different => {
-            if context.reverts.record(accepted_at_ms, revision) {
+            if context.observed.reverts.record(accepted_at_ms, revision) {
                 let client = caller.author();
                 tracing::warn!(%client, revision, "a client has seen a history that the cluster no longer has");
             }
