@@ -1,41 +1,17 @@
 //! Raises the [cluster version](holdfast_core::State::cluster_version), the only gate for what older nodes cannot handle.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::time::Instant;
 
-use holdfast_core::{COMMANDS_VERSION, State};
+use holdfast_core::State;
 use holdfast_proto::{log::v1 as log, v1};
 use tonic::Status;
 
-use crate::{admission::Body, context::NodeContext, health, status::Reason, tasks};
+use crate::{admission::Body, context::NodeContext, health, status::Reason};
 
 pub use holdfast_model::cluster_version::{
     APPROVED_ROLLOUTS, CERTIFICATE_OPTIONS, ETCD_COMPACTIONS, GUARDS, MACHINES, PLANNED_ROTATIONS,
     STANDBYS,
 };
-
-/// The leader raises the version as soon as every member supports it. Then this task ends.
-pub(crate) async fn run(context: Arc<NodeContext>) {
-    let mut ticks = tasks::ticks(POLL_INTERVAL);
-    let raising = async {
-        while context.read(State::cluster_version) < COMMANDS_VERSION {
-            ticks.tick().await;
-            if !context.leadership().is_self_ready || context.founded().is_err() {
-                continue;
-            }
-            // Members of several releases may have a version in common that is not the newest.
-            for version in (GUARDS..=COMMANDS_VERSION).rev() {
-                let deadline = Instant::now() + TIMEOUT;
-                if let Err(status) = require(&context, version, "raising it", deadline).await {
-                    tracing::debug!(why = status.message(), "the cluster version stays");
-                }
-            }
-        }
-    };
-    context.closing.run_until_cancelled(raising).await;
-}
 
 /// Refuses `what` unless the cluster has this version, or can be raised to it now.
 pub async fn require(
@@ -86,9 +62,6 @@ fn check_member(row: &v1::MemberStatus, version: u32, what: &str) -> Result<(), 
     };
     Err(Reason::NotPossible.status(format!("{what} needs cluster version {version}, and {why}")))
 }
-
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

@@ -9,6 +9,7 @@ pub(crate) mod audit_copies;
 pub(crate) mod ca_rotation;
 pub(crate) mod certificates;
 pub(crate) mod clocks;
+pub(crate) mod cluster_version;
 pub(crate) mod divergence;
 pub(crate) mod generation;
 pub(crate) mod keyring;
@@ -26,7 +27,7 @@ use std::{
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tokio_util::task::TaskTracker;
 
-use crate::{cluster_version, context::NodeContext, identity::tls::NodeTls};
+use crate::{context::NodeContext, identity::tls::NodeTls};
 
 /// Starts the tasks of the kernel and of all features.
 pub fn start(context: &Arc<NodeContext>, tls: NodeTls, tasks: &TaskTracker) {

@@ -1,0 +1,37 @@
+//! Raises the [cluster version](crate::cluster_version) after an upgrade.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use holdfast_core::{COMMANDS_VERSION, State};
+
+use crate::{
+    cluster_version::{GUARDS, require},
+    context::NodeContext,
+};
+
+/// The leader raises the version as soon as every member supports it. Then this task ends.
+pub(crate) async fn run(context: Arc<NodeContext>) {
+    let mut ticks = super::ticks(POLL_INTERVAL);
+    let raising = async {
+        while context.read(State::cluster_version) < COMMANDS_VERSION {
+            ticks.tick().await;
+            if !context.leadership().is_self_ready || context.founded().is_err() {
+                continue;
+            }
+            // Members of several releases may have a version in common that is not the newest.
+            for version in (GUARDS..=COMMANDS_VERSION).rev() {
+                let deadline = Instant::now() + TIMEOUT;
+                if let Err(status) = require(&context, version, "raising it", deadline).await {
+                    tracing::debug!(why = status.message(), "the cluster version stays");
+                }
+            }
+        }
+    };
+    context.closing.run_until_cancelled(raising).await;
+}
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(5);
