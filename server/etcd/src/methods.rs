@@ -23,7 +23,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("etcdserverpb.KV/DeleteRange", keys(&[Delete]))
         .writes()
         .described(DELETE_RANGE),
-    Method::new("etcdserverpb.Watch/Watch", keys(&[Read])),
+    Method::new(WATCH, keys(&[Read])),
     Method::new("etcdserverpb.Lease/LeaseKeepAlive", keys(&[Write, Lock])),
     Method::new("etcdserverpb.Lease/LeaseGrant", keys(&[Write, Lock])),
     Method::new(
@@ -84,6 +84,10 @@ pub(super) const METHODS: &[Method] = &[
         Required::Certificate,
     ),
 ];
+
+pub(super) const WATCH: &str = "etcdserverpb.Watch/Watch";
+/// The paths of all KV methods begin with this.
+pub(super) const KV_PATH: &str = "/etcdserverpb.KV/";
 
 const COMPACT: Describe = describe!(etcd::CompactionRequest, |entry, it| entry
     .target(format!("history before revision {}", it.revision)));

@@ -19,7 +19,11 @@ use http::HeaderMap;
 use tonic::{Code, Status, body::Body};
 use tower::Service;
 
-use super::{EtcdApi, error, kv::KvService, methods::METHODS};
+use super::{
+    EtcdApi, error,
+    kv::KvService,
+    methods::{KV_PATH, METHODS},
+};
 
 /// The rules of the etcd API.
 pub(super) struct Etcd(pub(super) Arc<EtcdApi>);
@@ -105,7 +109,7 @@ where
     }
 
     fn call(&mut self, request: Request) -> Self::Future {
-        match request.uri().path().starts_with(KV) {
+        match request.uri().path().starts_with(KV_PATH) {
             true => Either::Left(self.kv.call(request)),
             false => Either::Right(self.router.call(request)),
         }
@@ -118,7 +122,6 @@ type Request = http::Request<Body>;
 pub(super) const NEEDS_LEADER: &str = "hasleader";
 pub(super) const UNKNOWN: Method = Method::new("other", Required::Certificate);
 const HEALTH_OR_REFLECTION: Method = Method::new("other", Required::Open).uncounted();
-const KV: &str = "/etcdserverpb.KV/";
 const NOT_SERVED: &str =
     "this part of the etcd v3 API is not supported; docs/etcd.md lists what is";
 /// Longer than a transfer of leadership takes, and far shorter than clients' timeouts.

@@ -13,7 +13,7 @@ use holdfast_kernel::{
     access::{Caller, Permit},
     admission::{Actor, Change, Failure, Write},
     api::{convert, history},
-    audit::{Entry, REVEAL},
+    audit::{Entry, action},
     context::{
         NodeContext,
         deadline::{self, pause},
@@ -150,7 +150,7 @@ impl Secrets for SecretsService {
         request: Request<v1::RevealRequest>,
     ) -> Result<Response<v1::RevealResponse>, Status> {
         let deadline = deadline::of(request.metadata());
-        let act = Entry::by_caller(Caller::of(&request).who(), REVEAL);
+        let act = Entry::by_caller(Caller::of(&request).who(), action::REVEAL);
         let caller = Caller::of(&request);
         let request = request.into_inner();
         let key = convert::key(request.key)?;

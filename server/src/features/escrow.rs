@@ -12,7 +12,7 @@ use std::{
 use holdfast_core::{State, access::Capability};
 use holdfast_kernel::{
     admission::{Actor, Write},
-    audit::{Follower, Log, REVEAL, exchange},
+    audit::{Follower, Log, action, exchange},
     context::NodeContext,
     feature::Feature,
 };
@@ -82,7 +82,7 @@ async fn follow(context: Arc<NodeContext>, log: Log) {
 }
 
 fn is_reveal(record: &AuditRecord) -> bool {
-    record.act == REVEAL
+    record.act == action::REVEAL
         && record.decision() == AuditDecision::Allowed
         && escrow::parts(&record.target).is_some()
 }

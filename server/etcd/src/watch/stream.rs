@@ -25,7 +25,7 @@ use super::{
     requests::NO_WATCH,
     watcher::Watcher,
 };
-use crate::{EtcdApi, error};
+use crate::{EtcdApi, error, methods::WATCH};
 
 /// The watches of one stream. A watch is up to date if its `next` equals the stream's, behind if it is
 /// lower, and waits for a future revision if it is higher.
@@ -381,7 +381,6 @@ async fn leader_lost(leader: &mut Option<LeaderWatch>) {
     }
 }
 
-const WATCH: &str = "etcdserverpb.Watch/Watch";
 /// The size of a batch of changes, in bytes.
 const BATCH_BYTES: usize = 256 * 1024;
 /// How often idle watches receive a progress notification.

@@ -7,7 +7,7 @@ use holdfast_proto::{KeyRange, ValueKind};
 
 use super::{Actor, Change, Failure, Write, change::Step};
 use crate::{
-    audit::{Audit, Entry},
+    audit::{Audit, Entry, action},
     context::NodeContext,
     status::{self, Reason},
 };
@@ -39,20 +39,20 @@ impl<'a> Audited<'a> {
             );
         };
         if let Change::Destroy(key, _) = &write.change {
-            add("holdfast.v1.Secrets/Destroy", key.as_bytes());
+            add(action::SECRET_DESTROY, key.as_bytes());
         }
         for step in write.change.steps() {
             match step {
                 Step::Put(put) if put.key.starts_with(ALERTS.as_bytes()) => {
-                    add(ALERT_PUT, &put.key)
+                    add(action::ALERT_PUT, &put.key)
                 }
                 Step::Put(put)
                     if put.key.starts_with(service::FOLDER.as_bytes())
                         && put.key.ends_with(b"/state") =>
                 {
-                    add("holdfast.v1.Services/Change", &put.key)
+                    add(action::SERVICE_CHANGE, &put.key)
                 }
-                Step::Put(put) if put.seal.is_some() => add("holdfast.v1.Secrets/Put", &put.key),
+                Step::Put(put) if put.seal.is_some() => add(action::SECRET_PUT, &put.key),
                 Step::Put(put) if put.replace_secret => {
                     let key = KeyRange::between(
                         put.key.clone(),
@@ -104,19 +104,18 @@ fn deleted(state: &State, range: &KeyRange, add: &mut impl FnMut(&'static str, &
         range.as_single().is_some() || range.is_within(&KeyRange::prefix("holdfast"));
     let mut found = state.range(range).filter_map(|(key, entry)| {
         match key.as_bytes().starts_with(ALERTS.as_bytes()) {
-            true => means_alerts.then_some((ALERT_DELETE, key)),
-            false => (entry.value.kind() == ValueKind::Sealed).then_some((SECRET_DELETE, key)),
+            true => means_alerts.then_some((action::ALERT_DELETE, key)),
+            false => {
+                (entry.value.kind() == ValueKind::Sealed).then_some((action::SECRET_DELETE, key))
+            }
         }
     });
     for (act, key) in found.by_ref().take(MAX_DELETED) {
         add(act, key.as_bytes());
     }
     if found.next().is_some() {
-        add(SECRET_DELETE, &[range.start(), &b"*"[..]].concat());
+        add(action::SECRET_DELETE, &[range.start(), &b"*"[..]].concat());
     }
 }
 
-const ALERT_PUT: &str = "holdfast.v1.Alerts/Put";
-const ALERT_DELETE: &str = "holdfast.v1.Alerts/Delete";
-const SECRET_DELETE: &str = "holdfast.v1.Secrets/Delete";
 const MAX_DELETED: usize = 256;

@@ -41,6 +41,7 @@ use self::cursor::{Advance, Cursor};
 use crate::{
     access::{Caller, Permit},
     api::convert,
+    audit::action,
     context::NodeContext,
     status::{self, Reason, invalid},
 };
@@ -230,7 +231,7 @@ impl Watcher {
         permit.read(&self.range).map_err(|denied| {
             let status = denied.into();
             let audit = &self.context.audit;
-            audit.note_refusal(|| self.caller.who(), WATCH, &status);
+            audit.note_refusal(|| self.caller.who(), action::WATCH, &status);
             status
         })
     }
@@ -331,7 +332,6 @@ impl Drop for Counted {
     }
 }
 
-const WATCH: &str = "holdfast.v1.Watch/Watch";
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_PROGRESS_INTERVAL: Duration = Duration::from_secs(600);

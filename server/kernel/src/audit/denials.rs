@@ -8,7 +8,7 @@ use std::{
 
 use holdfast_model::schema::ConfigSchema;
 
-use super::Entry;
+use super::{Entry, action};
 
 pub(super) struct Denials {
     /// When the current second began, and its records.
@@ -31,7 +31,7 @@ impl Denials {
     pub(super) fn admit(&mut self, entry: &Entry, now: Instant) -> Option<u64> {
         let attempt @ (_, act, target, _) = entry.attempt();
         // Clients look for schemas without being asked to.
-        if act == "holdfast.v1.Kv/Range" && target.starts_with(ConfigSchema::PREFIX.as_bytes()) {
+        if act == action::RANGE && target.starts_with(ConfigSchema::PREFIX.as_bytes()) {
             return None;
         }
         if now.saturating_duration_since(self.second.0) >= Duration::from_secs(1) {

@@ -6,7 +6,8 @@
 //!
 //! * An [`Entry`] becomes a record in the [`format`]. [`journal`] writes [`segment`]s, and [`commit`] syncs many
 //!   records at once.
-//! * [`acts`] describes requests, and [`edge`] records it for every service in one place.
+//! * [`acts`] describes requests, and [`edge`] records it for every service in one place. [`action`] names what
+//!   services record themselves.
 //! * [`verify`] checks a chain against its anchors, [`read`] streams records, and [`search`] selects them from all logs.
 //! * Each node has a [`copy`] of the others' logs, which [`exchange`] keeps current and [`mend`] complete. [`backup`] puts
 //!   all into a backup.
@@ -24,6 +25,7 @@
 //!   and any node can find it with [`verify`].
 //! * **No value, token or key is recorded.** Names and reasons are, truncated to a bounded size.
 
+pub mod action;
 pub(crate) mod acts;
 pub mod backup;
 mod commit;
@@ -296,6 +298,3 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests;
-
-/// The act of revealing a secret.
-pub const REVEAL: &str = "holdfast.v1.Secrets/Reveal";

@@ -13,7 +13,7 @@ use holdfast_core::{
 use holdfast_kernel::{
     access::Caller,
     api::certificates,
-    audit::{Entry, Who},
+    audit::{Entry, Who, action},
     cluster_version::{self, MACHINES},
     context::NodeContext,
     identity::{CaPin, PublicKey, public_key_of},
@@ -147,7 +147,7 @@ pub(super) async fn enroll(
     let earlier = context.read(|state| state.access().roles_of(&identity));
     let roles = earlier.iter().map(ToString::to_string).chain(token.roles);
     let roles = Vec::from_iter(BTreeSet::from_iter(roles));
-    let entry = Entry::by_caller(Who::new(identity.clone(), caller.address()), ENROLL)
+    let entry = Entry::by_caller(Who::new(identity.clone(), caller.address()), action::ENROLL)
         .target(format!("{identity}: certificate {id:016x}"))
         .allowed(format!("holds token {:016x} of {}", token.id, token.author));
     context.audit.record(entry.clone()).await?;
@@ -188,5 +188,3 @@ fn endpoints(state: &State) -> Vec<String> {
     let serving = members.filter(|member| !member.removed && member.role.holds_keys());
     serving.map(|member| member.address.to_string()).collect()
 }
-
-const ENROLL: &str = "holdfast.v1.Access/Enroll";

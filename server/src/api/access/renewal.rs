@@ -12,7 +12,7 @@ use holdfast_core::access::{Capability, Target};
 use holdfast_kernel::{
     access::{Caller, Denied},
     api::certificates,
-    audit::Entry,
+    audit::{Entry, action},
     cluster_version::{self, MACHINES},
     context::NodeContext,
     gate::ca_rotation,
@@ -118,7 +118,7 @@ pub(super) async fn renew(
         context
             .propose_own(identity.clone(), String::new(), body, deadline)
             .await?;
-        let entry = Entry::by_caller(caller.who(), "holdfast.v1.Access/IdentityRenew")
+        let entry = Entry::by_caller(caller.who(), action::IDENTITY_RENEW)
             .target(format!("{identity}: certificate {:016x}", shown.id))
             .allowed("holds its key");
         context.audit.record_done(entry).await;

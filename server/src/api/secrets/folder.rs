@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Instant};
 use futures::future::try_join_all;
 use holdfast_kernel::{
     access::Caller,
-    audit::{Entry, REVEAL},
+    audit::{Entry, action},
     status::invalid,
 };
 use holdfast_model::layer::{Layer, split_name};
@@ -45,7 +45,7 @@ pub(super) async fn reveal(
         if bytes > limits::SEALED_BYTES {
             break;
         }
-        let act = Entry::by_caller(caller.who(), REVEAL)
+        let act = Entry::by_caller(caller.who(), action::REVEAL)
             .target(key.to_bytes())
             .reason(request.generated_reason.clone())
             .allowed(rule);

@@ -17,7 +17,7 @@ use crate::{
     access::Caller,
     admission::Body,
     api::certificates,
-    audit::Entry,
+    audit::{Entry, action},
     cluster_version,
     context::{NodeContext, deadline},
     identity::{JoinToken, PublicKey},
@@ -135,7 +135,7 @@ pub(super) async fn join(
     check_version(context, request.commands_version)?;
     let digest = TokenDigest::from_bytes(token.digest());
     if context.read(|state| state.token(digest).is_some()) {
-        let entry = Entry::by_caller(Caller::among(caller).who(), "holdfast.v1.Cluster/Join")
+        let entry = Entry::by_caller(Caller::among(caller).who(), action::JOIN)
             .target(format!("{name} at {}", request.address))
             .allowed("holds a join token")
             .request(request.request.as_ref());

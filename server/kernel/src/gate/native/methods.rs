@@ -7,12 +7,12 @@ use holdfast_core::access::Capability::{
 
 use crate::{
     access::required::{Required, cluster, keys},
-    audit::acts,
+    audit::{action, acts},
     gate::method::Method,
 };
 
 pub(super) const METHODS: &[Method] = &[
-    Method::new("holdfast.v1.Kv/Range", keys(&[List, Read]))
+    Method::new(action::RANGE, keys(&[List, Read]))
         .reads()
         .described(acts::KV_RANGE),
     Method::new("holdfast.v1.Kv/Put", keys(&[Write, Create]))
@@ -35,13 +35,13 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Kv/Rollback", keys(&[Write]))
         .writes()
         .described(acts::KV_ROLLBACK),
-    Method::new("holdfast.v1.Kv/Approve", keys(&[Write]))
+    Method::new(action::APPROVE, keys(&[Write]))
         .writes()
         .described(acts::KV_APPROVE),
     Method::new("holdfast.v1.Kv/Check", keys(&[Read])),
     Method::new("holdfast.v1.Kv/Compact", cluster(AdminHistory)).admin(acts::KV_COMPACT),
     Method::new("holdfast.v1.Kv/SetRetention", cluster(AdminHistory)).admin(acts::KV_SET_RETENTION),
-    Method::new("holdfast.v1.Watch/Watch", keys(&[Read])),
+    Method::new(action::WATCH, keys(&[Read])),
     Method::new("holdfast.v1.Lease/Grant", keys(&[Write, Lock])),
     Method::new("holdfast.v1.Lease/Revoke", keys(&[Write, Delete, Lock])),
     Method::new("holdfast.v1.Lease/KeepAlive", keys(&[Write, Lock])),
@@ -60,7 +60,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Cluster/MemberList", Required::Certificate),
     Method::new("holdfast.v1.Cluster/CreateToken", cluster(AdminMembers)).admin(acts::CREATE_TOKEN),
     // Authenticated by the token.
-    Method::new("holdfast.v1.Cluster/Join", Required::Open),
+    Method::new(action::JOIN, Required::Open),
     Method::new("holdfast.v1.Cluster/Promote", cluster(AdminMembers)).admin(acts::PROMOTE),
     Method::new("holdfast.v1.Cluster/Demote", cluster(AdminMembers)).admin(acts::DEMOTE),
     Method::new("holdfast.v1.Cluster/Remove", cluster(AdminMembers))
@@ -88,10 +88,10 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Keyring/VerifyRecovery", cluster(AdminKeyring))
         .admin(acts::VERIFY_RECOVERY),
     Method::new("holdfast.v1.Keyring/Rotate", cluster(AdminKeyring)).admin(acts::ROTATE),
-    Method::new("holdfast.v1.Secrets/Put", keys(&[Write, Create]))
+    Method::new(action::SECRET_PUT, keys(&[Write, Create]))
         .writes()
         .described(acts::SECRETS_PUT),
-    Method::new("holdfast.v1.Secrets/Reveal", keys(&[Reveal]))
+    Method::new(action::REVEAL, keys(&[Reveal]))
         .reads()
         .described(acts::SECRETS_REVEAL),
     Method::new("holdfast.v1.Secrets/RevealFolder", keys(&[Read]))
@@ -100,7 +100,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Secrets/Transact", keys(&[Write, Delete]))
         .writes()
         .described(acts::SECRETS_TRANSACT),
-    Method::new("holdfast.v1.Secrets/Destroy", keys(&[Delete])).described(acts::SECRETS_DESTROY),
+    Method::new(action::SECRET_DESTROY, keys(&[Delete])).described(acts::SECRETS_DESTROY),
     Method::new("holdfast.v1.Certificates/Import", keys(&[Write])),
     Method::new("holdfast.v1.Certificates/Issue", keys(&[Write])),
     Method::new("holdfast.v1.Certificates/Request", keys(&[Write])),
@@ -114,7 +114,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Backup/List", cluster(AdminBackup)),
     Method::new("holdfast.v1.Backup/Verify", cluster(AdminBackup)).admin(acts::BACKUP_VERIFY),
     Method::new("holdfast.v1.Backup/Fetch", cluster(AdminBackup)).admin(acts::BACKUP_FETCH),
-    Method::new("holdfast.v1.Backup/Restore", cluster(AdminBackup)),
+    Method::new(action::RESTORE, cluster(AdminBackup)),
     Method::new("holdfast.v1.Access/RoleSet", cluster(AdminPolicy)).admin(acts::ROLE_SET),
     Method::new("holdfast.v1.Access/RoleRemove", cluster(AdminPolicy)).admin(acts::ROLE_REMOVE),
     Method::new("holdfast.v1.Access/RoleList", cluster(AdminPolicy)),
@@ -131,9 +131,9 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Access/TokenList", cluster(AdminPolicy)),
     Method::new("holdfast.v1.Access/TokenRevoke", cluster(AdminPolicy)).admin(acts::TOKEN_REVOKE),
     // Authenticated by the token.
-    Method::new("holdfast.v1.Access/Enroll", Required::Open),
+    Method::new(action::ENROLL, Required::Open),
     // Checks the certificate itself, because it may have expired.
-    Method::new("holdfast.v1.Access/IdentityRenew", Required::Open),
+    Method::new(action::IDENTITY_RENEW, Required::Open),
     Method::new("holdfast.v1.Access/Depositors", keys(&[List])),
     // Without further rights only for the caller itself.
     Method::new("holdfast.v1.Access/Can", Required::Certificate),

@@ -14,7 +14,7 @@ use holdfast_kernel::{
         convert,
         rollback::{RangeWrite, write_planned},
     },
-    audit::Entry as AuditEntry,
+    audit::{Entry as AuditEntry, action},
     context::{NodeContext, deadline},
     keyring::envelopes,
     status::{Reason, invalid},
@@ -48,7 +48,7 @@ pub(super) async fn restore(
     } else {
         ""
     };
-    let entry = AuditEntry::by_caller(caller.who(), "holdfast.v1.Backup/Restore")
+    let entry = AuditEntry::by_caller(caller.who(), action::RESTORE)
         .target([range.start(), how.as_bytes()].concat())
         .allowed("admin:backup");
     context.audit.record(entry).await?;

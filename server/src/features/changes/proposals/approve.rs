@@ -9,7 +9,7 @@ use holdfast_core::{ReplyBody, State};
 use holdfast_kernel::{
     access::Caller,
     admission::{Actor, Write, records, review::with_remark},
-    audit::Entry,
+    audit::{Entry, action},
     cluster_version,
     context::NodeContext,
     status::{Reason, invalid},
@@ -30,7 +30,7 @@ pub(crate) async fn approve(
     caller: &Caller,
     deadline: Instant,
 ) -> Result<u64, Status> {
-    let act = Entry::by_caller(caller.who(), "holdfast.v1.Kv/Approve")
+    let act = Entry::by_caller(caller.who(), action::APPROVE)
         .target(request.key.clone())
         .revision(request.revision)
         .reason(request.emergency.trim())
