@@ -88,7 +88,8 @@ impl Bootstrap {
             if let Some((cluster, pin)) = verifier.cluster() {
                 return Ok(self.token(&cluster, pin, &self.own));
             }
-            problems.push(format!("{peer}: {}", probed.err().unwrap_or_default()));
+            let why = probed.err().map(|error| error.to_string());
+            problems.push(format!("{peer}: {}", why.unwrap_or_default()));
         }
         Err(problems.join("; "))
     }

@@ -3,7 +3,10 @@
 use std::{future::Future, io, time::Duration};
 
 use holdfast_raft::cooperative_yield;
-use tokio::runtime::{Builder, Runtime};
+use tokio::{
+    runtime::{Builder, Runtime},
+    task::JoinError,
+};
 
 /// A runtime for all tasks of one node. Dropping it ends them, wherever they wait, like the loss of power.
 pub(super) struct NodeRuntime(Option<Runtime>);
@@ -32,12 +35,9 @@ impl NodeRuntime {
     pub(super) async fn run<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,
-    ) -> Result<T, String> {
-        let Some(runtime) = &self.0 else {
-            return Err("the node has stopped".to_owned());
-        };
-        let ran = runtime.spawn(future).await;
-        ran.map_err(|error| error.to_string())
+    ) -> Result<T, JoinError> {
+        let runtime = self.0.as_ref().expect("only `drop` takes the runtime");
+        runtime.spawn(future).await
     }
 }
 

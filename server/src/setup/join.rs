@@ -211,7 +211,9 @@ async fn ask_one(
     let config = tls::client_builder(verifier.clone()).with_no_client_auth();
     let config = with_http2(config);
     // A separate handshake, because its error tells a wrong cluster from an unreachable one.
-    dial::probe(endpoint, config.clone()).await.map_err(|why| {
+    let probed = dial::probe(endpoint, config.clone()).await;
+    probed.map_err(|error| {
+        let why = error.to_string();
         if verifier.has_met_other_cluster() {
             Failure::Final(Verdict::WrongCluster {
                 endpoint: endpoint.to_owned(),
@@ -221,7 +223,8 @@ async fn ask_one(
             Failure::TryAnother(why)
         }
     })?;
-    let channel = dial::connect(endpoint, config).map_err(Failure::TryAnother)?;
+    let channel =
+        dial::connect(endpoint, config).map_err(|error| Failure::TryAnother(error.to_string()))?;
     let mut client = v1::cluster_client::ClusterClient::new(channel);
     let mut request = Request::new(request);
     let left = deadline.saturating_duration_since(tokio::time::Instant::now());

@@ -94,19 +94,20 @@ impl LogStore {
         let mut next = range.start;
         let commands = self.entries(range).filter_map(move |entry| match entry {
             Ok(entry) if entry.log_id.index != next => {
-                Some(Err(format!("entry {next} is missing in the log")))
+                let why = format!("entry {next} is missing in the log");
+                Some(Err(io::Error::other(why)))
             }
             Ok(entry) => {
                 next += 1;
                 match &entry.payload {
                     Payload::Normal(record) => {
                         let command = record.command(&entry.log_id);
-                        Some(command.map_err(|error| error.to_string()))
+                        Some(command.map_err(io::Error::other))
                     }
                     Payload::Blank | Payload::Membership(_) => None,
                 }
             }
-            Err(error) => Some(Err(error.to_string())),
+            Err(error) => Some(Err(error)),
         });
         Box::new(commands)
     }
@@ -306,7 +307,7 @@ mod tests {
             .await
             .unwrap();
         flushed.await.unwrap().unwrap();
-        let read = |range| -> Result<Vec<_>, String> { log.commands(range).collect() };
+        let read = |range| -> io::Result<Vec<_>> { log.commands(range).collect() };
         let commands = read(0..4).unwrap();
         let found: Vec<_> = commands
             .iter()

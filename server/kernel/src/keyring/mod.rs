@@ -43,6 +43,31 @@ pub struct Keys {
     problem: Mutex<String>,
 }
 
+/// Why this node cannot use the newest epoch.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error("the cluster is not formed yet")]
+    NoCluster,
+    #[error("epoch {0} is not wrapped for this node yet; another node does that shortly")]
+    NotWrapped(u64),
+    #[error("an epoch in the state has an unknown format")]
+    UnknownFormat,
+    #[error("a witness has no node key")]
+    Witness,
+    #[error(transparent)]
+    Epoch(#[from] holdfast_seal::EpochError),
+    #[error(transparent)]
+    Chain(#[from] holdfast_seal::KeyringError),
+    #[error("{}", .0.message())]
+    Closed(#[from] Status),
+    #[error(transparent)]
+    Encrypt(#[from] holdfast_seal::SealError),
+    #[error(transparent)]
+    Decrypt(#[from] holdfast_seal::OpenError),
+    #[error("decryption returned a different value")]
+    Mismatch,
+}
+
 impl Keys {
     /// Opens the node key. A witness has none.
     pub fn of(dir: &NodeDir) -> Result<Self, NodeKeyFileError> {
@@ -118,36 +143,31 @@ impl Keys {
         own: NodeId,
         lineage: &Lineage,
         epochs: &[Arc<EpochInfo>],
-    ) -> Result<(), String> {
+    ) -> Result<(), OpenError> {
         let Some(newest) = epochs.last() else {
             return Ok(());
         };
-        let Some(wrap) = newest.wrap_of(own) else {
-            return Err(format!(
-                "epoch {} is not wrapped for this node yet; another node does that shortly",
-                newest.epoch
-            ));
-        };
+        let wrap = newest
+            .wrap_of(own)
+            .ok_or(OpenError::NotWrapped(newest.epoch))?;
         let records = epochs
             .iter()
             .map(|epoch| record(epoch))
             .collect::<Option<Vec<_>>>();
-        let records = records.ok_or("an epoch in the state has an unknown format")?;
-        let last = records.last().ok_or("there is no epoch")?;
-        let node = self.node.as_ref().ok_or("a witness has no node key")?;
-        let key = node
-            .open_epoch(lineage, last.epoch, own.0, &wrap.wrap, &last.check)
-            .map_err(|error| error.to_string())?;
-        let keyring = Keyring::open(key, records).map_err(|error| error.to_string())?;
+        let records = records.ok_or(OpenError::UnknownFormat)?;
+        let last = records.last().expect("each epoch has a record");
+        let node = self.node.as_ref().ok_or(OpenError::Witness)?;
+        let key = node.open_epoch(lineage, last.epoch, own.0, &wrap.wrap, &last.check)?;
+        let keyring = Keyring::open(key, records)?;
         self.opened.store(Some(Arc::new(keyring)));
         Ok(())
     }
 
     /// Stores the result of opening the keyring. Returns whether it differs from the previous one.
-    pub(crate) fn note(&self, result: &Result<(), String>, now_ms: u64) -> bool {
+    pub(crate) fn note(&self, result: &Result<(), OpenError>, now_ms: u64) -> bool {
         let problem = match result {
             Ok(()) => String::new(),
-            Err(why) => why.clone(),
+            Err(why) => why.to_string(),
         };
         if result.is_ok() {
             self.verified_at_ms.store(now_ms, Ordering::Relaxed);

@@ -18,9 +18,26 @@ use rustls_pki_types::CertificateDer;
 use crate::{
     context::{NodeContext, peers::request_within},
     dir::{DirError, NodeDir},
-    identity::tls::NodeTls,
+    identity::{AuthorityError, tls::NodeTls},
     tasks::ca_rotation::Rotation,
 };
+
+/// Why a renewal or a step of a CA rotation failed. The task repeats it later.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CertificateError {
+    #[error("no voter is known yet")]
+    NoVoter,
+    #[error("no voter that responds has its key yet")]
+    NoKey,
+    #[error("{}", .0.message())]
+    Refused(#[from] tonic::Status),
+    #[error(transparent)]
+    Authority(#[from] AuthorityError),
+    #[error(transparent)]
+    Dir(#[from] DirError),
+    #[error(transparent)]
+    Interrupted(#[from] tokio::task::JoinError),
+}
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>, tls: NodeTls) {
@@ -77,7 +94,11 @@ async fn fetch_ca_key(context: &NodeContext, dir: &Arc<NodeDir>) {
 }
 
 /// Renews the certificate if it is due, with the CA's key or through a voter.
-async fn renew(context: &NodeContext, dir: &Arc<NodeDir>, tls: &NodeTls) -> Result<(), String> {
+async fn renew(
+    context: &NodeContext,
+    dir: &Arc<NodeDir>,
+    tls: &NodeTls,
+) -> Result<(), CertificateError> {
     // Before the clocks are compared, cluster time is that of the last command, which may be far off.
     let now = match context.clocks.is_compared() {
         true => context.now(),
@@ -86,25 +107,24 @@ async fn renew(context: &NodeContext, dir: &Arc<NodeDir>, tls: &NodeTls) -> Resu
     if !tls.is_due(now) {
         return Ok(());
     }
-    let said = |error: DirError| error.to_string();
-    let (kept_dir, kept_tls) = (dir.clone(), tls.clone());
+    let (dir, tls) = (dir.clone(), tls.clone());
     if dir.holds_authority() {
-        let renewed = tokio::task::spawn_blocking(move || kept_dir.renew_if_due(&kept_tls, now));
-        let renewed = renewed.await.map_err(|error| error.to_string())?;
-        renewed.map_err(said)?;
+        tokio::task::spawn_blocking(move || dir.renew_if_due(&tls, now)).await??;
     } else {
-        let certificate = ask_for_certificate(context).await?;
-        let keep = move || kept_dir.replace_certificate(&kept_tls, &certificate, now);
-        let kept = tokio::task::spawn_blocking(keep).await;
-        kept.map_err(|error| error.to_string())?.map_err(said)?;
+        let certificate = request_certificate(context, generation_in_use(context)).await?;
+        let keep = move || dir.replace_certificate(&tls, &certificate, now);
+        tokio::task::spawn_blocking(keep).await??;
     }
     tracing::info!("the node's certificate was renewed");
     Ok(())
 }
 
-async fn ask_for_certificate(context: &NodeContext) -> Result<CertificateDer<'static>, String> {
-    let mut why = "no voter is known yet".to_owned();
-    let generation = generation_in_use(context);
+/// Asks the other voters for a certificate of the CA of this generation.
+pub(super) async fn request_certificate(
+    context: &NodeContext,
+    generation: u64,
+) -> Result<CertificateDer<'static>, CertificateError> {
+    let mut why = CertificateError::NoVoter;
     for mut voter in context.other_voters() {
         let question = request_within(
             peer::RenewCertificateRequest { generation },
@@ -116,7 +136,7 @@ async fn ask_for_certificate(context: &NodeContext) -> Result<CertificateDer<'st
                     answer.into_inner().certificate.to_vec(),
                 ));
             }
-            Err(refusal) => why = refusal.message().to_owned(),
+            Err(refusal) => why = refusal.into(),
         }
     }
     Err(why)

@@ -15,7 +15,11 @@ use holdfast_seal::{
     envelope,
 };
 
-use crate::{admission::Body, context::NodeContext, keyring::lineage};
+use crate::{
+    admission::Body,
+    context::NodeContext,
+    keyring::{OpenError, lineage},
+};
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
@@ -84,19 +88,7 @@ async fn verify_keyring(context: &Arc<NodeContext>, state: &State) {
     let state = state.clone();
     // Opening an epoch is CPU-bound and must not delay requests.
     let proof = tokio::task::spawn_blocking(move || {
-        let epochs: Vec<_> = state.epochs().cloned().collect();
-        let result = match lineage(&state) {
-            Some(lineage) => context.keys.open(context.id, &lineage, &epochs),
-            None => Err("the cluster is not formed yet".to_owned()),
-        };
-        let result = result.and_then(|()| {
-            let keyring = context
-                .keys
-                .opened(&state)
-                .map_err(|error| error.message().to_owned())?;
-            check_round_trip(&keyring)
-        });
-
+        let result = open_and_test(&context, &state);
         metrics::gauge!("holdfast_keyring_opens").set(f64::from(u8::from(result.is_ok())));
         if context.keys.note(&result, context.replica.now_ms()) {
             let epoch = context.keys.epoch();
@@ -111,20 +103,21 @@ async fn verify_keyring(context: &Arc<NodeContext>, state: &State) {
     }
 }
 
-/// Encrypts a value and decrypts it rewrap_version.
-fn check_round_trip(keyring: &Keyring) -> Result<(), String> {
+fn open_and_test(context: &NodeContext, state: &State) -> Result<(), OpenError> {
+    let lineage = lineage(state).ok_or(OpenError::NoCluster)?;
+    let epochs: Vec<_> = state.epochs().cloned().collect();
+    context.keys.open(context.id, &lineage, &epochs)?;
+    let keyring = context.keys.opened(state)?;
     let binding = Context {
         key: b"canary",
         version: 1,
         kind: Kind::Secret,
     };
-    let sealed = envelope::seal(&mut OsRandom, keyring.newest(), &binding, CANARY)
-        .map_err(|error| error.to_string())?;
-    let opened = envelope::open(keyring, &binding, &sealed.payload, &sealed.wrap)
-        .map_err(|error| error.to_string())?;
+    let sealed = envelope::seal(&mut OsRandom, keyring.newest(), &binding, CANARY)?;
+    let opened = envelope::open(&keyring, &binding, &sealed.payload, &sealed.wrap)?;
     match opened.expose() == CANARY {
         true => Ok(()),
-        false => Err("decryption returned a different value".to_owned()),
+        false => Err(OpenError::Mismatch),
     }
 }
 

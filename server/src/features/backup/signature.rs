@@ -1,6 +1,9 @@
 //! Signatures of backups, made with a node's certificate.
 
-use holdfast_kernel::identity::{Identity, SigningIdentity, keys::is_signed_by};
+use holdfast_kernel::identity::{
+    Identity, SigningIdentity,
+    keys::{KeyError, is_signed_by},
+};
 use holdfast_proto::log::v1::{BackupHeader, BackupSignature};
 use rustls_pki_types::CertificateDer;
 use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
@@ -16,13 +19,15 @@ pub enum Trust {
 }
 
 /// Signs the digest of everything before the signature.
-pub(super) fn sign(signer: &SigningIdentity, digest: &[u8; 32]) -> Result<BackupSignature, String> {
+pub(super) fn sign(
+    signer: &SigningIdentity,
+    digest: &[u8; 32],
+) -> Result<BackupSignature, KeyError> {
     let message = signed(digest, &signer.ca, &signer.certificate);
-    let signature = signer.key.sign(&message);
     Ok(BackupSignature {
         authority: signer.ca.to_vec().into(),
         certificate: signer.certificate.to_vec().into(),
-        signature: signature.map_err(|error| error.to_string())?.into(),
+        signature: signer.key.sign(&message)?.into(),
     })
 }
 

@@ -27,6 +27,7 @@ use super::{
     EngineError, HistoryEngine, HistoryError, HistoryReader, HistoryRow, HistoryStatus,
     memory::MemoryHistory,
 };
+use crate::SnapshotError;
 
 /// Most bytes of additional memory for rows that are not stored yet.
 const QUEUE_BYTES: usize = 32 * 1024 * 1024;
@@ -37,7 +38,7 @@ const BATCH_BYTES: usize = 2 * 1024 * 1024;
 
 /// The rows of a rebuild, and about how many they are.
 pub(crate) struct Rebuild {
-    pub(crate) rows: Box<dyn Iterator<Item = Result<HistoryRow, String>> + Send>,
+    pub(crate) rows: Box<dyn Iterator<Item = Result<HistoryRow, SnapshotError>> + Send>,
     pub(crate) expected: u64,
 }
 

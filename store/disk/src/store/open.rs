@@ -222,10 +222,10 @@ fn renew_or_use_memory(
 /// The history rows of a snapshot.
 pub(super) fn history_of(
     path: &Path,
-) -> Box<dyn Iterator<Item = Result<HistoryRow, String>> + Send> {
+) -> Box<dyn Iterator<Item = Result<HistoryRow, SnapshotError>> + Send> {
     let mut reader = match SnapshotReader::open(path) {
         Ok(reader) => reader,
-        Err(error) => return Box::new(std::iter::once(Err(error.to_string()))),
+        Err(error) => return Box::new(std::iter::once(Err(error))),
     };
     Box::new(std::iter::from_fn(move || {
         loop {
@@ -233,7 +233,7 @@ pub(super) fn history_of(
                 Ok(Some(Item::State(_))) => {}
                 Ok(Some(Item::History(row))) => return Some(Ok(row)),
                 Ok(None) => return None,
-                Err(error) => return Some(Err(error.to_string())),
+                Err(error) => return Some(Err(error)),
             }
         }
     }))

@@ -6,6 +6,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
     ops::Range,
     sync::{Arc, OnceLock, Weak},
 };
@@ -22,7 +23,7 @@ use crate::history::{EngineError, HistoryEngine, HistoryRow, writer::Rebuild};
 pub type Replay = Box<dyn Fn(Range<u64>) -> ReplayedCommands + Send + Sync>;
 
 /// The commands of a [`Replay`].
-pub type ReplayedCommands = Box<dyn Iterator<Item = Result<(Context, Bytes), String>>>;
+pub type ReplayedCommands = Box<dyn Iterator<Item = io::Result<(Context, Bytes)>>>;
 
 /// An empty engine and the rows for it.
 type RebuiltHistory = (Box<dyn HistoryEngine>, Rebuild);
@@ -77,7 +78,7 @@ fn rows(store: &Inner) -> Result<Rebuild, EngineError> {
             .as_ref()
             .ok_or_else(|| error("the log cannot be read yet"))?;
         for command in replay(snapshot_index + 1..applied + 1) {
-            let (context, command) = command.map_err(EngineError)?;
+            let (context, command) = command.map_err(error)?;
             // A command that does not decode was refused and changed nothing.
             if let Ok(command) = Command::decode(command) {
                 let outcome = apply(&mut state, context, command);

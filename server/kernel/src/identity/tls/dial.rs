@@ -75,7 +75,7 @@ impl Dial for PeerDialer {
         let find = move || addresses.of(&listed.name, &listed.address);
         let config = self.tls.client_config(&name);
         let channel = connect_to_any(&peer.address, find, config, purpose, self.generation);
-        let channel = channel.map_err(failed)?;
+        let channel = channel.map_err(|error| failed(error.to_string()))?;
         let cached = Cached {
             name: peer.name.clone(),
             address: peer.address.clone(),
@@ -92,7 +92,10 @@ impl Dial for PeerDialer {
 
 /// A channel over TLS that connects on first use and reconnects after errors.
 #[doc(hidden)]
-pub fn connect(address: &str, config: Arc<ClientConfig>) -> Result<Channel, String> {
+pub fn connect(
+    address: &str,
+    config: Arc<ClientConfig>,
+) -> Result<Channel, tonic::transport::Error> {
     connect_as_node(address, config, 0)
 }
 
@@ -101,7 +104,7 @@ pub(crate) fn connect_as_node(
     address: &str,
     config: Arc<ClientConfig>,
     generation: u64,
-) -> Result<Channel, String> {
+) -> Result<Channel, tonic::transport::Error> {
     let only: Vec<Arc<str>> = vec![address.into()];
     let find = move || only.clone();
     connect_to_any(address, find, config, Purpose::Heartbeat, generation)
@@ -123,15 +126,14 @@ fn connect_to_any(
     config: Arc<ClientConfig>,
     purpose: Purpose,
     generation: u64,
-) -> Result<Channel, String> {
+) -> Result<Channel, tonic::transport::Error> {
     let ping_timeout = match purpose {
         Purpose::Heartbeat => CONNECT_TIMEOUT,
         Purpose::Append | Purpose::Snapshot => BULK_PING_TIMEOUT,
     };
     // `http`, because the connector below adds TLS.
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .and_then(|endpoint| endpoint.user_agent(format!("{AGENT}{generation}")))
-        .map_err(|error| error.to_string())?
+        .and_then(|endpoint| endpoint.user_agent(format!("{AGENT}{generation}")))?
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(ping_timeout)
@@ -153,12 +155,13 @@ fn connect_to_any(
 
 /// Makes one handshake to verify the server.
 #[doc(hidden)]
-pub async fn probe(address: &str, config: Arc<ClientConfig>) -> Result<(), String> {
+pub async fn probe(address: &str, config: Arc<ClientConfig>) -> io::Result<()> {
     let connector = TlsConnector::from(config);
     match tokio::time::timeout(PROBE_TIMEOUT, open(&connector, address)).await {
-        Ok(Ok(_)) => Ok(()),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {PROBE_TIMEOUT:?}")),
+        Ok(opened) => opened.map(drop),
+        Err(_) => Err(io::Error::other(format!(
+            "no answer within {PROBE_TIMEOUT:?}"
+        ))),
     }
 }
 

@@ -4,7 +4,6 @@ use std::{sync::Arc, time::Duration};
 
 use holdfast_core::{Authority, Role, State};
 use holdfast_proto::{log::v1 as log, peer::v1 as peer};
-use rustls_pki_types::CertificateDer;
 
 use super::Rotation;
 use crate::{
@@ -12,11 +11,16 @@ use crate::{
     context::{NodeContext, peers::request_within},
     dir::{DirError, NodeDir},
     identity::{CertificateAuthority, NodeKey, tls::NodeTls},
+    tasks::certificates::{CertificateError, request_certificate},
 };
 
 impl Rotation {
     /// Adopts the newest CA as far as possible now.
-    pub(super) async fn take(&mut self, state: &State, newest: &Authority) -> Result<(), String> {
+    pub(super) async fn take(
+        &mut self,
+        state: &State,
+        newest: &Authority,
+    ) -> Result<(), CertificateError> {
         let generation = newest.generation;
         let certificate = newest.certificate.clone();
         self.on_disk(move |dir| match dir.has_next(&certificate) {
@@ -50,7 +54,10 @@ impl Rotation {
     }
 
     /// Returns the next CA if this node has its key.
-    async fn held(&self, generation: u64) -> Result<Option<Arc<CertificateAuthority>>, String> {
+    async fn held(
+        &self,
+        generation: u64,
+    ) -> Result<Option<Arc<CertificateAuthority>>, CertificateError> {
         if let Some(next) = self.context.ca.next(generation) {
             return Ok(Some(next));
         }
@@ -58,14 +65,14 @@ impl Rotation {
         Ok(kept.map(|authority| self.context.ca.set_next(generation, authority)))
     }
 
-    async fn keep_key(&self, generation: u64, key: NodeKey) -> Result<(), String> {
+    async fn keep_key(&self, generation: u64, key: NodeKey) -> Result<(), CertificateError> {
         let authority = self.on_disk(move |dir| dir.keep_next_key(&key)).await?;
         self.context.ca.set_next(generation, authority);
         Ok(())
     }
 
     /// Returns TLS settings with a certificate of the next CA.
-    async fn certified(&self, generation: u64) -> Result<NodeTls, String> {
+    async fn certified(&self, generation: u64) -> Result<NodeTls, CertificateError> {
         let now = self.context.now();
         if let Some(tls) = self.on_disk(move |dir| dir.next_tls(now)).await? {
             return Ok(tls);
@@ -78,7 +85,7 @@ impl Rotation {
             .await
     }
 
-    async fn settle(&self, tls: &NodeTls) -> Result<(), String> {
+    async fn settle(&self, tls: &NodeTls) -> Result<(), CertificateError> {
         self.on_disk(|dir| dir.settle()).await?;
         self.tls.settle(tls);
         self.context.ca.promote_next();
@@ -88,11 +95,9 @@ impl Rotation {
     async fn on_disk<R: Send + 'static>(
         &self,
         act: impl FnOnce(&NodeDir) -> Result<R, DirError> + Send + 'static,
-    ) -> Result<R, String> {
+    ) -> Result<R, CertificateError> {
         let dir = self.dir.clone();
-        let done = tokio::task::spawn_blocking(move || act(&dir)).await;
-        done.map_err(|error| error.to_string())?
-            .map_err(|error| error.to_string())
+        Ok(tokio::task::spawn_blocking(move || act(&dir)).await??)
     }
 }
 
@@ -108,27 +113,6 @@ async fn request_key(context: &NodeContext, generation: u64) -> Option<NodeKey> 
         }
     }
     None
-}
-
-async fn request_certificate(
-    context: &NodeContext,
-    generation: u64,
-) -> Result<CertificateDer<'static>, String> {
-    let mut why = "no voter is known yet".to_owned();
-    for mut voter in context.other_voters() {
-        let question = request_within(
-            peer::RenewCertificateRequest { generation },
-            REQUEST_TIMEOUT,
-        );
-        match voter.renew_certificate(question).await {
-            Ok(answer) => {
-                let der = answer.into_inner().certificate.to_vec();
-                return Ok(CertificateDer::from(der));
-            }
-            Err(refusal) => why = refusal.message().to_owned(),
-        }
-    }
-    Err(why)
 }
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);

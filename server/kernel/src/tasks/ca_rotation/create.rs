@@ -7,7 +7,9 @@ use holdfast_core::{Authority, Role};
 use holdfast_proto::log::v1 as log;
 
 use super::Rotation;
-use crate::{admission::Body, identity::CertificateAuthority};
+use crate::{
+    admission::Body, identity::CertificateAuthority, tasks::certificates::CertificateError,
+};
 
 /// Since when no voter has had the key of a CA that no member has adopted.
 #[derive(Default)]
@@ -28,7 +30,7 @@ impl Lost {
 
 impl Rotation {
     /// Creates the requested CA if this node is the leader and may have its key.
-    pub(super) async fn make(&self, wanted: &Authority) -> Result<(), String> {
+    pub(super) async fn make(&self, wanted: &Authority) -> Result<(), CertificateError> {
         if !self.leads() {
             return Ok(());
         }
@@ -40,16 +42,14 @@ impl Rotation {
                 &context.cluster,
                 generation,
                 context.settled_time(),
-            )
-            .map_err(|error| error.to_string())?;
+            )?;
             let certificate = Bytes::copy_from_slice(authority.certificate());
             // Stored before it is proposed, because only this node has the key.
             dir.keep_next(&certificate)
-                .and_then(|()| dir.keep_next_key(authority.key()))
-                .map_err(|error| error.to_string())?;
-            Ok::<_, String>(certificate)
+                .and_then(|()| dir.keep_next_key(authority.key()))?;
+            Ok::<_, CertificateError>(certificate)
         });
-        let certificate = made.await.map_err(|error| error.to_string())??;
+        let certificate = made.await??;
         let body = Body::AuthorityBegin(log::AuthorityBegin {
             generation,
             certificate,
@@ -61,9 +61,12 @@ impl Rotation {
     }
 
     /// Creates another CA if the key of this one is lost.
-    pub(super) async fn create_replacement(&mut self, lost: &Authority) -> Result<(), String> {
+    pub(super) async fn create_replacement(
+        &mut self,
+        lost: &Authority,
+    ) -> Result<(), CertificateError> {
         if !self.leads() || !lost.taken.is_empty() || !self.lost.is_lost(&lost.certificate) {
-            return Err("no voter that responds has its key yet".to_owned());
+            return Err(CertificateError::NoKey);
         }
         tracing::warn!(
             generation = lost.generation,
@@ -76,14 +79,12 @@ impl Rotation {
         self.context.leadership().is_self_ready && self.context.own_role() == Some(Role::Voter)
     }
 
-    pub(super) async fn propose(&self, body: Body) -> Result<(), String> {
+    pub(super) async fn propose(&self, body: Body) -> Result<(), CertificateError> {
         let deadline = Instant::now() + PROPOSAL_TIMEOUT;
         let context = &self.context;
         let proposed = context.propose_own(context.author(), String::new(), body, deadline);
-        match proposed.await {
-            Ok(_) => Ok(()),
-            Err(status) => Err(status.message().to_owned()),
-        }
+        proposed.await?;
+        Ok(())
     }
 }
 

@@ -147,8 +147,8 @@ impl WriterThread {
             match row {
                 Ok(row) if self.removed.contains(&row.id) => {}
                 Ok(row) => batch.push(Arc::new(row)),
-                Err(why) => {
-                    self.shared.fail(&why);
+                Err(error) => {
+                    self.shared.fail(&error.to_string());
                     return true;
                 }
             }

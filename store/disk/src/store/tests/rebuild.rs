@@ -86,7 +86,9 @@ fn a_rebuild_is_repeated_until_the_log_can_be_read() {
     subject.put_values(1..=20);
     write_snapshot(&subject.store);
     subject.store.replay_from(Box::new(|_| {
-        Box::new(std::iter::once(Err("the log is missing".to_owned())))
+        Box::new(std::iter::once(Err(std::io::Error::other(
+            "the log is missing",
+        ))))
     }));
     subject.put_values(21..=25);
     engines.fail(Fault::Writes);
