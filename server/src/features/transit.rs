@@ -19,6 +19,7 @@ use holdfast_kernel::{
     },
     feature::Feature,
     health::Survey,
+    keyring::envelopes,
 };
 use holdfast_model::{
     finding::Severity,
@@ -28,7 +29,7 @@ use holdfast_model::{
 use holdfast_proto::{KeyRange, Timestamp, ValueKind};
 use tokio_util::task::TaskTracker;
 
-use crate::features::certificates::{activation, stored::secret};
+use crate::features::certificates::activation;
 
 /// Named keys.
 pub(crate) struct Transit;
@@ -52,7 +53,8 @@ fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     for key in review.records(Record::Transit) {
         let part = TransitName::of_key(key);
         if review.after.get(key.as_bytes()).is_some() {
-            let length = secret(review.keys, review.after, key)?.map(|secret| secret.len());
+            let length =
+                envelopes::open_current(review.keys, review.after, key)?.map(|secret| secret.len());
             let is_valid = part
                 .as_ref()
                 .is_some_and(|(_, version)| length == version.map(|_| KEY_BYTES));

@@ -61,6 +61,21 @@ pub fn open(
     open_with(&*keys.opened(state)?, state, id, version, payload)
 }
 
+/// Decrypts the current version of a key. `None` if it is absent or no secret.
+pub fn open_current(keys: &Keys, state: &State, key: &Key) -> Result<Option<SecretBytes>, Status> {
+    let Some(entry) = state.get(key.as_bytes()) else {
+        return Ok(None);
+    };
+    let Value::Sealed(payload) = &entry.value else {
+        return Ok(None);
+    };
+    let id = VersionId {
+        key: key.clone(),
+        revision: entry.meta.revision,
+    };
+    open(keys, state, &id, entry.meta.version, payload).map(Some)
+}
+
 /// Like [`open`], for a state that may be older than the keyring.
 pub fn open_with(
     keyring: &Keyring,

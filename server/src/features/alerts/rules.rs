@@ -8,13 +8,12 @@ use holdfast_kernel::{
         review::{Review, broken},
     },
     context::findings::{Finding, invalid_record},
-    keyring::Keys,
+    keyring::{Keys, envelopes},
 };
 use holdfast_model::record::{ALERTS, Record, Violation, require};
 use holdfast_proto::{Key, KeyRange};
 
 use super::stored;
-use crate::features::certificates::stored::secret;
 
 pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
     let mut written = review
@@ -22,7 +21,7 @@ pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
         .filter(|key| review.after.get(key.as_bytes()).is_some());
     written.try_for_each(|key| {
         // A node that cannot decrypt yet asks to try again.
-        secret(review.keys, review.after, key)?;
+        envelopes::open_current(review.keys, review.after, key)?;
         let is_node = matches!(review.actor, Actor::Node(_));
         check(review.keys, review.after, key, is_node).map_err(broken(key))
     })
@@ -32,7 +31,7 @@ pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
 pub(crate) fn findings(keys: &Keys, state: &State) -> Vec<Finding> {
     let all = state
         .range(&KeyRange::prefix(ALERTS))
-        .filter(|(key, _)| secret(keys, state, key).is_ok());
+        .filter(|(key, _)| envelopes::open_current(keys, state, key).is_ok());
     let invalid = all.filter_map(|(key, entry)| {
         let why = check(keys, state, key, entry.meta.author.starts_with("node/")).err()?;
         Some(invalid_record(key, &why))

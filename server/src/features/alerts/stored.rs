@@ -10,13 +10,12 @@ use holdfast_core::State;
 use holdfast_kernel::{
     admission::{Actor, Write},
     context::NodeContext,
-    keyring::Keys,
+    keyring::{Keys, envelopes},
 };
 use holdfast_model::transaction::{Condition, Operation, Transaction};
 use holdfast_proto::{Key, Revision, Value, log::v1::reply};
 
 use super::ledger::Ledger;
-use crate::features::certificates::stored::secret;
 
 /// The result of writing a ledger.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,7 +48,8 @@ pub(super) fn receiver(
     name: &ReceiverName,
 ) -> Result<AlertReceiver, String> {
     let key = name.receiver_key();
-    let opened = secret(keys, state, &key).map_err(|status| status.message().to_owned())?;
+    let opened =
+        envelopes::open_current(keys, state, &key).map_err(|status| status.message().to_owned())?;
     let json = match &opened {
         Some(opened) => opened.expose(),
         None => text(state, &key).unwrap_or_default().as_bytes(),

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_core::{State, VersionId};
+use holdfast_core::State;
 use holdfast_kernel::{
     keyring::{Keys, envelopes},
     status::invalid,
@@ -106,28 +106,13 @@ pub(crate) fn text(state: &State, key: &Key) -> Option<String> {
     }
 }
 
-/// Decrypts the current version of a secret.
-pub(crate) fn secret(keys: &Keys, state: &State, key: &Key) -> Result<Option<SecretBytes>, Status> {
-    let Some(entry) = state.get(key.as_bytes()) else {
-        return Ok(None);
-    };
-    let Value::Sealed(payload) = &entry.value else {
-        return Ok(None);
-    };
-    let id = VersionId {
-        key: key.clone(),
-        revision: entry.meta.revision,
-    };
-    envelopes::open(keys, state, &id, entry.meta.version, payload).map(Some)
-}
-
 /// Decrypts a private key.
 pub(crate) fn private_key(
     keys: &Keys,
     state: &State,
     key: &Key,
 ) -> Result<Option<PrivateKey>, Status> {
-    secret(keys, state, key)?
+    envelopes::open_current(keys, state, key)?
         .as_ref()
         .map(parse_key)
         .transpose()
