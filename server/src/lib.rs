@@ -12,7 +12,7 @@
 //! | the crate `holdfast-etcd` | the etcd v3 API, as a translation for the kernel |
 //! | `features` | one folder for each of certificates, changes, backup, recovery, alerts, fleet, escrow, services, transit and syslog, and one list of them |
 //!
-//! Its other modules, from top to bottom:
+//! Each of its modules uses only those below it:
 //!
 //! | module | contains |
 //! |---|---|
@@ -21,7 +21,11 @@
 //! | `http` | metrics, health and readiness over HTTP |
 //! | [`node`] | starts and stops a node |
 //! | `api` | the gRPC services that have methods of both the kernel and a feature |
+//! | `features` | see above. Some use others: recovery reads backups, and backups look for encryption keys |
 //! | `setup` | creates the folder of a first or a further node: [`init`], [`join`], [`operator`] |
+//!
+//! The SDK is used by `cli`, for the client of an embedded replica, and to write the files of clients (contexts and their
+//! list of members). `api` and `features` take only the records of alerts from it.
 
 pub mod embedded;
 #[cfg(feature = "programs")]

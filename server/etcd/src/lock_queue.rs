@@ -3,6 +3,9 @@
 //! A contender is the key `NAME/LEASE` (hexadecimal, no leading zeros), attached to that lease. The one created first
 //! holds the lock, as [`lock::holder_by_name`] decides for Holdfast's own API too. So both and clients that write the
 //! keys themselves share one queue. A cancelled call removes its contender.
+//!
+//! The contender of Holdfast's own API behaves differently. It rewrites its key at each call, and joins again if the key
+//! is deleted. Here, as in etcd, joining leaves an existing key unchanged, and a deleted key ends the call with an error.
 
 use std::{
     sync::Arc,

@@ -7,20 +7,24 @@
 //! leader task ───────────────┘
 //! ```
 //!
-//! | module | contains |
-//! |---|---|
-//! | [`gate`] | authenticates, audits and counts each call of both APIs |
-//! | [`api`] | the gRPC services |
-//! | [`tasks`] | background work: membership, node certificates, the keyring, leases, clocks |
-//! | [`health`] | the status, and findings: what needs attention |
-//! | [`admission`], [`cluster_version`] | the one way from a request to the log |
-//! | [`feature`] | the trait through which the modules above call the features |
-//! | [`access`] | callers and their rights |
-//! | [`context`] | what services and tasks share: replica, peers, clocks, fence |
-//! | [`keyring`], [`audit`] | the keys for secrets; the audit log |
-//! | [`dir`] | the node's folder and `node.toml` |
-//! | [`identity`] | the cluster CA, certificates, join tokens, TLS |
-//! | [`status`] | errors as clients see them |
+//! | layer | module | contains |
+//! |---|---|---|
+//! | top | [`api`] | the gRPC services |
+//! | | [`gate`] | authenticates, audits and counts each call of both APIs |
+//! | | [`tasks`] | background work: membership, node certificates, the keyring, leases, clocks |
+//! | middle | [`context`] | what services and tasks share: replica, peers, clocks, fence |
+//! | | [`admission`], [`cluster_version`] | the one way from a request to the log |
+//! | | [`access`] | callers and their rights |
+//! | | [`audit`] | the audit log |
+//! | | [`health`] | the status, and findings: what needs attention |
+//! | | [`feature`] | the trait through which the kernel calls the features |
+//! | bottom | [`keyring`] | the keys for secrets |
+//! | | [`dir`] | the node's folder and `node.toml` |
+//! | | [`identity`] | the cluster CA, certificates, join tokens, TLS |
+//! | | [`status`] | errors as clients see them |
+//!
+//! A module uses only the rows below it, except that the modules of the middle layer use each other: the context holds
+//! the audit log and the features, and both work with the context.
 //!
 //! Invariants:
 //!

@@ -3,6 +3,9 @@
 //! A service checks the request and the caller's rights, proposes or reads through the
 //! [node's context](crate::context), and converts the answer. Work that goes on without a request belongs to
 //! [`crate::tasks`], the etcd v3 API to `holdfast-etcd`. Services that involve a feature are in `holdfast-server`.
+//!
+//! A service checks only the preconditions of its own methods, such as the majority that a removal must leave. Rules about
+//! keys and records belong to [`crate::admission`] and the features, so that they hold for every API.
 
 pub mod audit;
 pub mod certificates;
