@@ -12,6 +12,7 @@
 //!   with a new secret.
 
 mod due;
+mod error;
 mod program;
 mod record;
 mod secret;
@@ -25,7 +26,10 @@ use holdfast_client::{
 use holdfast_model::escrow::folder_of;
 
 pub(crate) use self::program::check as check_program;
-use self::record::{Record, RecordFile};
+use self::{
+    error::EscrowError,
+    record::{Record, RecordFile},
+};
 use crate::{
     fault::crash_at,
     settings::{EscrowSettings, Settings},
@@ -67,7 +71,7 @@ impl Escrow {
         let interval = (shortest / 4).clamp(MIN_INTERVAL, MAX_INTERVAL);
         let (mut problem, mut retry) = (None, MIN_INTERVAL);
         loop {
-            let now = self.round().await.err();
+            let now = self.round().await.err().map(|error| error.to_string());
             if let Some(why) = now.as_ref().filter(|_| now != problem) {
                 tracing::warn!(
                     name = self.settings.name,
@@ -91,7 +95,7 @@ impl Escrow {
         }
     }
 
-    async fn round(&mut self) -> Result<(), String> {
+    async fn round(&mut self) -> Result<(), EscrowError> {
         let deposits = self.deposits().await?;
         let mut record = self.file.load().await;
         if let Some(record) = &mut record
@@ -121,16 +125,13 @@ impl Escrow {
         self.put_to_use().await
     }
 
-    async fn put_to_use(&mut self) -> Result<(), String> {
+    async fn put_to_use(&mut self) -> Result<(), EscrowError> {
         let Some((key, secret)) = &self.pending else {
             return Ok(());
         };
         let lock = self.file.lock().await?;
         let (escrow, copy) = (self.client.escrow(), Secret::from(secret.expose().clone()));
-        escrow
-            .deposit(key, copy)
-            .await
-            .map_err(|error| error.to_string())?;
+        escrow.deposit(key, copy).await?;
         crash_at("escrow stored");
         program::run(&self.settings, key, secret, lock).await?;
         crash_at("escrow used");
@@ -142,12 +143,8 @@ impl Escrow {
         self.confirm(&key).await
     }
 
-    async fn confirm(&mut self, key: &Key) -> Result<(), String> {
-        self.client
-            .escrow()
-            .confirm(key)
-            .await
-            .map_err(|error| error.to_string())?;
+    async fn confirm(&mut self, key: &Key) -> Result<(), EscrowError> {
+        self.client.escrow().confirm(key).await?;
         // One that was deleted and brought back cannot be confirmed.
         let is_unconfirmed =
             |one: &Deposit| one.key == *key && one.state == DepositState::Unconfirmed;
@@ -158,33 +155,32 @@ impl Escrow {
     }
 
     /// The deposits of this name, newest first.
-    async fn deposits(&mut self) -> Result<Vec<Deposit>, String> {
+    async fn deposits(&mut self) -> Result<Vec<Deposit>, EscrowError> {
         let machine = match &self.machine {
             Some(machine) => machine.clone(),
             None => self.identify().await?,
         };
-        let listed = self.client.escrow().of_machine(&machine).await;
-        let (mut deposits, revision) = listed.map_err(|error| error.to_string())?;
+        let (mut deposits, revision) = self.client.escrow().of_machine(&machine).await?;
         deposits.retain(|one| one.name == self.settings.name);
         (self.machine, self.revision) = (Some(machine), revision);
         Ok(deposits)
     }
 
     /// Asks for the name and the rights, because the audit log would record each refused attempt.
-    async fn identify(&self) -> Result<String, String> {
+    async fn identify(&self) -> Result<String, EscrowError> {
         let access = self.client.access();
-        let own = access.can("", Capability::AdminPolicy, None).await;
-        let identity = own.map_err(|error| error.to_string())?.identity;
+        let own = access.can("", Capability::AdminPolicy, None).await?;
+        let identity = own.identity;
         let machine = identity.trim_start_matches("client/");
         for capability in [Capability::Read, Capability::Create] {
             let decision = access
                 .can("", capability, Some(folder_of(machine).into()))
-                .await;
-            if !decision.map_err(|error| error.to_string())?.allowed {
-                return Err(format!(
-                    "{identity} may not {capability} its own keys in escrow; give it a role with \
-                     read,create:escrow/{{identity}}/, which reveals no secret"
-                ));
+                .await?;
+            if !decision.allowed {
+                return Err(EscrowError::Denied {
+                    identity,
+                    capability,
+                });
             }
         }
         Ok(machine.to_owned())

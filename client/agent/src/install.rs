@@ -35,7 +35,7 @@ pub(crate) use self::{
     desired::DesiredSet,
     diff::diff,
     drift::find_drift,
-    record::{FailedSet, HookRun, Installed, Record, RecordFile, now_ms},
+    record::{FailedSet, HookRun, Installed, Record, RecordError, RecordFile, now_ms},
 };
 use crate::settings::{SetSettings, Target};
 

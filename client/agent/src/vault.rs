@@ -69,20 +69,17 @@ struct Api {
 impl Vault {
     /// Creates the files of the tokens, and serves in the background.
     pub(crate) async fn open(settings: VaultSettings, agent: &Agent) -> Result<Self, CommandError> {
-        let failed = |why| CommandError::new(Exit::Failed, why);
         let address = settings.listen;
         let listener = TcpListener::bind(address).await;
         let listener = listener.map_err(|error| {
-            failed(format!(
-                "cannot listen on {address}: {error}; change listen in [vault]"
-            ))
+            let why = format!("cannot listen on {address}: {error}; change listen in [vault]");
+            CommandError::new(Exit::Failed, why)
         })?;
         let tokens = settings
             .allow
             .iter()
             .map(Token::load)
-            .collect::<Result<_, _>>()
-            .map_err(failed)?;
+            .collect::<Result<_, _>>()?;
         let (mut tasks, supervisor) = (JoinSet::new(), &agent.supervisor);
         let access: Vec<_> = settings.allow.iter().map(TokenSettings::access).collect();
         let api = Arc::new(Api {

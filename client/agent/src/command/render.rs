@@ -76,7 +76,7 @@ fn select_sets(
 async fn install_once(agent: &Agent, set: &Arc<SetSettings>) -> Result<(), CommandError> {
     let named = |why: String| format!("{}: {why}", set.name);
     let reconciler = agent.supervisor.reconciler(set);
-    let reconciler = reconciler.map_err(|why| CommandError::new(Exit::Failed, why))?;
+    let reconciler = reconciler.map_err(|error| CommandError::from_error(Exit::Failed, &error))?;
     reconciler.run_once().await.map_err(|error| match error {
         ReconcileError::Read(ReadError::Unreachable { .. }) => {
             CommandError::new(Exit::Unreachable, named(chain(&error)))

@@ -4,7 +4,10 @@ use std::time::{Duration, SystemTime};
 
 use holdfast_client::escrow::Deposit;
 
-use super::record::{Record, millis};
+use super::{
+    EscrowError,
+    record::{Record, millis},
+};
 use crate::settings::EscrowSettings;
 
 /// Why a new secret is needed, if it is. `deposits` are newest first. An error: it is needed, but has to wait.
@@ -13,7 +16,7 @@ pub(super) fn why(
     record: Option<&Record>,
     deposits: &[Deposit],
     now: SystemTime,
-) -> Result<Option<&'static str>, String> {
+) -> Result<Option<&'static str>, EscrowError> {
     // Also into the future, so that a clock that was wrong does not postpone a replacement.
     let age = |at_ms: u64| Duration::from_millis(millis(now).abs_diff(at_ms));
     let Some(newest) = deposits.first() else {
@@ -27,13 +30,10 @@ pub(super) fn why(
         let excess = recent.count().saturating_sub(FREE_PER_DAY).min(12);
         let pause = (Duration::from_secs(30) * ((1 << excess) - 1)).min(DAY);
         return match age(newest.at.as_millis()) < pause {
-            true => Err(
-                "the newest secret in the cluster is not the one in use here, and many were deposited lately; a new \
-                 one follows after a pause. Check that the agent does not crash, and that no other machine has its \
-                 identity"
-                    .to_owned(),
-            ),
-            false => Ok(Some("the newest one in the cluster is not known to be in use here")),
+            true => Err(EscrowError::TooManyDeposits),
+            false => Ok(Some(
+                "the newest one in the cluster is not known to be in use here",
+            )),
         };
     };
     // By this machine's clock on both sides, so that a wrong clock causes one replacement at most.

@@ -7,6 +7,7 @@ use holdfast_model::escrow;
 use tokio::{io::AsyncReadExt as _, process::Command};
 use zeroize::Zeroizing;
 
+use super::EscrowError;
 use crate::{reconcile::hook::program, settings::EscrowSettings};
 
 /// The program inherits `lock`, and so holds it if the agent is killed.
@@ -15,7 +16,7 @@ pub(super) async fn run(
     key: &Key,
     secret: &Secret,
     lock: File,
-) -> Result<(), String> {
+) -> Result<(), EscrowError> {
     let [name, arguments @ ..] = &settings.exec[..] else {
         // The settings were validated when they were loaded.
         return Ok(());
@@ -29,8 +30,8 @@ pub(super) async fn run(
         .stdin(Stdio::piped())
         .stdout(Stdio::null())
         .stderr(Stdio::piped());
-    let inherited = holdfast_os::inheritable_copy(&lock).map_err(|error| error.to_string())?;
-    let mut child = program::spawn(name, &mut command).map_err(|error| error.to_string())?;
+    let inherited = holdfast_os::inheritable_copy(&lock)?;
+    let mut child = program::spawn(name, &mut command)?;
     drop(inherited);
     let errors = child.leader.stderr.take().map(|mut errors| {
         tokio::spawn(async move {
@@ -61,7 +62,7 @@ pub(super) async fn run(
             "a program has failed"
         );
     }
-    Err(error.to_string())
+    Err(error.into())
 }
 
 /// A program may repeat its input in an error, in whole or in part.

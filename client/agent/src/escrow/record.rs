@@ -12,6 +12,8 @@ use holdfast_client::{Key, escrow::Deposit, guarded_fs};
 use holdfast_os::{modes, replace_file, write_options};
 use serde::{Deserialize, Serialize};
 
+use super::EscrowError;
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Record {
     pub(super) key: String,
@@ -58,7 +60,7 @@ impl RecordFile {
     }
 
     /// Locks a file beside the record.
-    pub(super) async fn lock(&self) -> Result<File, String> {
+    pub(super) async fn lock(&self) -> Result<File, EscrowError> {
         let path = self.0.with_extension("lock");
         let locked = tokio::task::spawn_blocking(move || {
             modes::create_private_folder(&path.with_file_name(""))?;
@@ -70,16 +72,14 @@ impl RecordFile {
             .unwrap_or_else(|error| Err(io::Error::other(error)))
         {
             Ok(Ok(file)) => Ok(file),
-            Ok(Err(TryLockError::WouldBlock)) => {
-                Err("the program of an earlier agent still runs; end it if it hangs".to_owned())
-            }
+            Ok(Err(TryLockError::WouldBlock)) => Err(EscrowError::StillRunning),
             Ok(Err(TryLockError::Error(error))) | Err(error) => {
-                Err(format!("cannot lock {}: {error}", self.0.display()))
+                Err(EscrowError::Lock(self.0.clone(), error))
             }
         }
     }
 
-    pub(super) async fn save(&self, record: Record) -> Result<(), String> {
+    pub(super) async fn save(&self, record: Record) -> Result<(), EscrowError> {
         let path = self.0.clone();
         let written = tokio::task::spawn_blocking(move || {
             modes::create_private_folder(&path.with_file_name(""))?;
@@ -92,6 +92,6 @@ impl RecordFile {
         let written = written
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)));
-        written.map_err(|error| format!("cannot write {}: {error}", self.0.display()))
+        written.map_err(|error| EscrowError::Save(self.0.clone(), error))
     }
 }

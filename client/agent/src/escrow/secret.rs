@@ -2,12 +2,13 @@
 
 use holdfast_client::{Alphabet, Key, Recipe, Secret};
 
+use super::EscrowError;
 use crate::settings::SecretFormat;
 
 /// A key with a random id below `prefix`, and its secret.
-pub(super) fn generate(prefix: &str, format: SecretFormat) -> Result<(Key, Secret), String> {
+pub(super) fn generate(prefix: &str, format: SecretFormat) -> Result<(Key, Secret), EscrowError> {
     let id = groups(Alphabet::Hex, 4, 4)?.expose().to_ascii_uppercase();
-    let key = Key::new([prefix.as_bytes(), &id].concat()).map_err(|error| error.to_string())?;
+    let key = Key::new([prefix.as_bytes(), &id].concat())?;
     loop {
         let secret = match format {
             SecretFormat::Digits => return Ok((key, groups(Alphabet::Digits, 8, 6)?)),
@@ -27,12 +28,12 @@ pub(super) fn generate(prefix: &str, format: SecretFormat) -> Result<(Key, Secre
     }
 }
 
-fn groups(alphabet: Alphabet, number: usize, size: usize) -> Result<Secret, String> {
+fn groups(alphabet: Alphabet, number: usize, size: usize) -> Result<Secret, EscrowError> {
     let recipe = Recipe {
         length: number * size,
         alphabet,
     };
-    let characters = recipe.make().map_err(|error| error.to_string())?;
+    let characters = recipe.make()?;
     let groups: Vec<&[u8]> = characters.expose().chunks(size).collect();
     Ok(Secret::from(groups.join(&b'-')))
 }

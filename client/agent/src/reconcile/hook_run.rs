@@ -10,7 +10,7 @@ use holdfast_client::{Report, ReportState};
 use tokio::{sync::watch, time::timeout};
 
 use super::{
-    Reconciler,
+    ReconcileError, Reconciler,
     hook::{self, HookContext},
     probe::{self, ProbeError},
     reconciler::stopped,
@@ -42,7 +42,7 @@ impl Reconciler {
         &mut self,
         feed: &mut Feed,
         stop: &mut watch::Receiver<bool>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ReconcileError> {
         let Some(attempt) = self.run_hook_once(stop).await else {
             return Ok(());
         };
@@ -66,7 +66,7 @@ impl Reconciler {
             Attempt {
                 is_refused: true, ..
             } if is_known_bad || self.excused != digest => format!("the hook failed: {why}"),
-            _ => return Err(why),
+            _ => return Err(ReconcileError::Hook(why)),
         };
         let restarts = self
             .settings
@@ -88,7 +88,7 @@ impl Reconciler {
                 self.return_to_newest(feed).await;
             }
         }
-        Err(why)
+        Err(ReconcileError::Hook(why))
     }
 
     /// Whether a node has rejected a change that the installed files still have, and its service has taken older files.

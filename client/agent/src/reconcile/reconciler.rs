@@ -207,10 +207,7 @@ impl Reconciler {
         }
         let (_running, mut stop) = watch::channel(false);
         match self.is_hook_pending() {
-            true => self
-                .run_hook(&mut feed, &mut stop)
-                .await
-                .map_err(ReconcileError::Hook),
+            true => self.run_hook(&mut feed, &mut stop).await,
             false => Ok(()),
         }
     }

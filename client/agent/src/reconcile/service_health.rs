@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use super::{
-    hook::{self, HookContext},
+    hook::{self, HookContext, HookError},
     probe,
 };
 use crate::{
@@ -22,6 +22,19 @@ use crate::{
     monitor::{ServiceHealth, Sets, Statuses},
     settings::{DurationSetting, HealthCheck, SetSettings},
 };
+
+/// Why a check has failed. The message includes its causes.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HealthError {
+    #[error("{}", chain(.0))]
+    Program(HookError),
+    #[error("{0} answered with {1}")]
+    Status(Uri, StatusCode),
+    #[error("{0}: {causes}", causes = chain(.1.as_ref()))]
+    Unreachable(String, Box<dyn Error + Send + Sync>),
+    #[error("{0} did not answer within {1:?}")]
+    TimedOut(String, Duration),
+}
 
 /// Checks the service until the task is aborted.
 pub(super) async fn watch(set: &SetSettings, statuses: &Statuses) {
@@ -55,8 +68,10 @@ pub(super) async fn watch(set: &SetSettings, statuses: &Statuses) {
             Instant::now(),
             generation(&sets.borrow()).unwrap_or_default(),
         );
-        let result = run(&check, &context, settings.timeout.get()).await;
-        let health = result.map_or_else(ServiceHealth::Unhealthy, |()| ServiceHealth::Healthy);
+        let health = match run(&check, &context, settings.timeout.get()).await {
+            Ok(()) => ServiceHealth::Healthy,
+            Err(error) => ServiceHealth::Unhealthy(error.to_string()),
+        };
         statuses.publish_health(name, health, &checked);
         let after_change = async {
             drop(
@@ -74,24 +89,24 @@ pub(crate) async fn run(
     check: &HealthCheck,
     context: &HookContext,
     limit: Duration,
-) -> Result<(), String> {
+) -> Result<(), HealthError> {
     match check {
         HealthCheck::Exec(exec) => {
             let result = hook::run_program(exec, context, limit).await;
-            result.map_err(|error| chain(&error))
+            result.map_err(HealthError::Program)
         }
         HealthCheck::Url(url, name) => {
             match timeout(limit, Box::pin(ask(url, name.as_deref()))).await {
                 Ok(Ok(status)) if status.is_success() => Ok(()),
-                Ok(Ok(status)) => Err(format!("{url} answered with {status}")),
-                Ok(Err(error)) => Err(format!("{url}: {}", chain(&*error))),
-                Err(_) => Err(format!("{url} did not answer within {limit:?}")),
+                Ok(Ok(status)) => Err(HealthError::Status(url.clone(), status)),
+                Ok(Err(error)) => Err(HealthError::Unreachable(url.to_string(), error)),
+                Err(_) => Err(HealthError::TimedOut(url.to_string(), limit)),
             }
         }
         HealthCheck::Tcp(address) => match timeout(limit, TcpStream::connect(address)).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(format!("{address}: {error}")),
-            Err(_) => Err(format!("{address} did not answer within {limit:?}")),
+            Ok(Err(error)) => Err(HealthError::Unreachable(address.clone(), error.into())),
+            Err(_) => Err(HealthError::TimedOut(address.clone(), limit)),
         },
     }
 }
@@ -149,7 +164,8 @@ mod tests {
             variables: Vec::new(),
             folder: None,
         };
-        run(&settings.check().unwrap(), &context, settings.timeout.get()).await
+        let result = run(&settings.check().unwrap(), &context, settings.timeout.get()).await;
+        result.map_err(|error| error.to_string())
     }
 
     #[tokio::test]

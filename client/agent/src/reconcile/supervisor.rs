@@ -8,7 +8,7 @@ use tokio::{sync::watch, task::JoinSet};
 use super::{Reconciler, service_health};
 use crate::{
     error::chain,
-    install::RecordFile,
+    install::{RecordError, RecordFile},
     monitor::{SetStatus, Statuses},
     settings::SetSettings,
     values::MirrorPool,
@@ -50,7 +50,8 @@ impl Supervisor {
                     }
                     tracing::error!(set = %set.name, "the task of a set panicked; restarting it");
                 }
-                Err(why) => {
+                Err(error) => {
+                    let why = chain(&error);
                     tracing::warn!(set = %set.name, why, "cannot keep a set up to date");
                     let status = SetStatus {
                         prefixes: set.prefixes.clone(),
@@ -68,8 +69,8 @@ impl Supervisor {
     }
 
     /// Creates the reconciler of a set. Fails if another process has the set's record open.
-    pub(crate) fn reconciler(&self, set: &Arc<SetSettings>) -> Result<Reconciler, String> {
-        let file = RecordFile::open(&self.state, &set.name).map_err(|error| chain(&error))?;
+    pub(crate) fn reconciler(&self, set: &Arc<SetSettings>) -> Result<Reconciler, RecordError> {
+        let file = RecordFile::open(&self.state, &set.name)?;
         Ok(Reconciler::new(
             Arc::clone(set),
             self.place.clone(),

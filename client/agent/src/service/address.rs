@@ -44,20 +44,35 @@ pub(super) struct Interface {
 /// A floating address while a guard keeps it. Dropping this removes the address.
 pub(super) struct Assignment(Interface);
 
+/// Why this machine cannot have a floating address.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum AddressError {
+    #[error("cannot list the network interfaces: {0}")]
+    List(nix::Error),
+    #[error(
+        "the address {0} fits no interface; use a free address and the prefix length of a network of this machine"
+    )]
+    NoInterface(FloatingAddress),
+    #[error("the interface {0} of {1} is down")]
+    InterfaceDown(String, FloatingAddress),
+    #[error("{0}: {1}")]
+    InterfaceGone(String, nix::Error),
+    #[error("could not add the address {0}: {1}")]
+    Add(FloatingAddress, io::Error),
+}
+
 impl FloatingAddress {
     /// Adds the address to its interface. It is gone within `time`.
-    pub(super) fn assign(self, time: Duration) -> Result<Assignment, String> {
+    pub(super) fn assign(self, time: Duration) -> Result<Assignment, AddressError> {
         let interface = self.interface()?;
         let added = interface.keep_for(time);
-        added.map_err(|error| format!("could not add the address {self}: {error}"))?;
+        added.map_err(|error| AddressError::Add(self, error))?;
         Ok(Assignment(interface))
     }
 
     /// Finds the interface that has another address in the same network.
-    pub(super) fn interface(self) -> Result<Interface, String> {
-        let all =
-            getifaddrs().map_err(|error| format!("cannot list the network interfaces: {error}"))?;
-        let all: Vec<_> = all.collect();
+    pub(super) fn interface(self) -> Result<Interface, AddressError> {
+        let all: Vec<_> = getifaddrs().map_err(AddressError::List)?.collect();
         let mut fitting: Vec<_> = all
             .iter()
             .filter(|other| match (ip_of(other.address), ip_of(other.netmask)) {
@@ -70,13 +85,11 @@ impl FloatingAddress {
             })
             .collect();
         fitting.sort_by_key(|other| !other.flags.contains(InterfaceFlags::IFF_RUNNING));
-        let first = fitting.first().ok_or_else(|| {
-            format!("the address {self} fits no interface; use a free address and the prefix length of a network of this machine")
-        })?;
+        let first = fitting.first().ok_or(AddressError::NoInterface(self))?;
         // An alias such as eth0:1 is no interface.
         let name = first.interface_name.split(':').next().unwrap_or_default();
         if !first.flags.contains(InterfaceFlags::IFF_RUNNING) {
-            return Err(format!("the interface {name} of {self} is down"));
+            return Err(AddressError::InterfaceDown(name.to_owned(), self));
         }
         let links = all.iter().filter(|other| other.interface_name == name);
         let mut earlier = all.iter().take_while(|other| other != first);
@@ -87,7 +100,7 @@ impl FloatingAddress {
                 }),
             address: self,
             index: nix::net::if_::if_nametoindex(name)
-                .map_err(|error| format!("{name}: {error}"))?,
+                .map_err(|error| AddressError::InterfaceGone(name.to_owned(), error))?,
             link: links
                 .filter_map(|other| other.address?.as_link_addr().copied())
                 .next(),
@@ -274,11 +287,9 @@ mod tests {
         let interface = |text: &str| text.parse::<FloatingAddress>().unwrap().interface();
         assert!(!interface("127.0.0.50/8").unwrap().is_assigned);
         assert!(interface("127.0.0.50/32").is_ok());
-        assert!(
-            interface("127.0.0.50/24")
-                .err()
-                .unwrap()
-                .contains("fits no interface")
-        );
+        assert!(matches!(
+            interface("127.0.0.50/24"),
+            Err(AddressError::NoInterface(_))
+        ));
     }
 }

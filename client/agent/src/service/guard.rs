@@ -73,9 +73,10 @@ async fn run(guard: &mut Guard, plan: Plan) {
     let time = reports.borrow().deadline.expires_at.remaining();
     // First, so that the service can listen on them.
     let addresses = plan.address.into_iter().chain(plan.more_addresses);
-    let addresses = match addresses.map(|address| address.assign(time)).collect() {
+    let assigned: Result<_, _> = addresses.map(|address| address.assign(time)).collect();
+    let addresses = match assigned {
         Ok(addresses) => addresses,
-        Err(why) => return guard.fail(Ending::NotStarted(why)),
+        Err(error) => return guard.fail(Ending::NotStarted(error.to_string())),
     };
     notify(&[NotifyState::Ready]);
     let supervising = async {

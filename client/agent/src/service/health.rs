@@ -148,7 +148,9 @@ impl Health<'_> {
             .as_ref()
             .and_then(|health| Some((health.check().ok()?, health.timeout)))
         {
-            Some((check, limit)) => service_health::run(&check, self.context, limit.get()).await,
+            Some((check, limit)) => service_health::run(&check, self.context, limit.get())
+                .await
+                .map_err(|error| error.to_string()),
             None => Ok(()),
         }
     }

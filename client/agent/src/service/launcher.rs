@@ -16,7 +16,11 @@ use holdfast_model::service::ServiceName;
 use holdfast_os::{Replacement, modes};
 use tokio::fs;
 
-use super::{candidate::Complaint, guard::Plan, unit::Unit};
+use super::{
+    candidate::Complaint,
+    guard::Plan,
+    unit::{SystemctlError, Unit},
+};
 use crate::settings::ServiceSettings;
 
 /// The place of a service's guard.
@@ -25,6 +29,15 @@ pub(super) struct Launcher {
     /// Names its files and its unit.
     instance: String,
     is_unit: bool,
+}
+
+/// Why a guard has not started.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum LaunchError {
+    #[error("could not start its guard in {folder}: {1}", folder = .0.display())]
+    Io(PathBuf, io::Error),
+    #[error(transparent)]
+    Unit(#[from] SystemctlError),
 }
 
 impl Launcher {
@@ -74,13 +87,8 @@ impl Launcher {
         &self,
         plan: &Plan,
         deadline: impl FnOnce() -> Deadline,
-    ) -> Result<Guarded, String> {
-        let failed = |error: io::Error| {
-            format!(
-                "could not start its guard in {}: {error}",
-                self.folder.display()
-            )
-        };
+    ) -> Result<Guarded, LaunchError> {
+        let failed = |error| LaunchError::Io(self.folder.clone(), error);
         let socket = self.socket();
         modes::create_private_folder(&self.folder).map_err(failed)?;
         match self.unit() {

@@ -76,7 +76,7 @@ pub(super) fn address_problem(service: &ServiceSettings, is_active: bool) -> Opt
                 "this machine has the address {} without the service; remove it, or use a free one",
                 address.ip
             )),
-            found => found.err(),
+            found => found.err().map(|error| error.to_string()),
         })
 }
 

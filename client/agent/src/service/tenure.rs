@@ -196,7 +196,7 @@ impl<'a> Tenure<'a> {
         }
         match self.candidate.launcher.launch(&self.plan, deadline).await {
             Ok(guard) => self.supervise(guard, &self.plan, false).await,
-            Err(why) => Outcome::Failed(why),
+            Err(error) => Outcome::Failed(error.to_string()),
         }
     }
 

@@ -3,7 +3,7 @@
 //! The unit must be bound to its guard's unit. Then nothing starts it on a node that does not hold the service: neither a
 //! boot, nor a hook, nor a person.
 
-use std::{collections::HashMap, process::Stdio, time::Duration};
+use std::{collections::HashMap, io, process::Stdio, time::Duration};
 
 use holdfast_guard::{Ending, Workload};
 use tokio::{process::Command, time::sleep};
@@ -13,6 +13,16 @@ pub(super) struct Unit(pub(super) String);
 
 /// What `systemctl show` says.
 struct Properties(HashMap<String, String>);
+
+/// Why `systemctl` has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SystemctlError {
+    #[error("could not start systemctl: {0}")]
+    Start(io::Error),
+    /// With its error output.
+    #[error("systemctl: {}", .0.lines().next().unwrap_or("failed"))]
+    Failed(String),
+}
 
 impl Unit {
     /// The unit of a guard.
@@ -24,7 +34,7 @@ impl Unit {
     pub(super) async fn problem(&self, guard: &Self) -> Option<String> {
         let (unit, properties) = match self.show("Id,LoadState,BindsTo,After").await {
             Ok(properties) => (&self.0, properties),
-            Err(why) => return Some(why),
+            Err(error) => return Some(error.to_string()),
         };
         // Names with a backslash are shown in quotes.
         let has_guard = |name| {
@@ -54,7 +64,7 @@ impl Unit {
     pub(super) async fn problem_as_guard(&self, has_address: bool) -> Option<String> {
         let properties = match self.show("LoadState,CapabilityBoundingSet").await {
             Ok(properties) => properties,
-            Err(why) => return Some(why),
+            Err(error) => return Some(error.to_string()),
         };
         if properties.get("LoadState") != "loaded" {
             return Some(
@@ -75,7 +85,7 @@ impl Unit {
     }
 
     /// Also after it has failed too often for systemd.
-    pub(super) async fn start(&self, waits: bool) -> Result<(), String> {
+    pub(super) async fn start(&self, waits: bool) -> Result<(), SystemctlError> {
         // Fails if the unit is not loaded.
         let _ = self.control(&["reset-failed"]).await;
         let arguments = ["start", "--no-block"];
@@ -99,7 +109,7 @@ impl Unit {
         self.is_stopped().await == (true, true)
     }
 
-    async fn show(&self, properties: &str) -> Result<Properties, String> {
+    async fn show(&self, properties: &str) -> Result<Properties, SystemctlError> {
         let text = self.control(&["show", "--property", properties]).await?;
         let pairs = text.lines().filter_map(|line| line.split_once('='));
         Ok(Properties(
@@ -109,15 +119,15 @@ impl Unit {
         ))
     }
 
-    async fn control(&self, arguments: &[&str]) -> Result<String, String> {
+    async fn control(&self, arguments: &[&str]) -> Result<String, SystemctlError> {
         systemctl(&[arguments, &["--", &self.0]].concat()).await
     }
 }
 
 impl Workload for Unit {
     async fn run(&mut self, tell: impl Fn(Option<Ending>)) {
-        if let Err(why) = self.start(true).await {
-            tell(Some(Ending::NotStarted(why)));
+        if let Err(error) = self.start(true).await {
+            tell(Some(Ending::NotStarted(error.to_string())));
             sleep(WATCH_INTERVAL).await;
         }
         let mut restarts = None;
@@ -190,7 +200,7 @@ pub(super) async fn is_shutting_down() -> bool {
     state.is_ok_and(|state| state.trim() == "stopping")
 }
 
-pub(crate) async fn systemctl(arguments: &[&str]) -> Result<String, String> {
+pub(crate) async fn systemctl(arguments: &[&str]) -> Result<String, SystemctlError> {
     let mut command = Command::new("systemctl");
     command
         .arg("--no-ask-password")
@@ -199,16 +209,11 @@ pub(crate) async fn systemctl(arguments: &[&str]) -> Result<String, String> {
         .kill_on_drop(true);
     // It would send its own errors there.
     let output = command.env_remove("NOTIFY_SOCKET").output().await;
-    let output = output.map_err(|error| format!("could not start systemctl: {error}"))?;
+    let output = output.map_err(SystemctlError::Start)?;
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     match output.status.success() {
-        true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
-        false => Err(format!(
-            "systemctl: {}",
-            String::from_utf8_lossy(&output.stderr)
-                .lines()
-                .next()
-                .unwrap_or("failed")
-        )),
+        true => Ok(text(&output.stdout)),
+        false => Err(SystemctlError::Failed(text(&output.stderr))),
     }
 }
 

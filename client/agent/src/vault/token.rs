@@ -10,7 +10,11 @@ use holdfast_client::{guarded_fs, transit::TransitName};
 use holdfast_os::{Access, Owner, Replacement, modes};
 use zeroize::Zeroizing;
 
-use crate::{settings::TokenSettings, socket::Grants};
+use crate::{
+    error::{CommandError, Exit},
+    settings::TokenSettings,
+    socket::Grants,
+};
 
 /// What a token allows.
 pub(super) struct Token {
@@ -22,14 +26,15 @@ pub(super) struct Token {
 
 impl Token {
     /// Reads the token from its file, or creates one. Also returns its hash.
-    pub(super) fn load(settings: &TokenSettings) -> Result<([u8; 32], Self), String> {
+    pub(super) fn load(settings: &TokenSettings) -> Result<([u8; 32], Self), CommandError> {
+        let failed = |why| CommandError::new(Exit::Failed, why);
         let (path, name) = (&settings.token_file, settings.token_file.display());
         let owner = Owner::resolve(settings.owner.as_deref(), None)
-            .map_err(|why| format!("the owner of {name} {why}"))?;
+            .map_err(|why| failed(format!("the owner of {name} {why}")))?;
         let text = match read(path, owner) {
             Some(text) => text,
             None => create(path, owner)
-                .map_err(|error| format!("could not create the token {name}: {error}"))?,
+                .map_err(|error| failed(format!("could not create the token {name}: {error}")))?,
         };
         let token = Self {
             caller: format!("token {name}"),

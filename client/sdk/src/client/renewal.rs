@@ -130,7 +130,7 @@ impl Client {
         }
         match renewal.credentials.in_use().source {
             Source::Fallback => Ok(()),
-            _ => stored,
+            _ => stored.map_err(|error| error.to_string()),
         }
     }
 }

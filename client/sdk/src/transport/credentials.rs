@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use rustls::ClientConfig;
 use tokio::sync::Notify;
 
-use crate::{ConnectError, Context, MemberFile, transport::tls};
+use crate::{ConnectError, Context, ContextError, MemberFile, transport::tls};
 
 /// The TLS configuration of a context.
 pub(crate) struct Credentials {
@@ -50,6 +50,18 @@ pub(crate) enum Source {
     Context,
     Fallback,
     Memory,
+}
+
+/// Why new credentials are not in use, or not in the context's files.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CredentialsError {
+    #[error(transparent)]
+    Load(ContextError),
+    #[error(transparent)]
+    Unusable(#[from] ConnectError),
+    /// They are in use nevertheless.
+    #[error("{}", with_source(.0))]
+    Store(ContextError),
 }
 
 /// Modification time and length of each file; `None` if the file is not readable.
@@ -121,8 +133,8 @@ impl Credentials {
         }
     }
 
-    fn reload(&self, file: &Path, in_use: &InUse) -> Result<(), String> {
-        let context = Context::load(file).map_err(|error| error.to_string())?;
+    fn reload(&self, file: &Path, in_use: &InUse) -> Result<(), CredentialsError> {
+        let context = Context::load(file).map_err(CredentialsError::Load)?;
         match in_use.source != Source::Context && is_renewal(&in_use.context, &context) {
             true => Ok(()),
             false => self.replace(context, Source::Context),
@@ -130,13 +142,18 @@ impl Credentials {
     }
 
     /// Uses and stores a renewed certificate (PEM). An error: it is not in the context's files. Blocks on the disk.
-    pub(crate) fn renew(&self, renews: &InUse, ca: &str, cert: &str) -> Result<(), String> {
+    pub(crate) fn renew(
+        &self,
+        renews: &InUse,
+        ca: &str,
+        cert: &str,
+    ) -> Result<(), CredentialsError> {
         let context = Context {
             ca: (renews.context.other_cas() + ca).into_bytes(),
             cert: cert.into(),
             ..renews.context.clone()
         };
-        tls::client_config(&context).map_err(|error| error.to_string())?;
+        tls::client_config(&context)?;
         // Someone has replaced the files meanwhile.
         if self.reloaded().context.key != context.key {
             return Ok(());
@@ -152,10 +169,7 @@ impl Credentials {
         };
         let _changing = self.seen.lock();
         self.replace(context, source)?;
-        written.map_err(|error| match std::error::Error::source(&error) {
-            Some(source) => format!("{error}: {source}"),
-            None => error.to_string(),
-        })
+        written.map_err(CredentialsError::Store)
     }
 
     /// Continues with a renewal in this file's folders, and keeps later ones there.
@@ -187,9 +201,9 @@ impl Credentials {
         fallback.is_some_and(|file| file.write_durably(&fallback_name(context), &text))
     }
 
-    fn replace(&self, context: Context, source: Source) -> Result<(), String> {
+    fn replace(&self, context: Context, source: Source) -> Result<(), CredentialsError> {
         let in_use = Arc::new(InUse {
-            config: tls::client_config(&context).map_err(|error| error.to_string())?,
+            config: tls::client_config(&context)?,
             validity: context.validity(),
             context,
             source,
@@ -205,6 +219,13 @@ impl Credentials {
 
     pub(crate) async fn until_changed(&self) {
         self.changed.notified().await;
+    }
+}
+
+fn with_source(error: &dyn std::error::Error) -> String {
+    match error.source() {
+        Some(source) => format!("{error}: {source}"),
+        None => error.to_string(),
     }
 }
 

@@ -1,0 +1,44 @@
+//! Why the secret in escrow is not up to date.
+
+use std::{io, path::PathBuf};
+
+use holdfast_client::{Capability, KeyError, ReadError, RecipeError, WriteError};
+
+use crate::reconcile::hook::HookError;
+
+/// Ends one round. The next one tries again.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum EscrowError {
+    #[error(
+        "{identity} may not {capability} its own keys in escrow; give it a role with \
+         read,create:escrow/{{identity}}/, which reveals no secret"
+    )]
+    Denied {
+        identity: String,
+        capability: Capability,
+    },
+    #[error(
+        "the newest secret in the cluster is not the one in use here, and many were deposited lately; a new \
+         one follows after a pause. Check that the agent does not crash, and that no other machine has its \
+         identity"
+    )]
+    TooManyDeposits,
+    #[error("the program of an earlier agent still runs; end it if it hangs")]
+    StillRunning,
+    #[error("cannot lock {path}: {1}", path = .0.display())]
+    Lock(PathBuf, io::Error),
+    #[error("cannot write {path}: {1}", path = .0.display())]
+    Save(PathBuf, io::Error),
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error(transparent)]
+    Recipe(#[from] RecipeError),
+    #[error(transparent)]
+    Program(#[from] HookError),
+    #[error(transparent)]
+    Io(#[from] io::Error),
+}
