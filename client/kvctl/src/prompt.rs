@@ -4,6 +4,7 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
+use holdfast_os::interactive::{self, HiddenInput};
 use zeroize::Zeroizing;
 
 use crate::error::CommandError;
@@ -21,7 +22,8 @@ impl Prompt {
 
     /// Reads a line without echo.
     pub(crate) fn ask_secret(self, question: &str) -> Result<Zeroizing<Vec<u8>>, CommandError> {
-        platform::without_echo(|| read_hidden_line(question))
+        let _hidden = hide_input()?;
+        read_hidden_line(question)
     }
 
     /// Reads two lines without echo. Echo stays off in between, so that typing ahead is not shown.
@@ -30,7 +32,8 @@ impl Prompt {
         questions: [&str; 2],
     ) -> Result<[Zeroizing<Vec<u8>>; 2], CommandError> {
         let [first, second] = questions;
-        platform::without_echo(|| Ok([read_hidden_line(first)?, read_hidden_line(second)?]))
+        let _hidden = hide_input()?;
+        Ok([read_hidden_line(first)?, read_hidden_line(second)?])
     }
 
     /// Prints a line.
@@ -112,13 +115,21 @@ fn read_hidden_line(question: &str) -> Result<Zeroizing<Vec<u8>>, CommandError> 
     line
 }
 
+fn hide_input() -> Result<HiddenInput, CommandError> {
+    HiddenInput::start().map_err(|error| {
+        CommandError::failed(format!(
+            "could not turn off the terminal's echo ({error}); nothing was asked, use --file"
+        ))
+    })
+}
+
 /// Reads one line without its end, byte by byte: the rest stays in standard input for the next question.
 fn read_line(max: usize) -> Result<Zeroizing<Vec<u8>>, CommandError> {
     // Allocated once: a growing buffer would leave unwiped copies behind.
     let mut line = LineEditor(Zeroizing::new(Vec::with_capacity(max)));
     loop {
         let mut byte = Zeroizing::new([0]);
-        match platform::read(byte.as_mut()) {
+        match interactive::read_stdin(byte.as_mut()) {
             Ok(0) => return Err(interrupted()),
             Ok(_) => {}
             Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
@@ -184,72 +195,6 @@ const CTRL_D: u8 = 4;
 const BACKSPACE: u8 = 8;
 const CTRL_U: u8 = 21;
 const DELETE: u8 = 127;
-
-#[cfg(unix)]
-mod platform {
-    use std::io;
-
-    use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, Termios};
-
-    use super::CommandError;
-
-    /// Reads from standard input without the standard library's buffer.
-    pub(super) fn read(into: &mut [u8]) -> io::Result<usize> {
-        Ok(rustix::io::read(rustix::stdio::stdin(), into)?)
-    }
-
-    /// Runs `read` with echo and line editing off. Ctrl-C arrives as a key, so that the process cannot be
-    /// interrupted before the terminal is restored.
-    pub(super) fn without_echo<T>(
-        read: impl FnOnce() -> Result<T, CommandError>,
-    ) -> Result<T, CommandError> {
-        let failed = |error: rustix::io::Errno| {
-            CommandError::failed(format!(
-                "could not turn off the terminal's echo ({error}); nothing was asked, use --file"
-            ))
-        };
-        let before = rustix::termios::tcgetattr(rustix::stdio::stdin()).map_err(failed)?;
-        let mut hidden = before.clone();
-        hidden
-            .local_modes
-            .remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
-        hidden.special_codes[SpecialCodeIndex::VMIN] = 1;
-        hidden.special_codes[SpecialCodeIndex::VTIME] = 0;
-        rustix::termios::tcsetattr(rustix::stdio::stdin(), OptionalActions::Drain, &hidden)
-            .map_err(failed)?;
-        let _restore = Restore(before);
-        read()
-    }
-
-    struct Restore(Termios);
-
-    impl Drop for Restore {
-        fn drop(&mut self) {
-            // Fails only if the terminal is gone.
-            let stdin = rustix::stdio::stdin();
-            let _ = rustix::termios::tcsetattr(stdin, OptionalActions::Drain, &self.0);
-        }
-    }
-}
-
-#[cfg(not(unix))]
-mod platform {
-    use std::io::{self, Read as _};
-
-    use super::CommandError;
-
-    pub(super) fn read(into: &mut [u8]) -> io::Result<usize> {
-        io::stdin().read(into)
-    }
-
-    pub(super) fn without_echo<T>(
-        _: impl FnOnce() -> Result<T, CommandError>,
-    ) -> Result<T, CommandError> {
-        Err(CommandError::failed(
-            "hidden input is not supported on this system; use --file",
-        ))
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -6,7 +6,43 @@ use std::{
     os::{fd::AsFd as _, unix::fs::PermissionsExt as _},
 };
 
+use rustix::termios::{
+    LocalModes, OptionalActions, SpecialCodeIndex, Termios, tcgetattr, tcsetattr,
+};
 use tokio::process::Command;
+
+/// Keeps echo and line editing of the terminal off until it is dropped. Ctrl-C arrives as a key, so that the process
+/// cannot be interrupted before the terminal is restored.
+pub struct HiddenInput {
+    before: Termios,
+}
+
+impl HiddenInput {
+    /// Fails if standard input is not a terminal.
+    pub fn start() -> io::Result<Self> {
+        let before = tcgetattr(io::stdin())?;
+        let mut hidden = before.clone();
+        hidden
+            .local_modes
+            .remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
+        hidden.special_codes[SpecialCodeIndex::VMIN] = 1;
+        hidden.special_codes[SpecialCodeIndex::VTIME] = 0;
+        tcsetattr(io::stdin(), OptionalActions::Drain, &hidden)?;
+        Ok(Self { before })
+    }
+}
+
+impl Drop for HiddenInput {
+    fn drop(&mut self) {
+        // Fails only if the terminal is gone.
+        let _ = tcsetattr(io::stdin(), OptionalActions::Drain, &self.before);
+    }
+}
+
+/// One read from standard input, without a buffer.
+pub fn read_stdin(into: &mut [u8]) -> io::Result<usize> {
+    Ok(rustix::io::read(io::stdin(), into)?)
+}
 
 /// Standard input without the buffer of the standard library, which is never wiped.
 pub fn unbuffered_stdin() -> io::Result<File> {
