@@ -3,10 +3,10 @@
 #
 #   [acme]
 #   exec = ["/usr/share/holdfast/acme-issuer.sh", "/var/lib/holdfast-acme",
-#           "--server", "https://ca.example/acme/directory", "--email", "admin@example", "--http"]
+#           "--server", "https://ca.example/acme/directory", "--email", "admin@example", "--dns", "PROVIDER"]
 #
-# The first argument is a folder for accounts, the others are those of lego. It has to prove that the names belong to
-# this node: `--http` answers on port 80, `--dns PROVIDER` changes DNS records. For a private CA, put
+# The first argument is a folder for accounts, the others are those of lego. `--dns` proves the names on any node, and
+# certificates.md shows how to pass its credentials. `--http` needs their address and port 80 on the leader. For a private CA, put
 # "env", "LEGO_CA_CERTIFICATES=/etc/ssl/ca.pem" before the command. The packaged unit needs examples/acme.conf.
 set -eu
 folder=$1/$HOLDFAST_CERTIFICATE
