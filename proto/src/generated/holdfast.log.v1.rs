@@ -23,7 +23,7 @@ pub struct Command {
     pub guard: ::core::option::Option<Guard>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 50, 51, 52, 53, 54, 55, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
+        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -86,6 +86,8 @@ pub mod command {
         IdentityRevoke(super::IdentityRevoke),
         #[prost(message, tag = "55")]
         IdentityChange(super::IdentityChange),
+        #[prost(message, tag = "56")]
+        RoleChange(super::RoleChange),
         #[prost(message, tag = "60")]
         NodeKeySet(super::NodeKeySet),
         #[prost(message, tag = "61")]
@@ -168,6 +170,15 @@ pub struct FleetKey {
     pub set: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub instance: ::prost::alloc::string::String,
+}
+/// Requires cluster version 3.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RoleChange {
+    /// the name of the role, and the rules to add
+    #[prost(message, optional, tag = "1")]
+    pub add: ::core::option::Option<super::super::v1::AccessRole>,
+    #[prost(message, repeated, tag = "2")]
+    pub remove: ::prost::alloc::vec::Vec<super::super::v1::AccessRule>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RoleRemove {

@@ -8454,6 +8454,16 @@ pub struct RoleSetResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RoleChangeRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    /// the name of the role, and the rules to add
+    #[prost(message, optional, tag = "2")]
+    pub add: ::core::option::Option<AccessRole>,
+    #[prost(message, repeated, tag = "3")]
+    pub remove: ::prost::alloc::vec::Vec<AccessRule>,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RoleRemoveRequest {
     #[prost(message, optional, tag = "1")]
@@ -8927,6 +8937,31 @@ pub mod access_client {
                 .insert(GrpcMethod::new("holdfast.v1.Access", "RoleSet"));
             self.inner.unary(req, path, codec).await
         }
+        /// Removes and adds rules of an existing role in one step. Refused if a rule to remove is missing.
+        pub async fn role_change(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RoleChangeRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RoleSetResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/RoleChange",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Access", "RoleChange"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Refused while the role is granted to anyone.
         pub async fn role_remove(
             &mut self,
@@ -9309,6 +9344,11 @@ pub mod access_server {
             &self,
             request: tonic::Request<super::RoleSetRequest>,
         ) -> std::result::Result<tonic::Response<super::RoleSetResponse>, tonic::Status>;
+        /// Removes and adds rules of an existing role in one step. Refused if a rule to remove is missing.
+        async fn role_change(
+            &self,
+            request: tonic::Request<super::RoleChangeRequest>,
+        ) -> std::result::Result<tonic::Response<super::RoleSetResponse>, tonic::Status>;
         /// Refused while the role is granted to anyone.
         async fn role_remove(
             &self,
@@ -9524,6 +9564,49 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RoleSetSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/RoleChange" => {
+                    #[allow(non_camel_case_types)]
+                    struct RoleChangeSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::RoleChangeRequest>
+                    for RoleChangeSvc<T> {
+                        type Response = super::RoleSetResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RoleChangeRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::role_change(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RoleChangeSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -9,7 +9,10 @@ use std::sync::Arc;
 
 use holdfast_core::{
     State,
-    access::{APPROVALS, Capability, Decision, EMERGENCY, Rights, Role, Target, check_identity},
+    access::{
+        APPROVALS, Capability, Decision, EMERGENCY, Rights, Role, RoleChange, Target,
+        check_identity,
+    },
     lock,
 };
 use holdfast_kernel::{
@@ -20,7 +23,7 @@ use holdfast_kernel::{
     context::{NodeContext, deadline},
     status::invalid,
 };
-use holdfast_model::schema::ConfigSchema;
+use holdfast_model::{cluster_version::ROLE_CHANGES, schema::ConfigSchema};
 use holdfast_proto::{
     Key, KeyRange,
     log::v1::{self as log, identity_change::Change},
@@ -94,12 +97,33 @@ impl Access for AccessService {
         let request = request.into_inner();
         let role = request.role.unwrap_or_default();
         let role = Role::try_from(role).map_err(invalid)?;
-        if needs_new_version(&role)? {
+        check_identity_rules(&role)?;
+        let mut rules = role.rules().iter();
+        if rules.any(|rule| rule.capabilities().contains(Capability::Create) || rule.has_identity())
+        {
             let what = "a rule with create or {identity}";
             cluster_version::require(&self.context, cluster_version::MACHINES, what, deadline)
                 .await?;
         }
         let body = Body::RoleSet(role.to_wire());
+        let header = self
+            .change(&caller, request.request, body, deadline)
+            .await?;
+        Ok(Response::new(v1::RoleSetResponse { header }))
+    }
+
+    async fn role_change(
+        &self,
+        request: Request<v1::RoleChangeRequest>,
+    ) -> Result<Response<v1::RoleSetResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let request = request.into_inner();
+        let (add, remove) = (request.add, request.remove);
+        let change = RoleChange::try_from(log::RoleChange { add, remove }).map_err(invalid)?;
+        check_identity_rules(&change.add)?;
+        let what = "a change of single rules";
+        cluster_version::require(&self.context, ROLE_CHANGES, what, deadline).await?;
+        let body = Body::RoleChange(change.to_wire());
         let header = self
             .change(&caller, request.request, body, deadline)
             .await?;
@@ -407,9 +431,8 @@ fn body_of(change: Change) -> Body {
     })
 }
 
-/// Whether older nodes would misread a role. Refuses an `{identity}` that would also match longer names.
-fn needs_new_version(role: &Role) -> Result<bool, Status> {
-    let mut is_new = false;
+/// Refuses an `{identity}` that would also match longer names.
+fn check_identity_rules(role: &Role) -> Result<(), Status> {
     for rule in role.rules() {
         if rule.has_identity() && rule.prefix_for("name") == rule.prefix() {
             return Err(invalid(format!(
@@ -417,7 +440,6 @@ fn needs_new_version(role: &Role) -> Result<bool, Status> {
                  write {{identity}}/"
             )));
         }
-        is_new |= rule.capabilities().contains(Capability::Create) || rule.has_identity();
     }
-    Ok(is_new)
+    Ok(())
 }

@@ -28,7 +28,7 @@ pub use self::{
     enrolment::check_name_pattern,
     identity::{IdentityChange, IdentityInfo, Origin, ShownCertificate},
     rights::{APPROVALS, Decision, EMERGENCY, GrantedRule, Rights, Target},
-    role::{ADMIN, BUILT_IN, OPERATOR, READER, REVEALER, Role, built_in, is_built_in},
+    role::{ADMIN, BUILT_IN, OPERATOR, READER, REVEALER, Role, RoleChange, built_in, is_built_in},
 };
 use crate::{
     hash::RollingHash,
@@ -47,6 +47,12 @@ pub enum PolicyError {
     /// The role name is invalid.
     #[error("a role name has 1 to 63 characters of a-z, 0-9, '.', '_' and '-'")]
     RoleName,
+    /// The role lacks a rule that is to be removed.
+    #[error("the role has no rule `{0}`; `kvctl role list` shows its rules")]
+    NoSuchRule(Rule),
+    /// A change would leave a role without rules.
+    #[error("a role needs at least one rule; `kvctl role remove` deletes the whole role")]
+    LastRule,
     /// The role has too many rules.
     #[error(
         "a role has at most {} rules; split it into two roles",
@@ -202,6 +208,23 @@ impl Access {
             return Err(too_many("roles", limits::ROLES));
         }
         self.change(now, |access| access.insert_role(role))
+    }
+
+    /// Removes and adds rules of an existing role.
+    pub(crate) fn change_role(
+        &mut self,
+        change: RoleChange,
+        now: Timestamp,
+    ) -> Result<(), Refusal> {
+        let name = change.add.name();
+        check_not_built_in(name)?;
+        let Some(role) = self.role(name) else {
+            return Err(Refusal::new(Reason::Invalid, unknown_role(name)));
+        };
+        let role = change.applied_to(role).map_err(|error| {
+            Refusal::new(Reason::Invalid, format!("nothing was changed: {error}"))
+        })?;
+        self.set_role(role, now)
     }
 
     /// Removes a role that is not granted to anyone.

@@ -279,6 +279,10 @@ fn perform(
             state.access.set_role(role, now)?;
             Ok(ReplyBody::Done)
         }
+        Body::RoleChange(change) => {
+            state.access.change_role(change, now)?;
+            Ok(ReplyBody::Done)
+        }
         Body::RoleRemove(name) => {
             state.access.remove_role(&name, now)?;
             Ok(ReplyBody::Done)

@@ -14,7 +14,7 @@ use holdfast_proto::{
 use prost::Message as _;
 
 use crate::{
-    access::{GrantChange, IdentityChange, PolicyError, Role as AccessRole},
+    access::{GrantChange, IdentityChange, PolicyError, Role as AccessRole, RoleChange},
     audit::AnchorHash,
     authority::{AuthorityBegin, AuthorityTaken, AuthorityWanted},
     entry::VersionId,
@@ -137,6 +137,8 @@ pub enum Body {
     },
     /// Creates or replaces a role.
     RoleSet(AccessRole),
+    /// Removes and adds rules of a role.
+    RoleChange(RoleChange),
     /// Removes a role that is not granted to anyone.
     RoleRemove(Arc<str>),
     /// Grants roles to an identity and withdraws others.

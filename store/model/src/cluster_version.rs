@@ -22,3 +22,5 @@ pub const TRANSIT: u32 = 2;
 pub const MAINTENANCE: u32 = 3;
 /// Commands that set the cluster's time back.
 pub const TIME_CORRECTIONS: u32 = 3;
+/// Commands that add and remove single rules of a role.
+pub const ROLE_CHANGES: u32 = 3;

@@ -80,6 +80,7 @@ pub const IDS: &[&str] = &[
     "recovered-elsewhere",
     "ca-key-missing",
     "operator-key-exposed",
+    "rule-wildcard",
     "certificate-expiring",
     "certificate-not-renewed",
     "certificate-not-served",

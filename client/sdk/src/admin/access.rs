@@ -170,6 +170,33 @@ impl AccessClient {
         Ok(())
     }
 
+    /// Removes and adds rules of an existing role in one step, so that concurrent changes of other rules are kept.
+    /// Refused if the role lacks a rule of `remove`.
+    pub async fn change_role(
+        &self,
+        name: impl Into<String>,
+        add: &[Rule],
+        remove: &[Rule],
+    ) -> Result<(), WriteError> {
+        let write = self.client.begin_write();
+        let request = v1::RoleChangeRequest {
+            request: Some(write.id().into()),
+            add: Some(v1::AccessRole {
+                name: name.into(),
+                rules: add.iter().map(Rule::to_wire).collect(),
+                built_in: false,
+            }),
+            remove: remove.iter().map(Rule::to_wire).collect(),
+        };
+        self.client
+            .call(self.client.write_call(), |attempt| {
+                let request = attempt.request(request.clone());
+                async move { attempt.access().role_change(request).await }
+            })
+            .await?;
+        Ok(())
+    }
+
     /// Deletes a role. It must not be granted to anyone.
     pub async fn remove_role(&self, name: impl Into<String>) -> Result<(), WriteError> {
         let write = self.client.begin_write();

@@ -127,6 +127,10 @@ pub(crate) const ROLE_SET: Describe = describe!(v1::RoleSetRequest, |entry, it| 
     .target(it.role.as_ref().map_or_else(String::new, describe_role))
     .request(it.request.as_ref()));
 
+pub(crate) const ROLE_CHANGE: Describe = describe!(v1::RoleChangeRequest, |entry, it| entry
+    .target(describe_role_change(&it))
+    .request(it.request.as_ref()));
+
 pub(crate) const ROLE_REMOVE: Describe = describe!(v1::RoleRemoveRequest, |entry, it| entry
     .target(format!("role {}", it.name))
     .request(it.request.as_ref()));
@@ -215,12 +219,21 @@ fn start(range: Option<v1::KeyRange>) -> Bytes {
 
 /// Formats a role with its rules.
 fn describe_role(role: &v1::AccessRole) -> String {
-    let rules = role.rules.iter().map(|rule| {
+    format!("role {}: {}", role.name, describe_rules(&role.rules))
+}
+
+fn describe_role_change(change: &v1::RoleChangeRequest) -> String {
+    let role = change.add.clone().unwrap_or_default();
+    let (add, remove) = (describe_rules(&role.rules), describe_rules(&change.remove));
+    format!("role {}: +[{add}] -[{remove}]", role.name)
+}
+
+fn describe_rules(rules: &[v1::AccessRule]) -> String {
+    let rules = rules.iter().map(|rule| {
         let rule = Rule::try_from(rule.clone());
         rule.map_or_else(|_| "invalid rule".to_owned(), |rule| rule.to_string())
     });
-    let rules: Vec<String> = rules.collect();
-    format!("role {}: {}", role.name, rules.join("; "))
+    rules.collect::<Vec<_>>().join("; ")
 }
 
 fn describe_grant(change: &v1::GrantChangeRequest) -> String {

@@ -9,6 +9,7 @@ pub mod expiry;
 mod nodes;
 mod processes;
 pub mod replication;
+mod rules;
 pub mod status;
 mod time;
 
@@ -57,6 +58,7 @@ pub async fn check(
         findings.extend(expiry::findings(&context, &state));
         findings.extend(processes::findings(&status));
         findings.extend(capacity::findings(&state));
+        findings.extend(rules::findings(&state));
         let survey = Survey {
             context: &context,
             state: &state,

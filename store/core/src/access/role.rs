@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_proto::{
     access::{Capability, Rule},
-    limits, v1,
+    limits, log, v1,
 };
 
 use super::PolicyError;
@@ -58,6 +58,54 @@ impl TryFrom<v1::AccessRole> for Role {
     fn try_from(wire: v1::AccessRole) -> Result<Self, PolicyError> {
         let rules = wire.rules.into_iter().map(Rule::try_from);
         Self::new(&wire.name, rules.collect::<Result<_, _>>()?)
+    }
+}
+
+/// Removes and adds rules of a role, and keeps its other rules.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RoleChange {
+    /// The name of the role, and the rules to add.
+    pub add: Role,
+    /// The rules to remove.
+    pub remove: Vec<Rule>,
+}
+
+impl RoleChange {
+    pub(super) fn applied_to(self, role: Role) -> Result<Role, PolicyError> {
+        let mut rules = role.rules;
+        if let Some(missing) = self.remove.iter().find(|rule| !rules.contains(rule)) {
+            return Err(PolicyError::NoSuchRule(missing.clone()));
+        }
+        rules.retain(|rule| !self.remove.contains(rule));
+        for rule in self.add.rules {
+            if !rules.contains(&rule) {
+                rules.push(rule);
+            }
+        }
+        if rules.is_empty() {
+            return Err(PolicyError::LastRule);
+        }
+        Role::new(&role.name, rules)
+    }
+
+    /// Converts to the wire format.
+    pub fn to_wire(&self) -> log::v1::RoleChange {
+        log::v1::RoleChange {
+            add: Some(self.add.to_wire()),
+            remove: self.remove.iter().map(Rule::to_wire).collect(),
+        }
+    }
+}
+
+impl TryFrom<log::v1::RoleChange> for RoleChange {
+    type Error = PolicyError;
+
+    fn try_from(wire: log::v1::RoleChange) -> Result<Self, PolicyError> {
+        let remove = wire.remove.into_iter().map(Rule::try_from);
+        Ok(Self {
+            add: wire.add.unwrap_or_default().try_into()?,
+            remove: remove.collect::<Result<_, _>>()?,
+        })
     }
 }
 

@@ -219,6 +219,7 @@ pub(super) const METHODS: &[Method] = &[
         MONITORING,
     ),
     row("holdfast.v1.Access/RoleSet", Route::Write, POLICY),
+    row("holdfast.v1.Access/RoleChange", Route::Write, POLICY),
     row("holdfast.v1.Access/RoleRemove", Route::Write, POLICY),
     row("holdfast.v1.Access/RoleList", Route::Read, POLICY),
     row("holdfast.v1.Access/GrantChange", Route::Write, POLICY),

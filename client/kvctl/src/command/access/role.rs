@@ -1,7 +1,7 @@
 //! `role`: named sets of access rules.
 
 use clap::Subcommand;
-use holdfast_client::{AccessRole, Client, Rule};
+use holdfast_client::{AccessRole, Client, KeyRange, RangeOptions, ReadError, Rule, RuleError};
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -40,12 +40,21 @@ enum Action {
     Set {
         /// Name of the role: 1 to 63 characters of a-z, 0-9, '.', '_' and '-'
         name: String,
-        /// Rule that allows access; repeat the option for several
-        #[arg(long, value_name = "RULE", value_parser = allow)]
-        allow: Vec<Rule>,
-        /// Rule that denies access even if another rule allows it; repeat the option for several
-        #[arg(long, value_name = "RULE", value_parser = deny)]
-        deny: Vec<Rule>,
+        #[command(flatten)]
+        rules: NewRules,
+    },
+    /// Add and remove single rules of a role; takes effect immediately
+    #[command(
+        after_help = "kvctl role change app --allow read:shared/ --remove 'deny read:app/keys/'"
+    )]
+    Change {
+        /// Name of the role
+        name: String,
+        #[command(flatten)]
+        rules: NewRules,
+        /// Rule to remove, as `role list` shows it; repeat the option for several
+        #[arg(long, value_name = "RULE", required_unless_present_any = ["allow", "deny"])]
+        remove: Vec<Rule>,
     },
     /// Delete a role that no identity has
     Remove {
@@ -54,22 +63,37 @@ enum Action {
     },
 }
 
+#[derive(Debug, clap::Args)]
+struct NewRules {
+    /// Rule that allows access; repeat the option for several
+    #[arg(long, value_name = "RULE", value_parser = allow)]
+    allow: Vec<Rule>,
+    /// Rule that denies access even if another rule allows it; repeat the option for several. A final * is left out
+    #[arg(long, value_name = "RULE", value_parser = deny)]
+    deny: Vec<Rule>,
+}
+
+impl NewRules {
+    fn into_vec(self) -> Vec<Rule> {
+        [self.allow, self.deny].concat()
+    }
+}
+
 impl Role {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
         match self.action {
             Action::List { name } => list(session, &client, name.as_deref()).await,
-            Action::Set { name, allow, deny } => {
-                if allow.is_empty() && deny.is_empty() {
-                    return Err(CommandError::usage(
-                        "a role needs at least one rule, such as --allow read:app/",
-                    ));
-                }
-                let rules: Vec<Rule> = allow.into_iter().chain(deny).collect();
-                let number = rules.len() as u64;
-                client.access().set_role(name.as_str(), rules).await?;
-                let message = format!("{name} now has {}", count(number, "rule"));
-                changed(session, &name, message)
+            Action::Set { name, rules } => set(session, &client, &name, rules.into_vec()).await,
+            Action::Change {
+                name,
+                rules,
+                remove,
+            } => {
+                let add = rules.into_vec();
+                client.access().change_role(&name, &add, &remove).await?;
+                warn_of_surprises(session, &client, &add).await;
+                changed(session, &name, format!("{name} was changed"))
             }
             Action::Remove { name } => {
                 client.access().remove_role(name.as_str()).await?;
@@ -77,6 +101,69 @@ impl Role {
             }
         }
     }
+}
+
+async fn set(
+    session: &Session,
+    client: &Client,
+    name: &str,
+    rules: Vec<Rule>,
+) -> Result<(), CommandError> {
+    if rules.is_empty() {
+        return Err(CommandError::usage(
+            "a role needs at least one rule, such as --allow read:app/",
+        ));
+    }
+    let roles = match client.access().roles().await {
+        // The change is denied too, and the audit log is to record that attempt.
+        Err(ReadError::Denied { .. }) => Vec::new(),
+        roles => roles?,
+    };
+    client.access().set_role(name, rules.clone()).await?;
+    let previous = roles.iter().filter(|role| role.name == name);
+    for rule in previous.flat_map(|role| &role.rules) {
+        if !rules.contains(rule) {
+            session.output.warn(format!(
+                "{name} no longer has the rule `{rule}`; to keep other rules, use `kvctl role change`"
+            ));
+        }
+    }
+    warn_of_surprises(session, client, &rules).await;
+    let message = format!("{name} now has {}", count(rules.len() as u64, "rule"));
+    changed(session, name, message)
+}
+
+/// Warns of rules that apply to other keys than they appear to.
+async fn warn_of_surprises(session: &Session, client: &Client, rules: &[Rule]) {
+    for rule in rules {
+        let prefix = String::from_utf8_lossy(rule.prefix());
+        if prefix.contains('*') {
+            session.output.warn(format!(
+                "`{rule}` applies only to keys with a * in their name; rules have no wildcards, and a prefix such as app/ \
+                 covers all keys below it"
+            ));
+        } else if prefix.ends_with(char::is_alphanumeric) && !is_single_key(client, &prefix).await {
+            session.output.warn(format!(
+                "`{rule}` applies to every key that begins with {prefix}, also below {prefix}-other/; for one folder, \
+                 write {prefix}/"
+            ));
+        }
+    }
+}
+
+/// Whether the prefix is known to be the name of a key, and the beginning of no other.
+async fn is_single_key(client: &Client, prefix: &str) -> bool {
+    let options = RangeOptions {
+        keys_only: true,
+        limit: 2,
+        ..RangeOptions::default()
+    };
+    let page = client
+        .range(KeyRange::prefix(prefix.to_owned()), options)
+        .await;
+    page.is_ok_and(
+        |page| matches!(&page.entries[..], [only] if only.key.as_bytes() == prefix.as_bytes()),
+    )
 }
 
 async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<(), CommandError> {
@@ -118,10 +205,15 @@ fn changed(session: &Session, name: &str, message: String) -> Result<(), Command
     Ok(())
 }
 
-fn allow(text: &str) -> Result<Rule, String> {
-    Rule::parse(false, text).map_err(|error| error.to_string())
+fn allow(text: &str) -> Result<Rule, RuleError> {
+    Rule::parse(false, text)
 }
 
-fn deny(text: &str) -> Result<Rule, String> {
-    Rule::parse(true, text).map_err(|error| error.to_string())
+/// A final `*` means the prefix before it. In `--allow` it does not, because existing scripts would then grant more.
+fn deny(text: &str) -> Result<Rule, RuleError> {
+    let rule = Rule::parse(true, text)?;
+    match rule.prefix().ends_with(b"*") {
+        true => Rule::parse(true, text.trim_end_matches('*')),
+        false => Ok(rule),
+    }
 }

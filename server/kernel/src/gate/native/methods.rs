@@ -116,6 +116,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Backup/Fetch", cluster(AdminBackup)).admin(acts::BACKUP_FETCH),
     Method::new(action::RESTORE, cluster(AdminBackup)),
     Method::new("holdfast.v1.Access/RoleSet", cluster(AdminPolicy)).admin(acts::ROLE_SET),
+    Method::new("holdfast.v1.Access/RoleChange", cluster(AdminPolicy)).admin(acts::ROLE_CHANGE),
     Method::new("holdfast.v1.Access/RoleRemove", cluster(AdminPolicy)).admin(acts::ROLE_REMOVE),
     Method::new("holdfast.v1.Access/RoleList", cluster(AdminPolicy)),
     Method::new("holdfast.v1.Access/GrantChange", cluster(AdminPolicy)).admin(acts::GRANT_CHANGE),
