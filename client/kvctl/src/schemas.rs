@@ -136,10 +136,12 @@ pub(crate) async fn warn_about_refused<'a>(
             }
             false => (batch, bytes),
         };
-        let operation = value.map_or_else(
-            || Operation::delete(key),
-            |value| Operation::put(key, value.clone()),
-        );
+        let operation = match value {
+            None => Operation::delete(key),
+            // Schemas check only the name of a secret.
+            Some(Value::Sealed(_)) => Operation::put_secret(key, ""),
+            Some(value) => Operation::put(key, value.clone()),
+        };
         batches.push((batch.then(operation), bytes + size));
     }
     for (batch, _) in batches

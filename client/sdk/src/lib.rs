@@ -96,6 +96,12 @@ pub mod transit;
 mod transport;
 pub mod units;
 
+/// The types of secrets.
+pub mod secret {
+    pub use holdfast_model::secret::{from_value, to_value};
+    pub use holdfast_seal::SecretType;
+}
+
 /// Configurations for unit tests, without a cluster.
 pub mod testing {
     pub use crate::config::typed::memory::MemoryStore;

@@ -40,6 +40,9 @@ pub struct SecretHead {
     /// the policy requires a reason for it
     #[prost(bool, tag = "4")]
     pub needs_reason: bool,
+    /// a holdfast.v1.SecretType
+    #[prost(int32, tag = "5")]
+    pub secret_type: i32,
 }
 /// A separate small file next to the cache, which is updated far more often.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -119,6 +119,54 @@ pub struct KeyRange {
     #[prost(bytes = "bytes", tag = "2")]
     pub end: ::prost::bytes::Bytes,
 }
+/// How to read the plaintext of a secret. It is encrypted together with it, from cluster version 3 on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum SecretType {
+    Untyped = 0,
+    Text = 1,
+    /// in decimal
+    Integer = 2,
+    Float = 3,
+    /// true or false
+    Boolean = 4,
+    Json = 5,
+    Bytes = 6,
+    /// a JSON array of strings, or else one item per line
+    List = 7,
+}
+impl SecretType {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Untyped => "SECRET_TYPE_UNTYPED",
+            Self::Text => "SECRET_TYPE_TEXT",
+            Self::Integer => "SECRET_TYPE_INTEGER",
+            Self::Float => "SECRET_TYPE_FLOAT",
+            Self::Boolean => "SECRET_TYPE_BOOLEAN",
+            Self::Json => "SECRET_TYPE_JSON",
+            Self::Bytes => "SECRET_TYPE_BYTES",
+            Self::List => "SECRET_TYPE_LIST",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SECRET_TYPE_UNTYPED" => Some(Self::Untyped),
+            "SECRET_TYPE_TEXT" => Some(Self::Text),
+            "SECRET_TYPE_INTEGER" => Some(Self::Integer),
+            "SECRET_TYPE_FLOAT" => Some(Self::Float),
+            "SECRET_TYPE_BOOLEAN" => Some(Self::Boolean),
+            "SECRET_TYPE_JSON" => Some(Self::Json),
+            "SECRET_TYPE_BYTES" => Some(Self::Bytes),
+            "SECRET_TYPE_LIST" => Some(Self::List),
+            _ => None,
+        }
+    }
+}
 /// The source of the data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -420,6 +468,13 @@ pub struct PutOperation {
     /// allow a plain value to replace a secret
     #[prost(bool, tag = "8")]
     pub replace_secret: bool,
+    /// The plaintext of a secret, as `bytes`. The node that receives the request encrypts it; it never enters the log.
+    /// Set `value` to an empty `sealed`, which earlier releases refuse.
+    #[prost(message, optional, tag = "9")]
+    pub secret: ::core::option::Option<Value>,
+    /// absent: that of the present secret, if the plaintext fits it
+    #[prost(enumeration = "SecretType", optional, tag = "10")]
+    pub secret_type: ::core::option::Option<i32>,
 }
 /// What a sealed value was encrypted for. If the key or the keyring has changed since, the put is refused and the
 /// node encrypts the value again.
@@ -6136,6 +6191,9 @@ pub struct SecretPutRequest {
     /// write a key that a service does not accept; the note in the history says so
     #[prost(bool, tag = "7")]
     pub ignore_schemas: bool,
+    /// untyped: that of the present secret, if the plaintext fits it
+    #[prost(enumeration = "SecretType", tag = "8")]
+    pub secret_type: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretPutResponse {
@@ -6163,6 +6221,9 @@ pub struct SecretValue {
     /// at most 1 MiB
     #[prost(bytes = "bytes", tag = "2")]
     pub plaintext: ::prost::bytes::Bytes,
+    /// not stored before cluster version 3
+    #[prost(enumeration = "SecretType", tag = "3")]
+    pub secret_type: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevealRequest {
@@ -6201,6 +6262,8 @@ pub struct RevealResponse {
     /// as in the request; earlier releases do not know it
     #[prost(bool, tag = "4")]
     pub reason_is_generated: bool,
+    #[prost(enumeration = "SecretType", tag = "5")]
+    pub secret_type: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RevealFolderRequest {
@@ -6222,6 +6285,78 @@ pub struct RevealFolderResponse {
     /// Without those that are denied, need a reason, have overrides or exceed 1 MiB together. Use Reveal for them.
     #[prost(message, repeated, tag = "3")]
     pub secrets: ::prost::alloc::vec::Vec<SecretValue>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConfirmFoldersRequest {
+    /// at most 512
+    #[prost(message, repeated, tag = "1")]
+    pub copies: ::prost::alloc::vec::Vec<FolderCopy>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FolderCopy {
+    /// as in RangeRequest
+    #[prost(bytes = "bytes", tag = "1")]
+    pub folder: ::prost::bytes::Bytes,
+    /// as in RevealFolderRequest
+    #[prost(string, tag = "2")]
+    pub generated_reason: ::prost::alloc::string::String,
+    /// the wrapping sum of the digests of its versions, see WatchSeen
+    #[prost(fixed64, tag = "3")]
+    pub digest: u64,
+    /// those that the caller uses, as ascending indexes into the folder's keys
+    #[prost(uint32, repeated, tag = "4")]
+    pub secrets: ::prost::alloc::vec::Vec<u32>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConfirmFoldersResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// the revision that was read
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// in the order of the copies
+    #[prost(message, repeated, tag = "3")]
+    pub confirmations: ::prost::alloc::vec::Vec<FolderConfirmation>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FolderConfirmation {
+    /// false: it has changed or is denied; use RevealFolder
+    #[prost(bool, tag = "1")]
+    pub unchanged: bool,
+    /// as in RangeResponse
+    #[prost(message, optional, tag = "2")]
+    pub last_deletion: ::core::option::Option<Entry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FolderHistoryRequest {
+    /// as in RangeRequest
+    #[prost(bytes = "bytes", tag = "1")]
+    pub folder: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FolderHistoryResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// up to ten, oldest first
+    #[prost(message, repeated, tag = "2")]
+    pub versions: ::prost::alloc::vec::Vec<FolderVersion>,
+    /// the keys, also deleted ones, with a version that can be decrypted
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub secrets: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// A state of a folder that has keys.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FolderVersion {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    /// when all its keys were deleted at once; 0: they were not
+    #[prost(uint64, tag = "3")]
+    pub deleted_at_ms: u64,
+    /// one of its secrets was destroyed
+    #[prost(bool, tag = "4")]
+    pub destroyed: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretDestroyRequest {
@@ -6428,6 +6563,57 @@ pub mod secrets_client {
                 .insert(GrpcMethod::new("holdfast.v1.Secrets", "RevealFolder"));
             self.inner.unary(req, path, codec).await
         }
+        /// Confirms linearizably that the caller's copies of folders are current, and that it may reveal their secrets. Recorded like
+        /// RevealFolder, except that repetitions are only counted.
+        pub async fn confirm_folders(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ConfirmFoldersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConfirmFoldersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Secrets/ConfirmFolders",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Secrets", "ConfirmFolders"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// The latest states of the keys directly below a folder, without values.
+        pub async fn folder_history(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FolderHistoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FolderHistoryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Secrets/FolderHistory",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Secrets", "FolderHistory"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Destroys the data keys of versions, so that they can never be decrypted again.
         pub async fn destroy(
             &mut self,
@@ -6495,6 +6681,23 @@ pub mod secrets_server {
             request: tonic::Request<super::RevealFolderRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RevealFolderResponse>,
+            tonic::Status,
+        >;
+        /// Confirms linearizably that the caller's copies of folders are current, and that it may reveal their secrets. Recorded like
+        /// RevealFolder, except that repetitions are only counted.
+        async fn confirm_folders(
+            &self,
+            request: tonic::Request<super::ConfirmFoldersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ConfirmFoldersResponse>,
+            tonic::Status,
+        >;
+        /// The latest states of the keys directly below a folder, without values.
+        async fn folder_history(
+            &self,
+            request: tonic::Request<super::FolderHistoryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FolderHistoryResponse>,
             tonic::Status,
         >;
         /// Destroys the data keys of versions, so that they can never be decrypted again.
@@ -6743,6 +6946,96 @@ pub mod secrets_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RevealFolderSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Secrets/ConfirmFolders" => {
+                    #[allow(non_camel_case_types)]
+                    struct ConfirmFoldersSvc<T: Secrets>(pub Arc<T>);
+                    impl<
+                        T: Secrets,
+                    > tonic::server::UnaryService<super::ConfirmFoldersRequest>
+                    for ConfirmFoldersSvc<T> {
+                        type Response = super::ConfirmFoldersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ConfirmFoldersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Secrets>::confirm_folders(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ConfirmFoldersSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Secrets/FolderHistory" => {
+                    #[allow(non_camel_case_types)]
+                    struct FolderHistorySvc<T: Secrets>(pub Arc<T>);
+                    impl<
+                        T: Secrets,
+                    > tonic::server::UnaryService<super::FolderHistoryRequest>
+                    for FolderHistorySvc<T> {
+                        type Response = super::FolderHistoryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::FolderHistoryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Secrets>::folder_history(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FolderHistorySvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(
@@ -7637,7 +7930,7 @@ pub mod certificates_server {
     }
 }
 /// A request, its caller and the access decision. Never contains a value, a token or a key.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AuditRecord {
     /// 1, 2, 3 … per node
     #[prost(uint64, tag = "1")]
@@ -7674,6 +7967,17 @@ pub struct AuditRecord {
     /// number of denied requests before this one that were not recorded because of the rate limit
     #[prost(uint64, tag = "12")]
     pub unrecorded: u64,
+    /// Only in files, from cluster version 3: `target` is a folder, and the act concerns these keys. Readers get a record for each.
+    #[prost(message, repeated, tag = "13")]
+    pub keys: ::prost::alloc::vec::Vec<AuditKey>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditKey {
+    /// follows the target
+    #[prost(bytes = "bytes", tag = "1")]
+    pub name: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditTailRequest {

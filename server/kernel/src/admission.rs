@@ -4,7 +4,7 @@
 //! cannot express one. It checks, in this order:
 //!
 //! 1. the rights of the [`Actor`];
-//! 2. the values: JSON is valid, and no plaintext replaces a secret;
+//! 2. the values: JSON is valid, and no plaintext replaces a secret. Secrets are encrypted;
 //! 3. if the change may touch a record or a configuration with a schema, its result: it is applied to a copy of the state,
 //!    and each feature [reviews](review) what has changed.
 //!
@@ -24,6 +24,7 @@ mod change;
 mod proposal;
 pub mod records;
 pub mod review;
+mod secrets;
 mod steps;
 mod values;
 
@@ -101,7 +102,7 @@ impl Write {
                 caller.permit(state).transaction(state, transaction)
             }
             (Actor::Client(caller), Change::Destroy(key, _)) => {
-                caller.permit(state).delete(&KeyRange::single(key))
+                caller.permit(state).destroy(key.as_bytes())
             }
             (Actor::CertificateOwner(caller, name), _) => {
                 caller.permit(state).write_all(&name.range())
@@ -123,6 +124,8 @@ impl Write {
                         is_own,
                     ),
                     Step::Delete(range) => match range.as_single() {
+                        // No proposal can name such a key, so it holds one of its own secrets.
+                        Some(key) if holdfast_model::proposal::unstaged(key).is_some() => Ok(()),
                         Some(key) => permit.approve(Capability::Delete, key, is_own),
                         None => permit.delete(&range),
                     },
@@ -173,6 +176,18 @@ impl Actor {
 impl NodeContext {
     /// Checks a change of keys, proposes it and returns its result.
     pub async fn write(
+        self: &Arc<Self>,
+        write: Write,
+        deadline: Instant,
+    ) -> Result<Reply, Failure> {
+        if values::puts(&write.change).all(|put| put.secret.is_none()) {
+            return self.write_encrypted(write, deadline).await;
+        }
+        self.admit(&write, deadline).await?;
+        Ok(Box::pin(self.write_secrets(write, deadline)).await?.0)
+    }
+
+    async fn write_encrypted(
         self: &Arc<Self>,
         mut write: Write,
         deadline: Instant,

@@ -410,6 +410,10 @@ fn decide<'a>(
             key.strip_prefix(APPROVALS),
             key.strip_prefix(EMERGENCY),
         ) {
+            (Capability::Reveal, ..) => rights.decide(
+                capability,
+                Target::Key(holdfast_model::secret::final_key(key)),
+            ),
             (Capability::Write, Some(key), _) => rights.decide_approval(capability, key),
             (Capability::Write, _, Some(key)) => rights.decide_emergency(capability, key),
             _ => rights.decide(capability, Target::Key(key)),

@@ -59,7 +59,7 @@ impl Kv for KvService {
             keep_value: request.keep_value,
             keep_lease: request.keep_lease,
             replace_secret: request.replace_secret,
-            seal: None,
+            ..v1::PutOperation::default()
         };
         let put = log::Put {
             put: Some(put),

@@ -1,14 +1,14 @@
 //! `holdfast.v1.Secrets`: encrypts secrets before they are proposed, and decrypts them for a caller.
 //!
-//! Raft, the log, snapshots and other nodes see only ciphertext. A put is encrypted for its future
-//! version and the newest epoch; if either has changed when it is applied, it is refused and encrypted
-//! again. Each reveal is in the audit log before it is answered.
+//! Raft, the log, snapshots and other nodes see only ciphertext. Each reveal is in the audit log before it is answered.
 
 mod folder;
+mod folder_history;
+mod staged;
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_core::{Reply, State, ValueLocation, VersionId, VersionMeta};
+use holdfast_core::{State, ValueLocation, VersionId, VersionMeta};
 use holdfast_kernel::{
     access::{Caller, Permit},
     admission::{Actor, Change, Failure, Write},
@@ -21,9 +21,9 @@ use holdfast_kernel::{
     keyring::envelopes::{self, OPENS_SOON},
     status::{Reason, invalid},
 };
-use holdfast_model::certificate;
+use holdfast_model::{certificate, cluster_version::SECRET_TYPES};
 use holdfast_proto::{
-    Key, Revision, Value, limits,
+    Key, Revision, Value,
     log::v1::{self as log, reply},
     v1::{self, secrets_server::Secrets},
 };
@@ -51,34 +51,30 @@ impl Secrets for SecretsService {
     ) -> Result<Response<v1::SecretPutResponse>, Status> {
         let deadline = deadline::of(request.metadata());
         let caller = Caller::of(&request);
-        let mut request = request.into_inner();
-        let (key, plaintext) = parse(request.key.clone(), std::mem::take(&mut request.plaintext))?;
+        let request = request.into_inner();
+        let key = convert::key(request.key.clone())?;
         let check = |state: &State, permit: &Permit| {
             permit.create(key.as_bytes())?;
             permit.use_lease(state, request.lease)
         };
         self.context.permit(&caller, deadline, check).await?;
-        let mut version = 0;
-        let write = |mut sealed: Vec<v1::PutOperation>| {
-            let sealed = sealed.remove(0);
-            version = sealed.seal.as_ref().map_or(0, |seal| seal.version);
-            let put = log::Put {
-                put: Some(v1::PutOperation {
-                    lease: request.lease,
-                    ..sealed
-                }),
-                expected: request.expected,
-            };
-            Write {
-                request: request.request.clone(),
-                note: request.note.clone(),
-                ignores_schemas: request.ignore_schemas,
-                ..Write::new(Actor::Client(caller.clone()), Change::Put(put))
-            }
+        let put = log::Put {
+            put: Some(v1::PutOperation {
+                key: request.key,
+                lease: request.lease,
+                secret: Some(Value::Bytes(request.plaintext).into()),
+                secret_type: Some(request.secret_type).filter(|number| *number != 0),
+                ..v1::PutOperation::default()
+            }),
+            expected: request.expected,
         };
-        let reply = self
-            .write(&[(key.clone(), plaintext)], deadline, write)
-            .await?;
+        let write = Write {
+            request: request.request,
+            note: request.note,
+            ignores_schemas: request.ignore_schemas,
+            ..Write::new(Actor::Client(caller), Change::Put(put))
+        };
+        let (reply, version) = self.context.write_secrets(write, deadline).await?;
         let revision = reply.revision;
         // A repeated request receives its first result, for another version.
         let made = Revision::new(revision).and_then(|revision| {
@@ -100,41 +96,28 @@ impl Secrets for SecretsService {
         let caller = Caller::of(&request);
         let request = request.into_inner();
         let plain = request.plain.unwrap_or_default();
-        let transaction = plain.transaction.unwrap_or_default();
+        let mut transaction = plain.transaction.unwrap_or_default();
         kv::refuse_sealed(&transaction)?;
-        if request.secrets.len() > limits::TRANSACTION_OPERATIONS {
-            let why = format!(
-                "a transaction has at most {} operations",
-                limits::TRANSACTION_OPERATIONS
-            );
-            return Err(Reason::TooMany.status(why));
+        // Imports and Vault's API keep working during an upgrade.
+        let has_types = self.context.read(State::cluster_version) >= SECRET_TYPES;
+        for secret in request.secrets {
+            let put = v1::PutOperation {
+                key: secret.key,
+                secret: Some(Value::Bytes(secret.plaintext).into()),
+                secret_type: has_types.then_some(secret.secret_type),
+                ..v1::PutOperation::default()
+            };
+            transaction.then.push(v1::Operation {
+                operation: Some(v1::operation::Operation::Put(put)),
+            });
         }
-        let secrets = request
-            .secrets
-            .into_iter()
-            .map(|secret| parse(secret.key, secret.plaintext));
-        let secrets: Vec<_> = secrets.collect::<Result<_, _>>()?;
-        let check = |_: &State, permit: &Permit| {
-            secrets
-                .iter()
-                .try_for_each(|(key, _)| permit.write(key.as_bytes()))
+        let write = Write {
+            request: plain.request,
+            note: plain.note,
+            ignores_schemas: plain.ignore_schemas,
+            ..Write::new(Actor::Client(caller), Change::Transact(transaction))
         };
-        self.context.permit(&caller, deadline, check).await?;
-        let write = |sealed: Vec<v1::PutOperation>| {
-            let mut transaction = transaction.clone();
-            transaction
-                .then
-                .extend(sealed.into_iter().map(|put| v1::Operation {
-                    operation: Some(v1::operation::Operation::Put(put)),
-                }));
-            Write {
-                request: plain.request.clone(),
-                note: plain.note.clone(),
-                ignores_schemas: plain.ignore_schemas,
-                ..Write::new(Actor::Client(caller.clone()), Change::Transact(transaction))
-            }
-        };
-        let reply = self.write(&secrets, deadline, write).await?.into_wire();
+        let reply = self.context.write(write, deadline).await?.into_wire();
         let Some(reply::Body::Transact(result)) = reply.body else {
             return Err(convert::unexpected());
         };
@@ -181,13 +164,15 @@ impl Secrets for SecretsService {
                 Reason::TooLarge.status(format!("{key} is large; reveal it without only_if_small"))
             );
         }
-        let (entry, plaintext) = self
-            .record_and_open(&key, request.revision, act.allowed(rule), deadline)
-            .await?;
+        let (id, meta) = self.find(&key, request.revision)?;
+        let act = act.allowed(rule).revision(id.revision.get());
+        self.context.audit.record(act).await?;
+        let plaintext = self.decrypt(&id, meta.version, deadline).await?;
         Ok(Response::new(v1::RevealResponse {
             header: self.context.header_now(),
+            secret_type: plaintext.secret_type().to_wire(),
             plaintext: plaintext.into_exposed().into(),
-            entry: Some(entry),
+            entry: Some(meta.to_wire(&key)),
             reason_is_generated: request.reason_is_generated,
         }))
     }
@@ -198,6 +183,26 @@ impl Secrets for SecretsService {
     ) -> Result<Response<v1::RevealFolderResponse>, Status> {
         let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
         folder::reveal(self, request.into_inner(), &caller, deadline)
+            .await
+            .map(Response::new)
+    }
+
+    async fn confirm_folders(
+        &self,
+        request: Request<v1::ConfirmFoldersRequest>,
+    ) -> Result<Response<v1::ConfirmFoldersResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        folder::confirm(&self.context, request.into_inner(), &caller, deadline)
+            .await
+            .map(Response::new)
+    }
+
+    async fn folder_history(
+        &self,
+        request: Request<v1::FolderHistoryRequest>,
+    ) -> Result<Response<v1::FolderHistoryResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        folder_history::read(&self.context, request.into_inner(), &caller, deadline)
             .await
             .map(Response::new)
     }
@@ -220,11 +225,22 @@ impl Secrets for SecretsService {
                 Change::Destroy(key, request.revision),
             )
         };
+        // First, so that a repeated request completes an interrupted one.
+        let staged = staged::destroy_copies(&self.context, &write, deadline).await?;
         let reply = self.context.write(write, deadline).await;
         // Also if nothing was left here, so that a repeated request completes an interrupted one.
         if let (Some(name), Ok(_) | Err(Failure::Refused(_))) = (owner, &reply) {
             self.context.barrier(deadline).await?;
             copies::destroy(&self.context, name.range(), deadline).await?;
+        }
+        // The key itself has no secret if its proposal was rejected.
+        if staged > 0
+            && matches!(&reply, Err(Failure::Refused(it)) if it.reason == holdfast_core::Reason::KeyMissing)
+        {
+            return Ok(Response::new(v1::SecretDestroyResponse {
+                header: self.context.header_now(),
+                destroyed: staged,
+            }));
         }
         let reply = reply?.into_wire();
         let destroyed = match reply.body {
@@ -243,74 +259,24 @@ impl Secrets for SecretsService {
 }
 
 impl SecretsService {
-    /// Encrypts secrets, and proposes what `write` makes of their puts.
-    async fn write(
+    /// Decrypts a version of a secret. Its reveal must be in the audit log.
+    async fn decrypt(
         &self,
-        secrets: &[(Key, SecretBytes)],
+        id: &VersionId,
+        version: u64,
         deadline: Instant,
-        mut write: impl FnMut(Vec<v1::PutOperation>) -> Write,
-    ) -> Result<Reply, Status> {
+    ) -> Result<SecretBytes, Status> {
+        let payload = self.payload(id).await?;
         let patience = deadline.min(Instant::now() + OPENS_SOON);
-        let mut is_fresh = false;
         loop {
-            let state = self.context.replica.store().view();
-            let sealed = secrets.iter().map(|(key, plaintext)| {
-                envelopes::seal(&self.context.keys, &state, key, plaintext)
-            });
-            let sealed = match sealed.collect() {
-                Ok(sealed) => sealed,
-                Err(status) if Reason::KeyringClosed.is_of(&status) => {
-                    pause(patience, status).await?;
-                    continue;
-                }
-                // The recovery shares may have been verified at another node a moment ago.
-                Err(status) if Reason::NoKeyring.is_of(&status) && !is_fresh => {
-                    self.context.barrier(deadline).await?;
-                    is_fresh = true;
-                    continue;
-                }
-                Err(status) => return Err(status),
-            };
-            drop(state);
-            match self
-                .context
-                .write(write(sealed), deadline)
-                .await
-                .map_err(Status::from)
-            {
-                // A key was written, or a new epoch started, after the secret was encrypted.
-                Err(status) if Reason::Reseal.is_of(&status) => {
-                    pause(deadline, status).await?;
-                    self.context.barrier(deadline).await?;
-                }
-                result => return result,
-            }
-        }
-    }
-
-    /// Decrypts the version of a secret at a revision, after `act` is in the audit log.
-    async fn record_and_open(
-        &self,
-        key: &Key,
-        revision: u64,
-        act: Entry,
-        deadline: Instant,
-    ) -> Result<(v1::Entry, SecretBytes), Status> {
-        let (id, meta) = self.find(key, revision)?;
-        let act = act.revision(id.revision.get());
-        self.context.audit.record(act).await?;
-        let payload = self.payload(&id).await?;
-        let patience = deadline.min(Instant::now() + OPENS_SOON);
-        let plaintext = loop {
-            match self.open(&id, meta.version, &payload) {
+            match self.open(id, version, &payload) {
                 // A node opens a new epoch shortly after it started.
                 Err(status) if Reason::KeyringClosed.is_of(&status) => {
                     pause(patience, status).await?
                 }
-                done => break done?,
+                done => return done,
             }
-        };
-        Ok((meta.to_wire(key), plaintext))
+        }
     }
 
     /// Returns the version of a secret at a revision, or the current one for 0.
@@ -374,17 +340,6 @@ impl SecretsService {
             _ => Err(invalid("this is no secret")),
         }
     }
-}
-
-fn parse(key: bytes::Bytes, plaintext: bytes::Bytes) -> Result<(Key, SecretBytes), Status> {
-    if plaintext.len() > envelope::MAX_PLAINTEXT {
-        return Err(Reason::TooLarge.status(format!(
-            "the secret has {} bytes, the limit is {}",
-            plaintext.len(),
-            envelope::MAX_PLAINTEXT
-        )));
-    }
-    Ok((convert::key(key)?, SecretBytes::new(plaintext.to_vec())))
 }
 
 /// Sixteen of these take less than a second at 10 Mbit/s.

@@ -19,9 +19,17 @@ use holdfast_kernel::{
     context::{NodeContext, findings::Finding},
     feature::Feature,
     health::Survey,
+    keyring::envelopes,
+    status::Reason,
 };
-use holdfast_proto::Timestamp;
+use holdfast_model::{
+    cluster_version::STAGED_SECRETS,
+    record::{Violation, require},
+};
+use holdfast_proto::{Key, Timestamp, ValueKind};
+use holdfast_seal::Secret;
 use tokio_util::task::TaskTracker;
+use tonic::Status;
 
 use self::schemas::Schemas;
 
@@ -61,6 +69,30 @@ impl Feature for Changes {
 /// The text of a record; empty if its value has none.
 fn text(entry: &Entry) -> &str {
     entry.value.as_str().unwrap_or_default()
+}
+
+fn is_secret(state: &State, key: &[u8]) -> bool {
+    state
+        .get(key)
+        .is_some_and(|entry| entry.value.kind() == ValueKind::Sealed)
+}
+
+fn check_stages_secrets(state: &State) -> Result<(), Violation> {
+    require(state.cluster_version() >= STAGED_SECRETS, || {
+        format!(
+            "secrets in proposals and rollouts need cluster version {STAGED_SECRETS}; update every node first"
+        )
+    })
+}
+
+/// Decrypts a staged secret, which is then encrypted again for its next key.
+fn open_staged(context: &NodeContext, state: &State, key: &Key) -> Result<Secret, Status> {
+    let secret = envelopes::open_current(&context.keys, state, key)?;
+    secret.map(Secret::from).ok_or_else(|| {
+        Reason::NotPossible.status(format!(
+            "the secret {key} was deleted or destroyed; nothing was changed, make the change again"
+        ))
+    })
 }
 
 /// Whether a finding about an event still lasts.

@@ -20,7 +20,15 @@ pub const SERVICES: u32 = 2;
 pub const TRANSIT: u32 = 2;
 /// Maintenance of services. Older nodes would allow a takeover while the holder's guard is disarmed.
 pub const MAINTENANCE: u32 = 3;
+/// Audit records with several keys. The reports of older nodes would not find those keys.
+pub const AUDITED_FOLDERS: u32 = 3;
 /// Commands that set the cluster's time back.
 pub const TIME_CORRECTIONS: u32 = 3;
 /// Commands that add and remove single rules of a role.
 pub const ROLE_CHANGES: u32 = 3;
+/// Types of secrets. Older nodes cannot decrypt a typed secret.
+pub const SECRET_TYPES: u32 = 3;
+/// Secrets in proposals and rollouts. Older nodes would neither protect nor apply them.
+pub const STAGED_SECRETS: u32 = 3;
+/// Named keys that bind a context. Older nodes could not read their records, and would let a deletion lose them.
+pub const DERIVED_KEYS: u32 = 3;

@@ -7,11 +7,12 @@
 //! |---|---|
 //! | [`schema`] | `schemas/PREFIX/SERVICE/VERSION` |
 //! | [`rollout`] | `rollouts/PREFIX`, and the staged values `KEY@role:rollout` |
-//! | [`proposal`] | `changes/PREFIX/ID` |
+//! | [`proposal`] | `changes/PREFIX/ID`, and the proposed secrets `changes/KEY@role:proposal-ID` |
 //! | [`certificate`] | `certificates/NAME/PART` |
 //! | [`escrow`] | `escrow/MACHINE/NAME/ID`, which are ordinary secrets, and their markers |
 //! | [`service`] | `holdfast/services/NAME/PART` |
 //! | [`transit`] | `holdfast/transit/NAME/PART` |
+//! | [`lost_key`] | `lost/ID` below a named key or a certificate |
 //! | [`record`] | tells records from a user's own keys. Alerts and all later kinds are below `holdfast/` |
 //!
 //! Invariants:
@@ -33,11 +34,13 @@ pub mod escrow;
 pub mod finding;
 pub mod layer;
 pub mod lease;
+pub mod lost_key;
 pub mod proposal;
 pub mod record;
 pub mod renewal;
 pub mod rollout;
 pub mod schema;
+pub mod secret;
 pub mod service;
 pub mod token;
 pub mod transaction;

@@ -3,6 +3,9 @@
 //! A proposal is a key such as `changes/billing/3f9a1c2b`. A server applies it when another identity, which may write the
 //! keys or `approvals/` followed by them, approves exactly the revision that it has seen. Together with a role that denies
 //! direct writes, this is the rule that no one changes a prefix alone.
+//!
+//! A proposed secret is an ordinary encrypted key beside the proposal, such as
+//! `changes/billing/password@role:proposal-3f9a1c2b`. It is written with the proposal and deleted with the decision.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -13,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     format,
     record::{Violation, require},
-    rollout,
+    rollout, secret,
     transaction::{Condition, Operation, Transaction},
 };
 
@@ -46,7 +49,7 @@ pub struct ProposedKey {
     pub key: String,
     /// The revision of the version that it replaces; 0: the key did not exist.
     pub replaces: u64,
-    /// The new value; `None`: the key is deleted.
+    /// The new value; `None`: the key is deleted. A secret is an empty [`Value::Sealed`].
     #[serde(with = "stored_value")]
     pub value: Option<Value>,
 }
@@ -135,17 +138,36 @@ impl ProposedChange {
         Ok(change)
     }
 
+    /// The keys that hold the secrets of this proposal, which is stored at `key`.
+    pub fn secret_keys(&self, key: &Key) -> Result<Vec<Key>, KeyError> {
+        self.secrets()
+            .map(|proposed| secret_key(key, proposed.key.as_bytes()))
+            .collect()
+    }
+
+    fn secrets(&self) -> impl Iterator<Item = &ProposedKey> {
+        self.keys
+            .iter()
+            .filter(|proposed| matches!(proposed.value, Some(Value::Sealed(_))))
+    }
+
     /// Checks that one transaction can write its keys together with the decision.
     pub fn check_applicable(&self) -> Result<(), Violation> {
-        let (count, max) = (self.keys.len(), limits::TRANSACTION_OPERATIONS - 1);
+        let count = self.keys.len() + self.secrets().count();
+        let max = limits::TRANSACTION_OPERATIONS - 1;
         require(count <= max, || {
-            format!("a proposal changes at most {max} keys, and this one has {count}; split it")
+            format!(
+                "a proposal changes at most {max} keys, and this one has {count}; split it. A secret counts twice"
+            )
         })?;
         let mut seen = BTreeSet::new();
         self.keys.iter().try_for_each(|ProposedKey { key, .. }| {
             require(seen.insert(key), || format!("it names {key} twice"))?;
             require(rollout::unstaged(key.as_bytes()).is_none(), || {
                 format!("{key} is reserved for rollouts")
+            })?;
+            require(unstaged(key.as_bytes()).is_none(), || {
+                format!("{key} is reserved for proposals")
             })
         })
     }
@@ -171,11 +193,17 @@ impl ProposedChange {
         })
     }
 
-    /// Stores this proposal, if its key was last written at `read_at`.
+    /// Stores this decision and deletes the proposal's secrets, if its key was last written at `read_at`.
     pub fn change(&self, key: &Key, read_at: Revision) -> Transaction {
-        Transaction::new()
+        let decision = Transaction::new()
             .when(Condition::modified_at(key, read_at))
-            .then(Operation::put(key, Value::Json(self.to_json())))
+            .then(Operation::put(key, Value::Json(self.to_json())));
+        // No secret is stored at an invalid key.
+        let secrets = self.secret_keys(key).unwrap_or_default();
+        secrets
+            .iter()
+            .map(Operation::delete)
+            .fold(decision, Transaction::then)
     }
 
     /// Adds the proposed values to a transaction, which then fails if one of their keys has changed.
@@ -199,9 +227,30 @@ impl fmt::Display for ChangeState {
     }
 }
 
+/// The key with the secret that the proposal at `proposal` has for `key`.
+pub fn secret_key(proposal: &Key, key: &[u8]) -> Result<Key, KeyError> {
+    let mut parts = proposal.as_bytes().rsplit(|byte| *byte == b'/');
+    Key::new([&secrets_prefix(key)[..], parts.next().unwrap_or_default()].concat())
+}
+
+/// The prefix of the secrets that all proposals have for a key.
+pub fn secrets_prefix(key: &[u8]) -> Vec<u8> {
+    [ProposedChange::PREFIX.as_bytes(), key, STAGED].concat()
+}
+
+/// The inverse of [`secret_key`]. `None`: this is no secret of a proposal.
+pub fn unstaged(key: &[u8]) -> Option<&[u8]> {
+    let name = key.strip_prefix(ProposedChange::PREFIX.as_bytes())?;
+    let (name, id) = name.split_last_chunk::<8>()?;
+    name.strip_suffix(STAGED)
+        .filter(|_| id.iter().all(u8::is_ascii_hexdigit))
+}
+
+const STAGED: &[u8] = b"@role:proposal-";
+
 /// A value with its type as JSON: `{"type": "integer", "value": 30}`.
 mod stored_value {
-    use serde::{Deserializer, Serializer, de::Error as _, ser::Error as _};
+    use serde::{Deserializer, Serializer, de::Error as _};
 
     use super::*;
 
@@ -216,25 +265,25 @@ mod stored_value {
         List(Vec<String>),
         /// Base64.
         Bytes(String),
+        /// Earlier releases cannot parse it, so nobody approves a secret without seeing that there is one.
+        Secret,
     }
 
     pub(super) fn serialize<S: Serializer>(
         value: &Option<Value>,
         to: S,
     ) -> Result<S::Ok, S::Error> {
-        let stored = value.as_ref().map(|value| {
-            Ok(match value {
-                Value::Text(text) => Stored::Text(text.clone()),
-                Value::Integer(number) => Stored::Integer(*number),
-                Value::Float(number) => Stored::Float(*number),
-                Value::Boolean(flag) => Stored::Boolean(*flag),
-                Value::Json(text) => Stored::Json(text.clone()),
-                Value::List(items) => Stored::List(items.clone()),
-                Value::Bytes(bytes) => Stored::Bytes(BASE64_STANDARD.encode(bytes)),
-                Value::Sealed(_) => return Err(S::Error::custom("a secret cannot be proposed")),
-            })
+        let stored = value.as_ref().map(|value| match value {
+            Value::Text(text) => Stored::Text(text.clone()),
+            Value::Integer(number) => Stored::Integer(*number),
+            Value::Float(number) => Stored::Float(*number),
+            Value::Boolean(flag) => Stored::Boolean(*flag),
+            Value::Json(text) => Stored::Json(text.clone()),
+            Value::List(items) => Stored::List(items.clone()),
+            Value::Bytes(bytes) => Stored::Bytes(BASE64_STANDARD.encode(bytes)),
+            Value::Sealed(_) => Stored::Secret,
         });
-        stored.transpose()?.serialize(to)
+        stored.serialize(to)
     }
 
     pub(super) fn deserialize<'de, D: Deserializer<'de>>(
@@ -249,6 +298,7 @@ mod stored_value {
                 Stored::Boolean(flag) => Value::Boolean(flag),
                 Stored::Json(text) => Value::Json(text),
                 Stored::List(items) => Value::List(items),
+                Stored::Secret => secret::placeholder(),
                 Stored::Bytes(text) => {
                     let bytes = BASE64_STANDARD.decode(text);
                     Value::Bytes(bytes.map_err(D::Error::custom)?.into())

@@ -5,7 +5,7 @@ use serde::de::DeserializeOwned;
 
 use crate::{
     certificate::{self, CertificateName, CertificatePart, CertificateSettings},
-    proposal::ProposedChange,
+    proposal::{self, ProposedChange},
     rollout::{self, Rollout},
     schema::ConfigSchema,
 };
@@ -19,7 +19,7 @@ pub enum Record {
     Rollout,
     /// A new value of a rollout, or the list of the instances that use it.
     Staged,
-    /// A [`ProposedChange`].
+    /// A [`ProposedChange`], or one of its secrets.
     Proposal,
     /// A part of a certificate.
     Certificate,
@@ -79,6 +79,7 @@ impl Record {
             Self::Staged | Self::Alert | Self::Service | Self::Transit => true,
             Self::Schema => resembles::<ConfigSchema>(value_of(key)),
             Self::Rollout => resembles::<Rollout>(value_of(key)),
+            Self::Proposal if proposal::unstaged(key.as_bytes()).is_some() => true,
             Self::Proposal => resembles::<ProposedChange>(value_of(key)),
             Self::Certificate => match certificate::of_part(key) {
                 Some((name, _)) => {

@@ -4,6 +4,9 @@
 //! ones.
 
 use holdfast_proto::{Key, KeyRange, LeaseId, Revision, Value, v1};
+use holdfast_seal::{Secret, SecretType};
+
+use crate::secret;
 
 /// Operations that depend on conditions.
 ///
@@ -88,6 +91,26 @@ impl Transaction {
         operations(&self.0)
     }
 
+    /// Supplies the plaintexts for the sealed values in `then`, by the keys to which they are written.
+    #[doc(hidden)]
+    pub fn with_secrets<E>(
+        mut self,
+        mut secret_for: impl FnMut(&[u8]) -> Result<Secret, E>,
+    ) -> Result<Self, E> {
+        for step in &mut self.0.then {
+            if let Some(v1::operation::Operation::Put(put)) = &mut step.operation
+                && let Some(value) = &put.value
+                && matches!(value.kind, Some(v1::value::Kind::Sealed(_)))
+            {
+                *put = v1::PutOperation {
+                    key: put.key.clone(),
+                    ..secret_put(secret_for(&put.key)?)
+                };
+            }
+        }
+        Ok(self)
+    }
+
     /// For the servers, which propose some transactions themselves.
     #[doc(hidden)]
     pub fn into_wire(self) -> v1::Transaction {
@@ -166,6 +189,24 @@ impl Operation {
         }))
     }
 
+    /// Writes a secret, which the node encrypts. An untyped secret gets the type of the one that it replaces, if it fits.
+    /// Nodes of earlier releases refuse the transaction.
+    ///
+    /// ```
+    /// use holdfast_client::{Key, Operation, Transaction};
+    /// # fn main() -> Result<(), holdfast_client::KeyError> {
+    /// let new_database = Transaction::new()
+    ///     .then(Operation::put(&Key::new("shop/db/host")?, "db2"))
+    ///     .then(Operation::put_secret(&Key::new("shop/db/password")?, "hunter2"));
+    /// # Ok(()) }
+    /// ```
+    pub fn put_secret(key: &Key, secret: impl Into<Secret>) -> Self {
+        Self::wrap(v1::operation::Operation::Put(v1::PutOperation {
+            key: key.to_bytes(),
+            ..secret_put(secret.into())
+        }))
+    }
+
     /// Deletes a key.
     pub fn delete(key: &Key) -> Self {
         Self::delete_range(KeyRange::single(key))
@@ -214,6 +255,17 @@ impl Operation {
         Self(v1::Operation {
             operation: Some(operation),
         })
+    }
+}
+
+/// Without its key. The plaintext is wiped with the last copy of the message.
+fn secret_put(secret: Secret) -> v1::PutOperation {
+    let secret_type = Some(secret.secret_type()).filter(|it| *it != SecretType::Untyped);
+    v1::PutOperation {
+        value: Some(secret::placeholder().into()),
+        secret: Some(Value::Bytes(secret.into_bytes()).into()),
+        secret_type: secret_type.map(SecretType::to_wire),
+        ..v1::PutOperation::default()
     }
 }
 

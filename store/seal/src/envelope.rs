@@ -17,6 +17,7 @@ use crate::epoch::{Epoch, EpochKey, Lineage};
 use crate::keyring::Keyring;
 use crate::padding::{pad_to, padded_length, unpad};
 use crate::secret::{SecretBytes, SymmetricKey};
+use crate::secret_type::SecretType;
 
 /// The longest plaintext: 1 MiB.
 pub const MAX_PLAINTEXT: usize = 1 << 20;
@@ -173,13 +174,31 @@ pub fn seal(
     context: &Context<'_>,
     plaintext: &[u8],
 ) -> Result<Sealed, SealError> {
+    seal_typed(random, epoch, context, plaintext, SecretType::Untyped)
+}
+
+/// Like [`seal`], with a type that [`open`] returns. Earlier releases open only untyped secrets.
+pub fn seal_typed(
+    random: &mut impl CryptoRng,
+    epoch: &EpochKey,
+    context: &Context<'_>,
+    plaintext: &[u8],
+    secret_type: SecretType,
+) -> Result<Sealed, SealError> {
     if plaintext.len() > MAX_PLAINTEXT {
         return Err(SealError::TooLarge {
             length: plaintext.len(),
         });
     }
     let data_key = SymmetricKey::generate(random);
-    let payload = seal_payload(random, &data_key, epoch.lineage(), context, plaintext);
+    let payload = seal_payload(
+        random,
+        &data_key,
+        epoch.lineage(),
+        context,
+        plaintext,
+        secret_type,
+    );
     let digest = PayloadDigest::of(&payload);
     let wrap = seal_wrap(random, epoch, context, &digest, data_key.expose());
     Ok(Sealed { payload, wrap })
@@ -249,6 +268,7 @@ fn seal_payload(
     lineage: &Lineage,
     context: &Context<'_>,
     plaintext: &[u8],
+    secret_type: SecretType,
 ) -> Vec<u8> {
     // Encrypts in place, in a single allocation, so that no copy of the plaintext is left in memory.
     let mut payload = Vec::with_capacity(payload_length(plaintext.len()));
@@ -257,7 +277,7 @@ fn seal_payload(
     payload.push(FORMAT);
     payload.extend_from_slice(&nonce);
     let start = payload.len();
-    pad_to(&mut payload, plaintext);
+    pad_to(&mut payload, plaintext, secret_type);
     let binding = context_binding(purpose::PAYLOAD, lineage, context);
     let tag = aead::seal_in_place(data_key, &nonce, binding.as_bytes(), &mut payload[start..]);
     payload.extend_from_slice(&tag);

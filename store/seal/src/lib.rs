@@ -45,6 +45,7 @@ mod plaintext;
 mod protector;
 mod random;
 mod secret;
+mod secret_type;
 
 pub use envelope::{Context, Kind, OpenError, PayloadDigest, SealError, Sealed};
 pub use epoch::{Check, Epoch, EpochError, EpochKey, EscrowProof, Lineage, Recipient};
@@ -60,5 +61,6 @@ pub use random::OsRandom;
 pub use recovery::{RecoveryError, RecoveryKey, SetId, ShareCollector, Split};
 pub use rewrap::RewrapPlan;
 pub use secret::{SecretBytes, SymmetricKey};
+pub use secret_type::SecretType;
 pub use share::{Share, ShareTextError};
 pub use stream::{StreamError, StreamOpener, StreamSealer};

@@ -6,9 +6,9 @@
 
 use zeroize::Zeroize;
 
-use crate::secret::SecretBytes;
+use crate::{SecretBytes, SecretType};
 
-/// Size of the length before the plaintext.
+/// Size of the type and the length before the plaintext.
 const LENGTH_LENGTH: usize = 4;
 /// The smallest padded length.
 const MIN_PADDED: usize = 64;
@@ -25,22 +25,26 @@ pub(crate) const fn padded_length(length: usize) -> usize {
     (length + mask) & !mask
 }
 
-/// Appends the length, the plaintext and zeros.
+/// Appends the type, the length, the plaintext and zeros.
 ///
 /// # Panics
-/// If the plaintext has 4 GiB or more.
-pub(crate) fn pad_to(padded: &mut Vec<u8>, plaintext: &[u8]) {
+/// If the plaintext has 16 MiB or more.
+pub(crate) fn pad_to(padded: &mut Vec<u8>, plaintext: &[u8], secret_type: SecretType) {
     let start = padded.len();
-    let length = u32::try_from(plaintext.len()).expect("far smaller than 4 GiB");
-    padded.extend_from_slice(&length.to_be_bytes());
+    let Ok([0, length @ ..]) = u32::try_from(plaintext.len()).map(u32::to_be_bytes) else {
+        unreachable!("a plaintext is far smaller than 16 MiB");
+    };
+    padded.push(secret_type as u8);
+    padded.extend_from_slice(&length);
     padded.extend_from_slice(plaintext);
     padded.resize(start + padded_length(plaintext.len()), 0);
 }
 
 /// Removes the padding. `None` if it is not exactly that of [`pad_to`].
 pub(crate) fn unpad(padded: SecretBytes) -> Option<SecretBytes> {
-    let (length, rest) = padded.expose().split_first_chunk::<LENGTH_LENGTH>()?;
-    let length = usize::try_from(u32::from_be_bytes(*length)).ok()?;
+    let (&[secret_type, high, middle, low], rest) =
+        padded.expose().split_first_chunk::<LENGTH_LENGTH>()?;
+    let length = usize::try_from(u32::from_be_bytes([0, high, middle, low])).ok()?;
     let padding = rest.get(length..)?;
     if padded_length(length) != padded.len() || padding.iter().any(|byte| *byte != 0) {
         return None;
@@ -49,7 +53,7 @@ pub(crate) fn unpad(padded: SecretBytes) -> Option<SecretBytes> {
     bytes.copy_within(LENGTH_LENGTH..LENGTH_LENGTH + length, 0);
     bytes[length..].zeroize();
     bytes.truncate(length);
-    Some(SecretBytes::new(bytes))
+    Some(SecretBytes::new(bytes).with_type(SecretType::from_wire(secret_type.into())))
 }
 
 #[cfg(test)]
@@ -77,9 +81,10 @@ mod tests {
         for length in [0, 1, 60, 61, 1000, 70_000] {
             let plaintext = vec![0xab; length];
             let mut padded = Vec::new();
-            pad_to(&mut padded, &plaintext);
+            pad_to(&mut padded, &plaintext, SecretType::List);
             let unpadded = unpad(SecretBytes::new(padded)).unwrap();
             assert_eq!(unpadded.expose(), plaintext);
+            assert_eq!(unpadded.secret_type(), SecretType::List);
         }
     }
 

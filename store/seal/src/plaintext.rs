@@ -9,6 +9,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use zeroize::{Zeroize, Zeroizing};
 
+use crate::{SecretBytes, SecretType};
+
 /// The plaintext of a secret, or a value parsed from one. Each clone is wiped when dropped. Cannot be printed
 /// or serialized by accident: only [`Secret::expose`] gives access.
 ///
@@ -23,7 +25,7 @@ use zeroize::{Zeroize, Zeroizing};
 /// serde_json::to_string(&holdfast_seal::Secret::from("hunter2"));
 /// ```
 #[derive(Clone)]
-pub struct Secret<T: Zeroize = Vec<u8>>(Box<T>);
+pub struct Secret<T: Zeroize = Vec<u8>>(Box<T>, SecretType);
 
 /// Why a secret could not be converted. Never contains any of its content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -53,7 +55,7 @@ pub enum SecretError {
 impl<T: Zeroize> Secret<T> {
     /// Wraps a value, which is then wiped when dropped.
     pub fn new(value: T) -> Self {
-        Self(Box::new(value))
+        Self(Box::new(value), SecretType::Untyped)
     }
 
     /// The value. Do not copy it: copies are not wiped.
@@ -63,6 +65,18 @@ impl<T: Zeroize> Secret<T> {
 }
 
 impl Secret {
+    /// The same bytes with this type.
+    #[must_use]
+    pub fn with_type(mut self, secret_type: SecretType) -> Self {
+        self.1 = secret_type;
+        self
+    }
+
+    /// How to read the bytes.
+    pub fn secret_type(&self) -> SecretType {
+        self.1
+    }
+
     /// The bytes as text.
     pub fn text(&self) -> Result<&str, SecretError> {
         std::str::from_utf8(&self.0).map_err(|_| SecretError::NotText)
@@ -86,6 +100,13 @@ impl Secret {
             })
     }
 
+    /// The items of a [`SecretType::List`].
+    #[doc(hidden)]
+    pub fn items(&self) -> Result<Secret<Vec<String>>, SecretError> {
+        let lines = self.text()?.lines().map(str::to_owned);
+        Ok(self.json().unwrap_or_else(|_| Secret::new(lines.collect())))
+    }
+
     /// Converts to bytes for a message, without a copy. They are wiped with the last reference.
     #[doc(hidden)]
     pub fn into_bytes(self) -> Bytes {
@@ -104,6 +125,14 @@ impl AsRef<[u8]> for Owner {
 impl From<Vec<u8>> for Secret {
     fn from(bytes: Vec<u8>) -> Self {
         Self::new(bytes)
+    }
+}
+
+#[doc(hidden)]
+impl From<SecretBytes> for Secret {
+    fn from(bytes: SecretBytes) -> Self {
+        let secret_type = bytes.secret_type();
+        Self::new(bytes.into_exposed()).with_type(secret_type)
     }
 }
 

@@ -5,12 +5,14 @@ use std::fmt;
 use rand_core::CryptoRng;
 use zeroize::{Zeroize, ZeroizeOnDrop};
 
+use crate::SecretType;
+
 /// Secret bytes that are not a key, such as plaintext. Wiped when dropped.
 ///
 /// Does not implement `Clone`, `Display`, `PartialEq` or `Serialize`, and `Debug` shows neither bytes nor length. Use
 /// [`expose`](Self::expose) to read the bytes.
 #[derive(Zeroize, ZeroizeOnDrop)]
-pub struct SecretBytes(Vec<u8>);
+pub struct SecretBytes(Vec<u8>, #[zeroize(skip)] SecretType);
 
 /// A key of 256 bits. On the heap, so that moving it does not leave copies in memory.
 #[derive(Zeroize, ZeroizeOnDrop)]
@@ -19,7 +21,19 @@ pub struct SymmetricKey(Box<[u8; 32]>);
 impl SecretBytes {
     /// Takes ownership of `bytes` without copying them.
     pub fn new(bytes: Vec<u8>) -> Self {
-        Self(bytes)
+        Self(bytes, SecretType::Untyped)
+    }
+
+    /// The same bytes with this type.
+    #[must_use]
+    pub fn with_type(mut self, secret_type: SecretType) -> Self {
+        self.1 = secret_type;
+        self
+    }
+
+    /// How to read the bytes.
+    pub fn secret_type(&self) -> SecretType {
+        self.1
     }
 
     /// The bytes.

@@ -6,6 +6,7 @@ mod proposals;
 mod races;
 mod records;
 mod rollouts;
+mod secrets;
 mod upgrade;
 
 use std::{

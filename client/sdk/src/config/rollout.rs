@@ -5,10 +5,14 @@ use std::time::Duration;
 use holdfast_model::{
     record::{Record, Violation},
     rollout::{NewValue, Rollout, RolloutState, RolloutStep, instances_key, record_key},
+    secret,
 };
 use holdfast_proto::{Key, KeyError, KeyRange, Revision, Value, v1};
 
-use crate::{Client, Found, RangeOptions, ReadError, Transaction, WriteError, kv::entry::Entry};
+use crate::{
+    Client, Found, RangeOptions, ReadError, Secret, Transaction, WriteError,
+    kv::{entry::Entry, secret::stage},
+};
 
 /// Starts, shows and stops rollouts of configurations.
 ///
@@ -126,6 +130,21 @@ impl Client {
 impl RolloutsClient {
     /// Starts a rollout. The leader selects the first instances within a second.
     pub async fn start(&self, new: NewRollout) -> Result<Rollout, RolloutError> {
+        self.start_with_secrets(new, Vec::new()).await
+    }
+
+    /// Like [`Self::start`], together with secrets. Each instance gets them in the same revision as the values. Secrets need
+    /// cluster version 3.
+    pub async fn start_with_secrets(
+        &self,
+        mut new: NewRollout,
+        secrets: Vec<(Key, Secret)>,
+    ) -> Result<Rollout, RolloutError> {
+        new.values.extend(
+            secrets
+                .iter()
+                .map(|(key, _)| (key.clone(), secret::placeholder())),
+        );
         let mut rollout = Rollout::new(new.prefix, new.steps, new.wait, new.note);
         self.check_members().await?;
         let mut records = self
@@ -154,15 +173,17 @@ impl RolloutsClient {
         let mut values = Vec::new();
         for (key, value) in new.values {
             let present = self.client.get(key.clone()).await?;
-            if present
-                .as_ref()
-                .is_some_and(|found| found.entry.is_secret())
+            let is_secret = matches!(value, Value::Sealed(_));
+            if !is_secret
+                && present
+                    .as_ref()
+                    .is_some_and(|found| found.entry.is_secret())
             {
                 return Err(RolloutError::Invalid(format!(
-                    "{key} is a secret, which a rollout cannot change"
+                    "{key} is a secret, so its new value must be one too"
                 )));
             }
-            if present.as_ref().is_none_or(|found| *found.value() != value) {
+            if is_secret || present.as_ref().is_none_or(|found| *found.value() != value) {
                 let replaces = present.map_or(0, |found| found.entry.modified.get());
                 values.push(NewValue {
                     key,
@@ -178,6 +199,7 @@ impl RolloutsClient {
         }
         let previous = previous.map_or(0, |entry| entry.modified.get());
         let change = rollout.start(Transaction::new(), values, previous)?;
+        let change = stage(change, &secrets).map_err(RolloutError::Invalid)?;
         self.apply(change, &rollout.note).await?;
         Ok(rollout)
     }

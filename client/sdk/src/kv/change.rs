@@ -5,13 +5,14 @@ use std::time::Duration;
 use holdfast_model::{
     cluster_version::APPROVED_ROLLOUTS,
     proposal::{ChangeState, ProposedChange},
+    secret,
 };
 use holdfast_proto::{Key, KeyRange, Revision, Value, v1};
 
-use super::entry::InvalidResponse;
+use super::{entry::InvalidResponse, secret::stage};
 use crate::{
-    Client, Entry, Expected, PutOptions, RangeOptions, ReadError, RolloutStep, WriteError,
-    error::Failure,
+    Client, Condition, Entry, Expected, Operation, PutOptions, RangeOptions, ReadError,
+    RolloutStep, Secret, Transaction, WriteError, error::Failure,
 };
 
 /// Proposes, lists, approves and rejects changes.
@@ -89,7 +90,25 @@ impl ChangesClient {
         values: Vec<(Key, Option<Value>)>,
         note: impl Into<String>,
     ) -> Result<Key, ChangeError> {
+        self.propose_with_secrets(prefix, values, Vec::new(), note)
+            .await
+    }
+
+    /// Like [`Self::propose`], together with secrets. They stay encrypted, and the rules of their keys decide who may reveal
+    /// them. Secrets need cluster version 3.
+    pub async fn propose_with_secrets(
+        &self,
+        prefix: impl Into<String>,
+        mut values: Vec<(Key, Option<Value>)>,
+        secrets: Vec<(Key, Secret)>,
+        note: impl Into<String>,
+    ) -> Result<Key, ChangeError> {
         let prefix = prefix.into();
+        values.extend(
+            secrets
+                .iter()
+                .map(|(key, _)| (key.clone(), Some(secret::placeholder()))),
+        );
         let mut keys = Vec::new();
         for (key, value) in values {
             if !key.as_bytes().starts_with(prefix.as_bytes()) {
@@ -103,15 +122,18 @@ impl ChangesClient {
                 )));
             }
             let present = self.client.get(key.clone()).await?;
-            if present
-                .as_ref()
-                .is_some_and(|found| found.entry.is_secret())
+            let is_secret = matches!(value, Some(Value::Sealed(_)));
+            if value.is_some()
+                && !is_secret
+                && present
+                    .as_ref()
+                    .is_some_and(|found| found.entry.is_secret())
             {
                 return Err(ChangeError::Invalid(format!(
-                    "{key} is a secret, whose value a proposal would reveal"
+                    "{key} is a secret, whose value a proposal would reveal; propose it as a secret"
                 )));
             }
-            if present.as_ref().map(|found| found.value()) == value.as_ref() {
+            if !is_secret && present.as_ref().map(|found| found.value()) == value.as_ref() {
                 continue;
             }
             keys.push((
@@ -128,12 +150,28 @@ impl ChangesClient {
         let change = ProposedChange::new(keys, note.into());
         let key = ProposedChange::key(&prefix, rand::random());
         let key = key.map_err(|error| ChangeError::Invalid(error.to_string()))?;
-        let options = PutOptions {
-            expected: Some(Expected::Absent),
-            ..PutOptions::default()
-        };
+        let staged = change
+            .secret_keys(&key)
+            .map_err(|error| ChangeError::Invalid(error.to_string()))?;
         let value = Value::Json(change.to_json());
-        self.client.put_with(key.clone(), value, options).await?;
+        // A single put needs only the right to create its key.
+        if staged.is_empty() {
+            let options = PutOptions {
+                expected: Some(Expected::Absent),
+                ..PutOptions::default()
+            };
+            self.client.put_with(key.clone(), value, options).await?;
+            return Ok(key);
+        }
+        let record = Transaction::new()
+            .when(Condition::absent(&key))
+            .then(Operation::put(&key, value));
+        let puts = staged
+            .iter()
+            .map(|key| Operation::put(key, secret::placeholder()));
+        let transaction = stage(puts.fold(record, Transaction::then), &secrets);
+        self.transact(&key, transaction.map_err(ChangeError::Invalid)?)
+            .await?;
         Ok(key)
     }
 
@@ -203,6 +241,11 @@ impl ChangesClient {
             proposed
                 .change
                 .decided(&proposed.author, ChangeState::Rejected, reason.into());
+        let transaction = rejected.change(&proposed.key, proposed.revision);
+        // It also deletes secrets.
+        if transaction.operations() > 1 {
+            return self.transact(&proposed.key, transaction).await;
+        }
         let options = PutOptions {
             expected: Some(Expected::At(proposed.revision)),
             ..PutOptions::default()
@@ -210,6 +253,14 @@ impl ChangesClient {
         let value = Value::Json(rejected.to_json());
         let written = self.client.put_with(proposed.key.clone(), value, options);
         Ok(written.await?.revision)
+    }
+
+    async fn transact(&self, key: &Key, change: Transaction) -> Result<Revision, ChangeError> {
+        let done = self.client.transact(change, "").await?;
+        let revision = Revision::new(done.revision).filter(|_| done.succeeded);
+        revision.ok_or_else(|| {
+            ChangeError::Invalid(format!("someone else has just written {key}, try again"))
+        })
     }
 
     async fn apply(

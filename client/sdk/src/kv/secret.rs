@@ -10,10 +10,12 @@
 
 mod recipe;
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use bytes::Bytes;
+use holdfast_model::{cluster_version::SECRET_TYPES, secret};
 use holdfast_proto::{Key, LeaseId, Revision, Value, limits, v1};
+use holdfast_seal::SecretType;
 use prost::Message as _;
 use zeroize::Zeroize as _;
 
@@ -108,6 +110,8 @@ impl SecretsClient {
     }
 
     /// Writes a secret with options: an expected version, a lease, a comment.
+    ///
+    /// An untyped secret gets the [type](SecretType) of the one that it replaces, if it fits.
     pub async fn put_with<K>(
         &self,
         key: K,
@@ -129,8 +133,12 @@ impl SecretsClient {
                 ),
             });
         }
+        if secret.secret_type() != SecretType::Untyped {
+            self.check_stores_types().await?;
+        }
         let write = self.client.begin_write();
         let request = v1::SecretPutRequest {
+            secret_type: secret.secret_type().to_wire(),
             ignore_schemas: self.client.ignores_schemas,
             request: Some(write.id().into()),
             key: key.to_bytes(),
@@ -158,7 +166,24 @@ impl SecretsClient {
         })
     }
 
+    /// An older node would ignore the type.
+    async fn check_stores_types(&self) -> Result<(), WriteError> {
+        let status = self.client.call(self.client.read_call(), |attempt| {
+            let request = attempt.request(v1::StatusRequest { local: true });
+            async move { attempt.cluster().status(request).await }
+        });
+        if status.await?.message.cluster_version >= SECRET_TYPES {
+            return Ok(());
+        }
+        Err(WriteError::Invalid {
+            message: format!(
+                "the type of a secret needs cluster version {SECRET_TYPES}; update every node first"
+            ),
+        })
+    }
+
     /// Like [`Client::transact`], and also writes these secrets if the conditions hold.
+    /// Unlike [`crate::Operation::put_secret`] it works during an upgrade, and then stores the secrets without their types.
     #[doc(hidden)]
     pub async fn transact(
         &self,
@@ -168,6 +193,7 @@ impl SecretsClient {
     ) -> Result<Transacted, WriteError> {
         let write = self.client.begin_write();
         let secrets = secrets.into_iter().map(|(key, secret)| v1::SecretValue {
+            secret_type: secret.secret_type().to_wire(),
             key: key.to_bytes(),
             plaintext: secret.into_bytes(),
         });
@@ -280,7 +306,8 @@ impl SecretsClient {
             failure => failure.into(),
         })?;
         // First of all, so that the plaintext is wiped even if the rest is invalid.
-        let secret = into_secret(response.message.plaintext);
+        let secret = into_secret(response.message.plaintext)
+            .with_type(SecretType::from_wire(response.message.secret_type));
         let entry = response.message.entry.ok_or(InvalidResponse("entry"))?;
         let mut entry = Entry::from_wire(entry)?;
         entry.value = Some(Value::Sealed(Bytes::new()));
@@ -316,6 +343,27 @@ impl SecretsClient {
             .await?;
         Ok(response.message.destroyed)
     }
+}
+
+/// Supplies the plaintexts for the staged secrets of a transaction. The error names a key that has none.
+pub(crate) fn stage(
+    transaction: Transaction,
+    secrets: &[(Key, Secret)],
+) -> Result<Transaction, String> {
+    let secrets: BTreeMap<_, _> = secrets
+        .iter()
+        .map(|(key, secret)| (key.as_bytes(), secret))
+        .collect();
+    transaction.with_secrets(|staged| {
+        let key = secret::final_key(staged);
+        let missing = || {
+            format!(
+                "{} has a sealed value; pass its plaintext as a secret",
+                key.escape_ascii()
+            )
+        };
+        secrets.get(key).copied().cloned().ok_or_else(missing)
+    })
 }
 
 /// Copies the plaintext into a [`Secret`] and wipes the response's buffer.

@@ -152,8 +152,7 @@ pub(crate) fn put(request: PutRequest) -> v1::PutOperation {
         previous: request.prev_kv,
         keep_value: request.ignore_value,
         keep_lease: request.ignore_lease,
-        replace_secret: false,
-        seal: None,
+        ..v1::PutOperation::default()
     }
 }
 

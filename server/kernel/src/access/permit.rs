@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_core::access::{APPROVALS, Capability, Decision, PolicyVersion, Rights, Target};
+use holdfast_model::secret;
 use holdfast_proto::KeyRange;
 use tonic::Status;
 
@@ -101,6 +102,11 @@ impl Permit {
         self.check_range(Capability::Delete, range)
     }
 
+    /// Checks destroying a secret.
+    pub(crate) fn destroy(&self, key: &[u8]) -> Result<(), Denied> {
+        self.check(Capability::Delete, Target::Key(secret::final_key(key)))
+    }
+
     /// Checks approving a write or a deletion of a key; `is_own`: of the caller's own proposal.
     pub(crate) fn approve(
         &self,
@@ -133,7 +139,7 @@ impl Permit {
 
     /// Checks reading a secret. Returns the rule that allows it, for the audit log.
     pub fn reveal(&self, key: &[u8], reason: &str) -> Result<String, Status> {
-        let target = Target::Key(key);
+        let target = Target::Key(secret::final_key(key));
         let decision = self.rights().decide(Capability::Reveal, target);
         let Some(rule) = decision.by.filter(|_| decision.allowed) else {
             return Err(self.denied(Capability::Reveal, target, &decision).into());

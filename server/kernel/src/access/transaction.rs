@@ -4,7 +4,10 @@ use holdfast_core::{
     State,
     access::{Capability, Target},
 };
-use holdfast_model::rollout::{self, Rollout};
+use holdfast_model::{
+    proposal::{self, ProposedChange},
+    rollout::{self, Rollout},
+};
 use holdfast_proto::{
     KeyRange, log,
     v1::{self, compare::Target as Compared, operation::Operation as Kind},
@@ -105,15 +108,18 @@ impl Permit {
     }
 }
 
-/// Staged values end together with their rollout, so the right to write its record and the rules of rollouts decide.
+/// Staged values end together with their rollout or proposal, so the right to write that record and its rules decide.
 fn ends_staged_value(transaction: &v1::Transaction, delete: &v1::DeleteOperation) -> bool {
-    let is_staged = range(delete.range.as_ref()).is_some_and(|range| {
-        range
-            .as_single()
-            .is_some_and(|key| rollout::unstaged(key).is_some())
-    });
-    let is_record = |step: &v1::Operation| matches!(&step.operation, Some(Kind::Put(put)) if put.key.starts_with(Rollout::PREFIX.as_bytes()));
-    is_staged && !delete.previous && transaction.then.iter().any(is_record)
+    let folder = match range(delete.range.as_ref())
+        .as_ref()
+        .and_then(KeyRange::as_single)
+    {
+        Some(key) if rollout::unstaged(key).is_some() => Rollout::PREFIX,
+        Some(key) if proposal::unstaged(key).is_some() => ProposedChange::PREFIX,
+        _ => return false,
+    };
+    let is_record = |step: &v1::Operation| matches!(&step.operation, Some(Kind::Put(put)) if put.key.starts_with(folder.as_bytes()));
+    !delete.previous && transaction.then.iter().any(is_record)
 }
 
 /// An operation without a range is invalid and refused elsewhere.

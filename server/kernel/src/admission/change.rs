@@ -38,6 +38,15 @@ impl Change {
         steps
     }
 
+    /// The puts of every branch.
+    pub(super) fn puts_mut(&mut self) -> Vec<&mut v1::PutOperation> {
+        match self {
+            Self::Put(put) => put.put.iter_mut().collect(),
+            Self::Transact(transaction) => puts_mut(transaction),
+            Self::Delete(_) | Self::Destroy(..) => Vec::new(),
+        }
+    }
+
     pub(super) fn uses_lease(&self) -> bool {
         let mut steps = self.steps().into_iter();
         steps.any(|step| matches!(step, Step::Put(put) if put.lease != 0))
@@ -76,6 +85,22 @@ fn add_steps<'a>(transaction: &'a v1::Transaction, steps: &mut Vec<Step<'a>>) {
             Some(Operation::Range(_)) | None => {}
         }
     }
+}
+
+fn puts_mut(transaction: &mut v1::Transaction) -> Vec<&mut v1::PutOperation> {
+    let mut puts = Vec::new();
+    for step in transaction
+        .then
+        .iter_mut()
+        .chain(&mut transaction.otherwise)
+    {
+        match &mut step.operation {
+            Some(Operation::Put(put)) => puts.push(put),
+            Some(Operation::Transaction(inner)) => puts.extend(puts_mut(inner)),
+            _ => {}
+        }
+    }
+    puts
 }
 
 fn deletion<'a>(delete: &v1::DeleteOperation) -> Option<Step<'a>> {

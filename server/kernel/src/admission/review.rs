@@ -5,7 +5,7 @@ use holdfast_model::record::{Record, Violation, require};
 use holdfast_proto::{Key, KeyRange, Timestamp, limits};
 use tonic::Status;
 
-use super::{Actor, Change, Failure, Write, change::Step, proposal, records};
+use super::{Actor, Change, Failure, Write, change::Step, proposal, records, secrets};
 use crate::{
     context::NodeContext,
     keyring::Keys,
@@ -164,8 +164,11 @@ fn with_result<T>(
     check: impl FnOnce(&mut Review<'_>, Vec<KeyRange>) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
     let before = context.replica.store().view();
+    // Only rehearsals and previews still have plaintexts.
+    let mut sealed = write.clone();
+    secrets::seal(&context.keys, &before, &mut sealed.change)?;
     // With its request id: a repeated request changes nothing, so it is not refused after it was applied.
-    let command = proposal::parse(write.clone().into_command())?;
+    let command = proposal::parse(sealed.into_command())?;
     let (relied_on, deletions) = inputs(write);
     let spared = records::spared(&before, &deletions);
     let command = Command {

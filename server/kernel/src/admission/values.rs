@@ -38,8 +38,9 @@ pub(super) fn check_secrets(state: &State, change: &Change) -> Result<(), Status
     if !state.has_secrets() {
         return Ok(());
     }
-    let mut plain =
-        puts(change).filter(|put| put.value.is_some() && put.seal.is_none() && !put.replace_secret);
+    let mut plain = puts(change).filter(|put| {
+        put.value.is_some() && put.seal.is_none() && put.secret.is_none() && !put.replace_secret
+    });
     let is_secret = |key: &[u8]| {
         state
             .get(key)
@@ -55,7 +56,7 @@ pub(super) fn check_secrets(state: &State, change: &Change) -> Result<(), Status
     )))
 }
 
-fn puts(change: &Change) -> impl Iterator<Item = &v1::PutOperation> {
+pub(super) fn puts(change: &Change) -> impl Iterator<Item = &v1::PutOperation> {
     change.steps().into_iter().filter_map(|step| match step {
         Step::Put(put) => Some(put),
         _ => None,

@@ -31,11 +31,12 @@ pub fn seal(
         .get(key.as_bytes())
         .map_or(1, |entry| entry.meta.version + 1);
     let newest = keyring.newest();
-    let sealed = envelope::seal(
+    let sealed = envelope::seal_typed(
         &mut OsRandom,
         newest,
         &context(key, version),
         plaintext.expose(),
+        plaintext.secret_type(),
     )
     .map_err(invalid)?;
     Ok(v1::PutOperation {

@@ -1,6 +1,7 @@
 //! Proposals: one is written once, and then only decided.
 
 mod approve;
+mod secrets;
 
 use holdfast_core::{
     Entry, State,
@@ -8,7 +9,7 @@ use holdfast_core::{
 };
 use holdfast_model::{
     finding::Severity,
-    proposal::{ChangeState, ProposedChange},
+    proposal::{self, ChangeState, ProposedChange},
     record::{Record, Violation, require},
 };
 use holdfast_proto::{Key, KeyRange, Revision, Timestamp};
@@ -87,8 +88,13 @@ pub(super) fn is_still_allowed(
 
 /// Allows new proposals, decisions, and the deletion of those that can no longer be applied.
 pub(crate) fn review(review: &Review<'_>) -> Result<(), Failure> {
-    let mut keys = review.records(Record::Proposal);
-    keys.try_for_each(|key| check_transition(review, key).map_err(broken(key)))
+    let (secrets, proposals): (Vec<&Key>, Vec<&Key>) = review
+        .records(Record::Proposal)
+        .partition(|key| proposal::unstaged(key.as_bytes()).is_some());
+    for key in &proposals {
+        check_transition(review, key).map_err(broken(key))?;
+    }
+    secrets::review(review, &proposals, &secrets)
 }
 
 fn check_transition(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
@@ -141,6 +147,7 @@ fn check_transition(review: &Review<'_>, key: &Key) -> Result<(), Violation> {
 
 pub(super) fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Finding> {
     let all = state.range(&KeyRange::prefix(ProposedChange::PREFIX));
+    let all = all.filter(|(key, _)| proposal::unstaged(key.as_bytes()).is_none());
     // Most were decided long ago, and need not be parsed.
     let candidates = all.filter(move |(_, entry)| {
         is_recent(state, entry, now) || text(entry).contains("\"proposed\"")

@@ -26,9 +26,9 @@ use holdfast_model::{
     record::{Record, Violation, require},
     rollout::{Rollout, RolloutState, Transition},
 };
-use holdfast_proto::{Key, KeyRange, Timestamp, ValueKind};
+use holdfast_proto::{Key, KeyRange, Timestamp};
 
-use super::{is_recent, proposals, text};
+use super::{check_stages_secrets, is_recent, is_secret, proposals, text};
 
 /// The staged values under a prefix that belong to no active rollout. Data from before cluster version 2 can have some.
 fn leftovers(state: &State, prefix: &str) -> Vec<Key> {
@@ -120,16 +120,18 @@ fn check_start(
         );
         return Err(Violation(why));
     }
-    let is_sealed = |entry: &Arc<Entry>| entry.value.kind() == ValueKind::Sealed;
     for (key, staged) in rollout.keys.keys().zip(rollout.staged_keys()) {
-        let is_new =
-            |entry: &Arc<Entry>| entry.meta.revision == record.meta.revision && !is_sealed(entry);
+        let is_new = |entry: &Arc<Entry>| entry.meta.revision == record.meta.revision;
         require(state.get(staged.as_bytes()).is_some_and(is_new), || {
             format!("the new value of {key} is missing")
         })?;
-        require(!state.get(key.as_bytes()).is_some_and(is_sealed), || {
-            format!("{key} is a secret")
-        })?;
+        if is_secret(state, staged.as_bytes()) {
+            check_stages_secrets(state)?;
+        } else {
+            require(!is_secret(state, key.as_bytes()), || {
+                format!("{key} is a secret, so its new value must be one too")
+            })?;
+        }
         require(
             records::kind(state, &Key::new(key.clone())?).is_none(),
             || format!("{key} is a record of Holdfast"),

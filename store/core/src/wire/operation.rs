@@ -100,6 +100,9 @@ impl TryFrom<v1::PutOperation> for PutOperation {
     type Error = CommandError;
 
     fn try_from(wire: v1::PutOperation) -> Result<Self, CommandError> {
+        if wire.secret.is_some() {
+            return Err(CommandError::Invalid("a secret was not encrypted"));
+        }
         let value = match (wire.value, wire.keep_value) {
             (None, true) => None,
             (Some(_), true) => {
@@ -233,6 +236,8 @@ impl From<PutOperation> for v1::PutOperation {
             keep_lease: put.lease == LeaseChoice::Keep,
             previous: put.previous,
             replace_secret: put.replaces_secret,
+            secret: None,
+            secret_type: None,
             seal: put.seal.map(|seal| v1::Seal {
                 version: seal.version,
                 epoch: seal.epoch,

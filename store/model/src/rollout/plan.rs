@@ -114,7 +114,10 @@ impl Rollout {
             let (key, staged) = (Key::new(name.clone())?, Key::new(staged_key(name))?);
             change = change.when(Condition::unchanged(&key, *before));
             if let Some(value) = new_value(&staged) {
-                change = change.then(Operation::put(&key, value));
+                // A secret may be destroyed at any time.
+                change = change
+                    .when(Condition::exists(&staged))
+                    .then(Operation::put(&key, value));
             }
         }
         self.clean_up(change)

@@ -14,12 +14,16 @@ use std::{
 
 use serde::de::{
     Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor,
-    value::{MapAccessDeserializer, MapDeserializer, SeqAccessDeserializer},
+    value::{MapAccessDeserializer, MapDeserializer, SeqAccessDeserializer, SeqDeserializer},
 };
 use serde_json::Value as Json;
 use zeroize::Zeroize;
 
-use super::{Secret, reader::PlaintextReader};
+use super::{
+    Secret,
+    reader::{Mismatch, PlaintextReader},
+};
+use crate::SecretType;
 
 /// Runs `read`, in which references to these secrets can be resolved. Also returns the names that fields have asked for,
 /// including those without a secret.
@@ -92,6 +96,22 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Field<T> {
 struct ReferenceOrValue<T>(PhantomData<T>);
 
 impl<'de, T: Deserialize<'de>> ReferenceOrValue<T> {
+    /// `None` unless the field has the type of the secret. A `String` still reads the text of any type.
+    fn read_typed(secret: &Secret) -> Option<T> {
+        match secret.secret_type() {
+            SecretType::Untyped | SecretType::Text | SecretType::Bytes => None,
+            SecretType::List => {
+                let items = secret.items().ok()?;
+                let items = items.expose().iter().map(String::as_str);
+                T::deserialize(SeqDeserializer::<_, Mismatch>::new(items)).ok()
+            }
+            SecretType::Integer | SecretType::Float | SecretType::Boolean | SecretType::Json => {
+                let json = secret.expose().as_slice();
+                T::deserialize(&mut serde_json::Deserializer::from_reader(json)).ok()
+            }
+        }
+    }
+
     fn read<E: Error>(content: impl Deserializer<'de>) -> Result<T, E> {
         // The type's own error may quote the secret.
         T::deserialize(content).map_err(|_| {
@@ -116,6 +136,9 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ReferenceOrValue<T> {
             .unwrap_or_default();
         let secret = SCOPE.with_borrow_mut(|scope| scope.as_mut()?.request(name.clone()));
         let secret = secret.ok_or_else(|| D::Error::custom("the secret was not revealed"))?;
+        if let Some(value) = Self::read_typed(&secret) {
+            return Ok(value);
+        }
         Self::read(PlaintextReader(secret.expose()))
             .map_err(|error: D::Error| D::Error::custom(format!("{error}; write {name} again")))
     }

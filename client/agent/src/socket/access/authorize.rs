@@ -4,6 +4,7 @@
 //! message again must therefore yield the same bytes.
 
 use bytes::Bytes;
+use holdfast_model::secret::final_key;
 use holdfast_proto::{
     KeyRange,
     v1::{self, operation::Operation as Kind},
@@ -96,14 +97,24 @@ pub(super) fn secret_put(grants: &Grants, message: &Bytes) -> Result<(), Denial>
     no_lease(request.lease)
 }
 
+pub(super) fn secret_transact(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
+    let request: v1::SecretTransactRequest = decode(message)?;
+    for secret in request.secrets {
+        grants.write(&key(secret.key))?;
+    }
+    let transaction = request.plain.and_then(|plain| plain.transaction);
+    let transaction = transaction.ok_or(Denial::Invalid("the request contains no transaction"))?;
+    transaction_of(grants, &transaction)
+}
+
 pub(super) fn reveal(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::RevealRequest = decode(message)?;
-    grants.reveal(&key(request.key))
+    grants.reveal(&secret(&request.key))
 }
 
 pub(super) fn secret_destroy(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::SecretDestroyRequest = decode(message)?;
-    grants.write(&key(request.key))
+    grants.write(&secret(&request.key))
 }
 
 /// Services report on configurations that they may read.
@@ -203,6 +214,11 @@ fn key(key: Bytes) -> KeyRange {
         key,
         end: Bytes::new(),
     })
+}
+
+/// The key whose grants protect a secret.
+fn secret(name: &Bytes) -> KeyRange {
+    key(name.slice_ref(final_key(name)))
 }
 
 #[cfg(test)]

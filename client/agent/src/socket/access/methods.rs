@@ -156,7 +156,7 @@ pub(super) const METHODS: &[Method] = &[
     row(
         "holdfast.v1.Secrets/Transact",
         Route::Write,
-        Requirement::Operator("transactions with secrets"),
+        keys(authorize::secret_transact),
     ),
     row(
         "holdfast.v1.Secrets/Reveal",
@@ -167,6 +167,16 @@ pub(super) const METHODS: &[Method] = &[
         "holdfast.v1.Secrets/RevealFolder",
         Route::Read,
         Requirement::Operator("reveals of whole folders"),
+    ),
+    row(
+        "holdfast.v1.Secrets/ConfirmFolders",
+        Route::Read,
+        Requirement::Operator("reveals of whole folders"),
+    ),
+    row(
+        "holdfast.v1.Secrets/FolderHistory",
+        Route::Read,
+        Requirement::Operator("histories of whole folders"),
     ),
     row(
         "holdfast.v1.Secrets/Destroy",

@@ -9,6 +9,7 @@ use holdfast_client::{
 };
 use serde_json::json;
 
+use super::diff::Reveal;
 use crate::{
     command::config::rollout::{
         pace::{self, Pace},
@@ -42,6 +43,9 @@ enum Action {
 struct Named {
     /// Name of the proposal, as `kvctl change list` shows it
     name: String,
+
+    #[command(flatten)]
+    reveal: Reveal,
 }
 
 /// Apply a proposal
@@ -90,10 +94,10 @@ impl Change {
         match self.action {
             Action::Propose(command) => command.run(session).await,
             Action::List(command) => command.run(session).await,
-            Action::Show(Named { name }) => {
+            Action::Show(Named { name, reveal }) => {
                 let client = session.connect().await?;
                 let found = find(&client, &name).await?;
-                show::show(session, &client, &found).await
+                show::show(session, &client, found, &reveal).await
             }
             Action::Approve(approve) => {
                 let client = session.connect_to_write(approve.force).await?;
@@ -137,6 +141,25 @@ fn done(session: &Session, name: &str, what: &str, revision: Revision) -> Result
     session
         .output
         .info(format_args!("{name} was {what} at revision {revision}"));
+    Ok(())
+}
+
+/// The prefix of a proposal for one key.
+pub(crate) fn folder(key: &Key) -> String {
+    let text = key.to_string();
+    text[..text.rfind('/').map_or(0, |slash| slash + 1)].to_owned()
+}
+
+/// Prints the name of a new proposal.
+pub(crate) fn proposed(session: &Session, key: &Key) -> Result<(), CommandError> {
+    let name = name(key);
+    if session.is_json() {
+        return session.output.json(&json!({ "name": name }));
+    }
+    session.output.line(&name)?;
+    session.output.info(format_args!(
+        "someone else can apply it with `kvctl change approve {name}`"
+    ));
     Ok(())
 }
 

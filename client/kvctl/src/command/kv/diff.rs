@@ -1,6 +1,8 @@
 //! `diff`: changes between two revisions.
 
-use holdfast_client::{Client, Difference, HistoryOptions, Key, KeyRange, Revision, Value};
+use holdfast_client::{
+    Client, Difference, HistoryOptions, Key, KeyRange, RevealOptions, Revision, Value, secret,
+};
 use serde_json::{Value as Json, json};
 use similar::{ChangeTag, TextDiff};
 
@@ -37,6 +39,53 @@ pub(crate) struct Diff {
     /// Also compare the keys below KEY/, or with KEY* all that begin with it
     #[arg(long)]
     prefix: bool,
+
+    #[command(flatten)]
+    reveal: Reveal,
+}
+
+// Whether a difference shows the values of secrets.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Reveal {
+    /// Show the values of secrets. The audit log records your name
+    #[arg(long)]
+    reveal: bool,
+
+    /// Reason for the audit log
+    #[arg(long, value_name = "TEXT", requires = "reveal")]
+    reason: Option<String>,
+}
+
+impl Reveal {
+    /// Replaces a secret by its value at a revision, if the user has asked for that.
+    pub(crate) async fn open(
+        &self,
+        client: &Client,
+        key: &Key,
+        revision: u64,
+        value: &mut Option<Value>,
+    ) -> Result<(), CommandError> {
+        if !self.reveal || !matches!(value, Some(Value::Sealed(_))) {
+            return Ok(());
+        }
+        let options = RevealOptions {
+            revision: Revision::new(revision),
+            reason: self.reason.clone().unwrap_or_default(),
+            ..RevealOptions::default()
+        };
+        let secret = client
+            .secrets()
+            .reveal_with(key.clone(), options)
+            .await?
+            .secret;
+        *value = Some(
+            secret::to_value(&secret).unwrap_or_else(|| match secret.text() {
+                Ok(text) => text.into(),
+                Err(_) => secret.expose().clone().into(),
+            }),
+        );
+        Ok(())
+    }
 }
 
 impl Diff {
@@ -48,7 +97,7 @@ impl Diff {
         };
         let output = &session.output;
         let prefix = Prefix::of_key(&self.key);
-        let diff = match self.prefix {
+        let mut diff = match self.prefix {
             true => {
                 Selection::new(&client, output, &prefix)
                     .diff(from, to)
@@ -56,6 +105,14 @@ impl Diff {
             }
             false => client.diff(KeyRange::single(&self.key), from, to).await?,
         };
+        for difference in &mut diff.differences {
+            for entry in difference.before.iter_mut().chain(&mut difference.after) {
+                let revision = entry.modified.get();
+                self.reveal
+                    .open(&client, &entry.key, revision, &mut entry.value)
+                    .await?;
+            }
+        }
         match output.format {
             Format::Json => output.json(&json!({
                 "from": diff.from,
@@ -132,7 +189,7 @@ pub(crate) fn show(
         return Ok(());
     }
     let of_other_kind = before.map(Value::kind) != after.map(Value::kind);
-    let shown = |value: &Value| match of_other_kind {
+    let shown = |value: &Value| match of_other_kind && !matches!(value, Value::Sealed(_)) {
         true => format!("{} ({})", output.fit(value::show(value)), value.kind()),
         false => output.fit(value::show(value)),
     };

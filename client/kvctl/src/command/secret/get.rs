@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use holdfast_client::{Key, ReadError, Reason, RevealOptions, Revealed, Revision, SecretsClient};
+use holdfast_client::{
+    Key, ReadError, Reason, RevealOptions, Revealed, Revision, SecretsClient, secret::SecretType,
+};
 use serde::Serialize;
 use zeroize::Zeroizing;
 
@@ -152,10 +154,12 @@ fn json(revealed: &Revealed) -> Result<Zeroizing<Vec<u8>>, CommandError> {
             ("bytes", encoded.as_str())
         }
     };
+    let secret_type = revealed.secret.secret_type();
     let view = RevealedView {
         key: KeyView::new(&revealed.entry.key),
         kind,
         value,
+        secret_type: (secret_type != SecretType::Untyped).then(|| secret_type.as_str()),
         metadata: MetadataView::new(&revealed.entry),
         store_revision: revealed.revision,
     };
@@ -176,6 +180,8 @@ struct RevealedView<'a> {
     #[serde(rename = "type")]
     kind: &'static str,
     value: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret_type: Option<&'static str>,
     #[serde(flatten)]
     metadata: MetadataView<'a>,
     store_revision: u64,

@@ -2,10 +2,12 @@
 
 use std::{io::IsTerminal as _, path::PathBuf};
 
-use holdfast_client::{Key, Secret, SecretPutOptions, limits};
+use holdfast_client::{Key, Secret, SecretPutOptions, ValueKind, limits};
+use holdfast_model::secret::type_of;
 
 use super::plain_versions;
 use crate::{
+    command::kv::change,
     convert::arguments::{expected, parse_key},
     error::CommandError,
     plaintext::{self, SecretArgument},
@@ -38,6 +40,14 @@ pub(crate) struct Put {
     )]
     insecure_argv: Option<SecretArgument>,
 
+    /// Type of the secret: text, integer, float, boolean, json, bytes or list [default: that of the present secret, if it fits]
+    #[arg(long = "type", value_name = "TYPE")]
+    kind: Option<ValueKind>,
+
+    /// Propose the secret instead, for someone else to approve with `kvctl change approve`
+    #[arg(long, conflicts_with_all = ["if_revision", "forget_history", "force"])]
+    propose: bool,
+
     /// Write only if the key was last changed at this revision; 0: only if the key does not exist
     #[arg(long, value_name = "REVISION")]
     if_revision: Option<u64>,
@@ -68,6 +78,13 @@ impl Put {
                 "the secret is empty; nothing was written, check its source",
             ));
         }
+        let secret = secret.with_type(self.kind.map(type_of).unwrap_or_default());
+        if self.propose {
+            let changes = session.connect().await?.changes();
+            let (prefix, secrets) = (change::folder(&self.key), vec![(self.key, secret)]);
+            let proposed = changes.propose_with_secrets(prefix, Vec::new(), secrets, self.note);
+            return change::proposed(session, &proposed.await?);
+        }
         let options = SecretPutOptions {
             expected: self.if_revision.map(expected),
             note: self.note.clone(),
@@ -75,7 +92,7 @@ impl Put {
         };
         let client = session.connect_to_write(self.force).await?;
         let secrets = client.secrets();
-        let copy = Secret::from(secret.expose().clone());
+        let copy = secret.clone();
         let written = secrets.put_with(self.key.clone(), secret, options).await?;
         let stored = (copy, written.revision);
         super::written(session, &self.key, written)?;

@@ -263,6 +263,7 @@ fn write_state(stream: &mut impl Write, saved: &CachedState) -> io::Result<()> {
             key: revealed.entry.key.to_bytes(),
             revision: revealed.entry.modified.get(),
             needs_reason: revealed.needs_reason.load(Ordering::Relaxed),
+            secret_type: revealed.secret.secret_type().to_wire(),
             length: u32::try_from(plaintext.len()).map_err(io::Error::other)?,
         };
         write_record(stream, &head)?;
@@ -295,7 +296,8 @@ fn read_state(stream: &mut impl Read, head: wire::Head) -> io::Result<CachedStat
         let entry = entry.filter(|entry| entry.modified.get() == head.revision);
         let entry = entry.ok_or_else(|| invalid_data("a secret has no matching entry"))?;
         let revealed = RevealedSecret {
-            secret: Secret::from(plaintext),
+            secret: Secret::from(plaintext)
+                .with_type(holdfast_seal::SecretType::from_wire(head.secret_type)),
             needs_reason: head.needs_reason.into(),
             entry: Arc::clone(&entry),
         };

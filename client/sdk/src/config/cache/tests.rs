@@ -89,7 +89,7 @@ fn state(serial: u64) -> CachedState {
     let revealed = RevealedSecret {
         entry: Arc::clone(&closed),
         needs_reason: false.into(),
-        secret: Secret::from(format!("hunter{serial}")),
+        secret: Secret::from(format!("hunter{serial}")).with_type(holdfast_seal::SecretType::Text),
     };
     CachedState {
         newer: None,
@@ -121,6 +121,11 @@ fn a_saved_state_can_be_loaded() {
     let test = TestCache::new();
     let [_, (cache, mark)] = &test.saved;
     assert_eq!(test.load(cache, mark).unwrap(), content(&state(2)));
+    let secrets = test.cache.load().unwrap().secrets;
+    assert_eq!(
+        secrets.values().next().unwrap().secret.secret_type(),
+        holdfast_seal::SecretType::Text
+    );
 }
 
 #[test]

@@ -92,11 +92,26 @@ impl v1::secrets_server::Secrets for Context {
             header,
             plaintext,
             reason_is_generated: false,
+            secret_type: 0,
             entry: Some(v1::Entry {
                 modified: revision,
                 ..entry
             }),
         }))
+    }
+
+    async fn confirm_folders(
+        &self,
+        _: Request<v1::ConfirmFoldersRequest>,
+    ) -> Result<Response<v1::ConfirmFoldersResponse>, Status> {
+        Err(Status::unimplemented("as on a node of an earlier release"))
+    }
+
+    async fn folder_history(
+        &self,
+        _: Request<v1::FolderHistoryRequest>,
+    ) -> Result<Response<v1::FolderHistoryResponse>, Status> {
+        Err(Status::unimplemented("as on a node of an earlier release"))
     }
 
     async fn reveal_folder(

@@ -15,13 +15,15 @@ use holdfast_kernel::{
     status::{Reason, invalid},
 };
 use holdfast_model::{
-    proposal::{ChangeState, ProposedChange},
+    proposal::{self, ChangeState, ProposedChange},
     record::{Record, Violation},
     rollout::{self, NewValue, Rollout},
     transaction::{Condition, Transaction},
 };
 use holdfast_proto::{Key, Revision, v1};
 use tonic::Status;
+
+use crate::features::changes::open_staged;
 
 /// `Kv.Approve`. Returns the revision.
 pub(crate) async fn approve(
@@ -110,11 +112,18 @@ async fn check_and_apply(
     if !is_alone {
         decided.approver = caller.author().to_string();
     }
-    let decided = decided.change(&key, read_at);
+    let mut decided = decided.change(&key, read_at);
+    for secret in change.secret_keys(&key).map_err(invalid)? {
+        decided = decided.when(Condition::modified_at(&secret, read_at));
+    }
     let transaction = match request.rollout {
         Some(plan) => start_rollout(&state, &change, plan, &note, decided).map_err(invalid)?,
         None => change.apply(decided).map_err(invalid)?,
     };
+    let transaction = transaction.with_secrets(|target| {
+        let staged = proposal::secret_key(&key, rollout::unstaged(target).unwrap_or(target));
+        open_staged(context, &state, &staged.map_err(invalid)?)
+    })?;
     let actor = Actor::Approver {
         caller: caller.clone(),
         proposal: key.clone(),

@@ -29,6 +29,7 @@ use super::{
     decision::{self, Decision, Instances},
     leftovers, obstacle, time,
 };
+use crate::features::changes::open_staged;
 
 /// Runs until the node stops.
 pub(crate) async fn run(context: Arc<NodeContext>) {
@@ -125,11 +126,14 @@ async fn finish(
     record: &Entry,
 ) -> Result<(), Status> {
     let value = |key: &Key| Some(state.get(key.as_bytes())?.value.clone());
-    let mut change = own(
-        context,
-        rollout.finish(record.meta.revision, value),
-        rollout.note.clone(),
-    )?;
+    let finished = rollout
+        .finish(record.meta.revision, value)
+        .map_err(invalid)?;
+    let finished = finished.with_secrets(|key| {
+        let staged = Key::new(rollout::staged_key(&String::from_utf8_lossy(key)));
+        open_staged(context, state, &staged.map_err(invalid)?)
+    })?;
+    let mut change = own(context, Ok(finished), rollout.note.clone())?;
     if let Some(staged) = rollout
         .staged_keys()
         .find_map(|key| state.get(key.as_bytes()))

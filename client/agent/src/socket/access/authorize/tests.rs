@@ -160,6 +160,19 @@ const WRITES: &[Case] = &[
         }
         .encode_to_vec()
     }),
+    ("Secrets/Transact", |at| {
+        v1::SecretTransactRequest {
+            plain: Some(v1::TransactRequest {
+                transaction: Some(v1::Transaction::default()),
+                ..Default::default()
+            }),
+            secrets: vec![v1::SecretValue {
+                key: format!("{at}a").into(),
+                ..Default::default()
+            }],
+        }
+        .encode_to_vec()
+    }),
     ("Secrets/Put", |at| {
         let key = format!("{at}a").into();
         v1::SecretPutRequest {
@@ -355,4 +368,15 @@ fn request_without_keys_is_rejected() {
         check("Kv/Range", &v1::RangeRequest::default()),
         Err(Denial::Invalid(_))
     ));
+}
+
+#[test]
+fn a_proposed_secret_needs_the_grant_of_its_key() {
+    for (key, is_allowed) in [("ours/s/a", true), ("ours/a", false)] {
+        let request = v1::RevealRequest {
+            key: format!("changes/{key}@role:proposal-0123abcd").into(),
+            ..Default::default()
+        };
+        assert_eq!(check("Secrets/Reveal", &request).is_ok(), is_allowed);
+    }
 }

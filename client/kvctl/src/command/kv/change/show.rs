@@ -4,11 +4,12 @@ use holdfast_client::{
     ChangeState, Client, HistoryOptions, Key, ProposedChange, ProposedKey, ReadError, Revision,
     StoredChange, Value,
 };
+use holdfast_model::proposal::secret_key;
 use serde_json::{Value as Json, json};
 
 use super::name;
 use crate::{
-    command::kv::diff,
+    command::kv::diff::{self, Reveal},
     convert::{
         prefix::{self, PrefixArgument},
         text::count,
@@ -75,18 +76,32 @@ impl List {
 pub(super) async fn show(
     session: &Session,
     client: &Client,
-    found: &StoredChange,
+    mut found: StoredChange,
+    reveal: &Reveal,
 ) -> Result<(), CommandError> {
     if found.change.state == ChangeState::Proposed {
         schemas::warn_about_proposal(&session.output, client, &found.change).await;
     }
+    // The decision has deleted the secrets.
+    let open_at = found.revision.get() - u64::from(found.change.state != ChangeState::Proposed);
+    for proposed in &mut found.change.keys {
+        if let Ok(staged) = secret_key(&found.key, proposed.key.as_bytes()) {
+            reveal
+                .open(client, &staged, open_at, &mut proposed.value)
+                .await?;
+        }
+    }
+    let found = &found;
     if session.is_json() {
         return session.output.json(&to_json(found));
     }
     for proposed in &found.change.keys {
         let key = Key::try_from(proposed.key.clone());
         let key = key.map_err(|error| CommandError::failed(error.to_string()))?;
-        let before = replaced(client, &key, proposed).await?;
+        let mut before = replaced(client, &key, proposed).await?;
+        reveal
+            .open(client, &key, proposed.replaces, &mut before)
+            .await?;
         diff::show(
             &session.output,
             &key,

@@ -1,6 +1,8 @@
 //! The transaction file of `kvctl txn`: JSON with conditions and operations.
 
-use holdfast_client::{Condition, Key, KeyRange, Operation, Relation, Target, Transaction, limits};
+use holdfast_client::{
+    Condition, Key, KeyRange, Operation, Relation, Target, Transaction, limits, secret,
+};
 use serde::Deserialize;
 
 use crate::convert::{
@@ -25,6 +27,7 @@ CONDITION, for one key or for every key with a prefix:
   with "relation": "equal" (default), "not_equal", "greater" or "less"
 OPERATION:
   {"put": K, "value": VALUE}
+  {"put_secret": K, "value": VALUE}   encrypted, with the type of VALUE
   {"delete": K} {"delete_prefix": P}
   {"get": K} {"get_prefix": P, "limit": N}
   {"txn": {"if": …, "then": …, "else": …}}
@@ -61,13 +64,15 @@ pub(super) enum FileError {
     #[error("a condition needs exactly one of exists, revision, created, version, lease and value")]
     NotOneTarget,
     #[error(
-        "an operation needs exactly one of put, delete, delete_prefix, get, get_prefix and txn"
+        "an operation needs exactly one of put, put_secret, delete, delete_prefix, get, get_prefix and txn"
     )]
     NotOneOperation,
-    #[error(r#""value" requires "put"; "limit" requires "get" or "get_prefix""#)]
+    #[error(r#""value" requires "put" or "put_secret"; "limit" requires "get" or "get_prefix""#)]
     MisplacedField,
     #[error(r#"a put needs a "value""#)]
     NoValue,
+    #[error("the secret is not a valid VALUE")]
+    Secret,
     #[error("{0}")]
     Key(String),
     #[error(transparent)]
@@ -151,6 +156,7 @@ enum RelationWord {
 #[serde(deny_unknown_fields)]
 struct OperationFields {
     put: Option<String>,
+    put_secret: Option<String>,
     value: Option<serde_json::Value>,
     delete: Option<String>,
     delete_prefix: Option<String>,
@@ -229,11 +235,21 @@ impl ConditionFields {
 impl OperationFields {
     fn build(self, depth: usize) -> Result<Operation, FileError> {
         let is_get = self.get.is_some() || self.get_prefix.is_some();
-        if (self.value.is_some() && self.put.is_none()) || (self.limit.is_some() && !is_get) {
+        let is_put = self.put.is_some() || self.put_secret.is_some();
+        if (self.value.is_some() && !is_put) || (self.limit.is_some() && !is_get) {
             return Err(FileError::MisplacedField);
         }
         let limit = self.limit.unwrap_or(0);
         let mut operations = Vec::new();
+        if let Some(key) = self.put_secret {
+            let value = self.value.as_ref().ok_or(FileError::NoValue)?;
+            // The error would quote the secret.
+            let value = value::from_json(value).map_err(|_| FileError::Secret)?;
+            operations.push(Operation::put_secret(
+                &parse_key(&key)?,
+                secret::from_value(&value),
+            ));
+        }
         if let Some(key) = self.put {
             let value = self.value.ok_or(FileError::NoValue)?;
             operations.push(Operation::put(&parse_key(&key)?, value::from_json(&value)?));
@@ -310,6 +326,10 @@ mod tests {
     fn invalid_files_are_rejected_with_the_position_of_the_error() {
         for (text, expected) in [
             ("{", "EOF"),
+            (
+                r#"{"then": [{"put_secret": "a", "value": {"b": 1}}]}"#,
+                "1: the secret is not",
+            ),
             (r#"{"then": []}"#, "no operations"),
             (r#"{"than": []}"#, "unknown field"),
             (

@@ -1,6 +1,7 @@
 //! A proposal: its difference, and the decision. Only the revision that the page has shown is decided.
 
 use holdfast_client::{ChangeState, Key, StoredChange};
+use holdfast_model::proposal::secret_key;
 use maud::{Markup, html};
 
 use crate::{
@@ -12,7 +13,11 @@ use crate::{
         pages::{Outcome, Reply},
         request::{Link, Request},
         state::Console,
-        view::{Tone, diff::diff, field, keys, shorten},
+        view::{
+            Tone,
+            diff::{diff, reveal_link},
+            field, keys, shorten,
+        },
     },
     convert::{
         text::{count, escape},
@@ -45,6 +50,8 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             .map_err(|error| CommandError::failed(error.to_string()))?;
         let before = replaced(&console.client, &key, proposed).await?;
         differences.push(html! { h2 { (keys::name(key.as_bytes())) } (diff(before.as_ref(), proposed.value.as_ref())) });
+        let staged = secret_key(&found.key, key.as_bytes()).ok();
+        differences.push(reveal_link(proposed.value.as_ref(), staged));
     }
     let is_open = change.state == ChangeState::Proposed;
     let output = Output::collecting();

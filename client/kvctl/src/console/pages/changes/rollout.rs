@@ -13,7 +13,11 @@ use crate::{
         pages::{Outcome, Reply},
         request::{Link, Request},
         state::Console,
-        view::{Tone, diff::diff, keys, paged, table},
+        view::{
+            Tone,
+            diff::{diff, reveal_link},
+            keys, paged, table,
+        },
     },
     convert::{
         duration,
@@ -59,6 +63,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
             [read(key.clone()).await?, read(staged_key(key)).await?].map(|entry| entry?.value);
         differences
             .push(html! { h2 { (keys::name(key.as_bytes())) } (diff(old.as_ref(), new.as_ref())) });
+        differences.push(reveal_link(new.as_ref(), Key::new(staged_key(key)).ok()));
     }
     let selected_at = read(rollout.instances_key())
         .await?

@@ -1,0 +1,124 @@
+//! Encrypts the secrets of a write before it is proposed.
+//!
+//! A secret is encrypted for its future version and the newest epoch. If either has changed when the write is applied, it
+//! is refused and encrypted again.
+
+use std::{sync::Arc, time::Instant};
+
+use holdfast_core::{Reply, State};
+use holdfast_model::{cluster_version::SECRET_TYPES, secret};
+use holdfast_proto::{Key, Value, limits, v1};
+use holdfast_seal::{SecretBytes, SecretType, envelope};
+use tonic::Status;
+
+use super::{Change, Failure, Write, values};
+use crate::{
+    api::convert,
+    cluster_version,
+    context::{NodeContext, deadline::pause},
+    keyring::{
+        Keys,
+        envelopes::{self, OPENS_SOON},
+    },
+    status::{self, Reason, invalid},
+};
+
+impl NodeContext {
+    /// Like [`Self::write`], for a change with secrets. Also returns the version for which the last one was encrypted.
+    pub async fn write_secrets(
+        self: &Arc<Self>,
+        write: Write,
+        deadline: Instant,
+    ) -> Result<(Reply, u64), Failure> {
+        if values::puts(&write.change).any(|put| put.secret_type() != v1::SecretType::Untyped) {
+            cluster_version::require(self, SECRET_TYPES, "the type of a secret", deadline).await?;
+        }
+        let opens_by = deadline.min(Instant::now() + OPENS_SOON);
+        let mut is_fresh = false;
+        loop {
+            let mut attempt = write.clone();
+            let sealed = seal(
+                &self.keys,
+                &self.replica.store().view(),
+                &mut attempt.change,
+            );
+            match sealed {
+                Ok(version) => match self.write_encrypted(attempt, deadline).await {
+                    Err(Failure::Refused(refusal))
+                        if refusal.reason == holdfast_core::Reason::Reseal =>
+                    {
+                        pause(deadline, status::refused(&refusal)).await?;
+                        self.barrier(deadline).await?;
+                    }
+                    reply => return Ok((reply?, version)),
+                },
+                Err(status) if Reason::KeyringClosed.is_of(&status) => {
+                    pause(opens_by, status).await?
+                }
+                // The recovery shares may have been verified at another node a moment ago.
+                Err(status) if Reason::NoKeyring.is_of(&status) && !is_fresh => {
+                    self.barrier(deadline).await?;
+                    is_fresh = true;
+                }
+                Err(status) => return Err(status.into()),
+            }
+        }
+    }
+}
+
+/// Replaces each plaintext by its ciphertext. Returns the version of the last secret.
+pub(super) fn seal(keys: &Keys, state: &State, change: &mut Change) -> Result<u64, Status> {
+    let mut puts = change.puts_mut();
+    puts.retain(|put| put.secret.is_some());
+    if puts.len() > limits::TRANSACTION_OPERATIONS {
+        return Err(Reason::TooMany.status(format!(
+            "a transaction has at most {} operations; split it",
+            limits::TRANSACTION_OPERATIONS
+        )));
+    }
+    let mut version = 0;
+    for put in puts {
+        let key = convert::key(put.key.clone())?;
+        let plaintext = take_plaintext(put)?;
+        let fits = |secret_type: &SecretType| secret::fits(plaintext.expose(), *secret_type);
+        let secret_type = match put.secret_type.take().map(SecretType::from_wire) {
+            Some(given) if fits(&given) => given,
+            Some(given) => {
+                return Err(invalid(format!(
+                    "the secret for {key} is no valid {given}; nothing was written, correct it or select another type"
+                )));
+            }
+            None => present_type(keys, state, &key)
+                .filter(fits)
+                .unwrap_or_default(),
+        };
+        let sealed = envelopes::seal(keys, state, &key, &plaintext.with_type(secret_type))?;
+        version = sealed.seal.as_ref().map_or(0, |seal| seal.version);
+        (put.value, put.seal) = (sealed.value, sealed.seal);
+    }
+    Ok(version)
+}
+
+fn take_plaintext(put: &mut v1::PutOperation) -> Result<SecretBytes, Status> {
+    let Some(Ok(Value::Bytes(plaintext))) = put.secret.take().map(Value::try_from) else {
+        return Err(invalid("the plaintext of a secret must be bytes"));
+    };
+    if plaintext.len() > envelope::MAX_PLAINTEXT {
+        return Err(Reason::TooLarge.status(format!(
+            "the secret has {} bytes, the limit is {}",
+            plaintext.len(),
+            envelope::MAX_PLAINTEXT
+        )));
+    }
+    Ok(SecretBytes::new(plaintext.to_vec()))
+}
+
+/// `None` also if the present secret does not open, because a new one must be able to replace it.
+fn present_type(keys: &Keys, state: &State, key: &Key) -> Option<SecretType> {
+    let key = Key::copied(secret::final_key(key.as_bytes())).ok()?;
+    Some(
+        envelopes::open_current(keys, state, &key)
+            .ok()??
+            .secret_type(),
+    )
+}
