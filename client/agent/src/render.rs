@@ -15,8 +15,11 @@ use std::{
     sync::Arc,
 };
 
-use holdfast_client::{Secret, formats};
-use zeroize::Zeroizing;
+use holdfast_client::{
+    Secret, formats,
+    secret::{self, SecretType},
+};
+use zeroize::{Zeroize as _, Zeroizing};
 
 pub(crate) use self::{
     certificate::{CertificateContent, CertificateProblem},
@@ -199,6 +202,22 @@ impl<'a> ValueReader<'a> {
             ReadValue::Redacted(placeholder) => placeholder.into_bytes(),
         };
         Ok(Zeroizing::new(bytes))
+    }
+}
+
+/// The value of a secret that was stored with another type than text.
+fn typed_value(secret: &Secret) -> Option<holdfast_client::Value> {
+    let is_text = secret.secret_type() == SecretType::Text;
+    (!is_text).then(|| secret::to_value(secret))?
+}
+
+/// Overwrites a copy of a secret.
+fn wipe(value: &mut holdfast_client::Value) {
+    use holdfast_client::Value;
+    match value {
+        Value::Text(text) | Value::Json(text) => text.zeroize(),
+        Value::List(items) => items.zeroize(),
+        _ => {}
     }
 }
 

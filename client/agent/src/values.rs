@@ -12,7 +12,9 @@ use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
 
 use holdfast_client::{
     Chosen, Entry, InvalidKey, MirrorView, MirroredSecret, Place, Secret, Value,
-    certificates::CertificateName, last_good::SavedState,
+    certificates::CertificateName,
+    formats::{FileFormat, origin},
+    last_good::{HeldKey, SavedState},
 };
 use holdfast_model::certificate;
 
@@ -32,6 +34,8 @@ pub(crate) struct Values {
     pub(crate) place: Place,
     /// The templates that are used with these values.
     pub(crate) templates: TemplateReader,
+    /// The versions of an encryption certificate that only this node has.
+    pub(crate) lost_keys: Vec<HeldKey>,
     prefixes: Vec<String>,
     keys: BTreeMap<String, Item>,
     /// Keys that are no names, and that no file contains.
@@ -138,6 +142,15 @@ impl Values {
         invalid.find(|invalid| invalid.key.as_bytes().starts_with(prefix.as_bytes()))
     }
 
+    /// The dialect or the registry root of the file that was imported to a prefix, or to a folder above it.
+    pub(crate) fn origin(&self, prefix: &str, format: FileFormat) -> Option<String> {
+        origin::folders(prefix).find_map(|(above, below)| {
+            let key = origin::key(above, format)?;
+            let entry = self.views.iter().find_map(|view| view.get(&key))?;
+            Some(origin::below(entry.value.as_ref()?.as_str()?, below))
+        })
+    }
+
     /// Number of keys.
     pub(crate) fn len(&self) -> usize {
         self.keys.len()
@@ -193,6 +206,7 @@ impl Values {
             is_confirmed,
             place,
             templates: TemplateReader::default(),
+            lost_keys: Vec::new(),
             prefixes: Vec::new(),
             keys: BTreeMap::new(),
             invalid: Vec::new(),

@@ -627,6 +627,9 @@ pub struct DiffRequest {
     /// as in RangeRequest
     #[prost(bool, tag = "4")]
     pub without_records: bool,
+    /// what a rollback to `from` with `skip_lost` would undo; `to` must be 0
+    #[prost(bool, tag = "5")]
+    pub for_rollback: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DiffResponse {
@@ -639,6 +642,9 @@ pub struct DiffResponse {
     pub from: u64,
     #[prost(uint64, tag = "4")]
     pub to: u64,
+    /// with `for_rollback`
+    #[prost(message, optional, tag = "5")]
+    pub remarks: ::core::option::Option<RollbackRemarks>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Difference {
@@ -664,6 +670,42 @@ pub struct RollbackRequest {
     /// write what a service does not accept; the note in the history says so
     #[prost(bool, tag = "5")]
     pub ignore_schemas: bool,
+    /// a key that has become a secret gets its older value as plaintext, instead of encrypted
+    #[prost(bool, tag = "6")]
+    pub replace_secrets: bool,
+    /// keys whose version was pruned or destroyed stay as they are; not for a single key
+    #[prost(bool, tag = "7")]
+    pub skip_lost: bool,
+    /// use several revisions if one transaction is too small
+    #[prost(bool, tag = "8")]
+    pub in_batches: bool,
+}
+/// What a rollback does beyond restoring plain values. Keys are named only to callers who may list them.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RollbackRemarks {
+    /// secrets that get an older value, or are deleted
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub secrets: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// those of them whose older value is plaintext
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub were_plain: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// keys that stay as they are
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub lost: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// keys that were deleted up to this revision may stay missing; 0: none
+    #[prost(uint64, tag = "4")]
+    pub forgotten_until: u64,
+}
+/// How far a change in several revisions has come.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Batches {
+    #[prost(uint64, tag = "1")]
+    pub written: u64,
+    #[prost(uint64, tag = "2")]
+    pub planned: u64,
+    /// why the next batch failed; repeating the request writes the rest
+    #[prost(string, tag = "3")]
+    pub stopped: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ApproveRequest {
@@ -699,6 +741,9 @@ pub struct ApprovedRollout {
 pub struct CheckRequest {
     #[prost(message, optional, tag = "1")]
     pub transaction: ::core::option::Option<Transaction>,
+    /// Instead of `transaction`: the call fails as these would if the caller wrote them one after the other.
+    #[prost(message, repeated, tag = "2")]
+    pub batches: ::prost::alloc::vec::Vec<TransactRequest>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckResponse {
@@ -724,6 +769,10 @@ pub struct RollbackResponse {
     pub revision: u64,
     #[prost(uint64, tag = "3")]
     pub changed: u64,
+    #[prost(message, optional, tag = "4")]
+    pub remarks: ::core::option::Option<RollbackRemarks>,
+    #[prost(message, optional, tag = "5")]
+    pub batches: ::core::option::Option<Batches>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CompactRequest {
@@ -10627,6 +10676,31 @@ pub mod access_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferKeyRequest {
+    /// the key of the record of its loss, which identifies the version
+    #[prost(bytes = "bytes", tag = "1")]
+    pub record: ::prost::bytes::Bytes,
+    /// revision of the secret from which the client has it
+    #[prost(uint64, tag = "2")]
+    pub written: u64,
+    /// for a named key
+    #[prost(bool, tag = "3")]
+    pub is_derived: bool,
+    /// for a certificate; PEM
+    #[prost(string, tag = "4")]
+    pub certificate: ::prost::alloc::string::String,
+    /// only after KEY_FATE_WANTED; its key is empty
+    #[prost(message, optional, tag = "5")]
+    pub secret: ::core::option::Option<SecretValue>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferKeyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    #[prost(enumeration = "KeyFate", tag = "2")]
+    pub fate: i32,
+}
 /// Report of one client instance about one subject: the configuration under a prefix, or a set of files that an
 /// agent creates from it. Never contains values.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -10817,6 +10891,42 @@ pub struct FleetAdministratorsResponse {
     pub header: ::core::option::Option<Header>,
     #[prost(string, repeated, tag = "2")]
     pub identities: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum KeyFate {
+    /// keep it, and ask again
+    Lost = 0,
+    /// offer it with its secret
+    Wanted = 1,
+    /// the cluster has it
+    Present = 2,
+    /// delete it
+    Retired = 3,
+}
+impl KeyFate {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Lost => "KEY_FATE_LOST",
+            Self::Wanted => "KEY_FATE_WANTED",
+            Self::Present => "KEY_FATE_PRESENT",
+            Self::Retired => "KEY_FATE_RETIRED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "KEY_FATE_LOST" => Some(Self::Lost),
+            "KEY_FATE_WANTED" => Some(Self::Wanted),
+            "KEY_FATE_PRESENT" => Some(Self::Present),
+            "KEY_FATE_RETIRED" => Some(Self::Retired),
+            _ => None,
+        }
+    }
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -11379,6 +11489,311 @@ pub mod fleet_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
+/// Generated client implementations.
+#[cfg(feature = "grpc")]
+pub mod lost_keys_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Versions of named keys and encryption certificates that a client holds and the cluster may have lost.
+    #[derive(Debug, Clone)]
+    pub struct LostKeysClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl LostKeysClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> LostKeysClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LostKeysClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LostKeysClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Says what has become of a version, records its loss, and takes it back if an administrator has asked for that.
+        /// Requires `read` on the keys of its owner, and `reveal` on its place among them.
+        pub async fn offer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::OfferKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfferKeyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.LostKeys/Offer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.LostKeys", "Offer"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+#[cfg(feature = "grpc")]
+pub mod lost_keys_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LostKeysServer.
+    #[async_trait]
+    pub trait LostKeys: std::marker::Send + std::marker::Sync + 'static {
+        /// Says what has become of a version, records its loss, and takes it back if an administrator has asked for that.
+        /// Requires `read` on the keys of its owner, and `reveal` on its place among them.
+        async fn offer(
+            &self,
+            request: tonic::Request<super::OfferKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::OfferKeyResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Versions of named keys and encryption certificates that a client holds and the cluster may have lost.
+    #[derive(Debug)]
+    pub struct LostKeysServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LostKeysServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LostKeysServer<T>
+    where
+        T: LostKeys,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.v1.LostKeys/Offer" => {
+                    #[allow(non_camel_case_types)]
+                    struct OfferSvc<T: LostKeys>(pub Arc<T>);
+                    impl<T: LostKeys> tonic::server::UnaryService<super::OfferKeyRequest>
+                    for OfferSvc<T> {
+                        type Response = super::OfferKeyResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::OfferKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LostKeys>::offer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = OfferSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LostKeysServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.v1.LostKeys";
+    impl<T> tonic::server::NamedService for LostKeysServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
 /// Description of a backup file, taken from its header. Only Verify checks it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupFile {
@@ -11503,6 +11918,12 @@ pub struct RestoreBackupRequest {
     pub ignore_schemas: bool,
     #[prost(bytes = "bytes", tag = "6")]
     pub data: ::prost::bytes::Bytes,
+    /// as in RollbackRequest
+    #[prost(bool, tag = "7")]
+    pub replace_secrets: bool,
+    /// as in RollbackRequest
+    #[prost(bool, tag = "8")]
+    pub in_batches: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreBackupResponse {
@@ -11520,6 +11941,8 @@ pub struct RestoreBackupResponse {
     /// of a dry run: why the write would be refused
     #[prost(string, repeated, tag = "6")]
     pub objections: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(message, optional, tag = "7")]
+    pub batches: ::core::option::Option<Batches>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoredKey {

@@ -3,16 +3,17 @@
 //! A write is one proposal, checked by [`admission`](holdfast_kernel::admission). A linearizable read is a barrier followed by a
 //! local read. Older values are read from disk, on a blocking thread.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use holdfast_kernel::{
     access::Caller,
-    admission::{Actor, Body, Change, Proposal, Write},
+    admission::{Actor, Body, Change, Proposal, Write, review},
     api::{convert::unexpected, history, rollback},
     context::{NodeContext, deadline},
     status::Reason,
 };
 use holdfast_proto::{
+    limits,
     log::v1::{self as log, reply},
     v1::{self, kv_server::Kv},
 };
@@ -29,6 +30,31 @@ pub(crate) struct KvService {
 impl KvService {
     pub(crate) fn new(context: Arc<NodeContext>) -> Self {
         Self { context }
+    }
+
+    /// Fails as the caller's transactions would, one after the other.
+    async fn rehearse(
+        &self,
+        batches: Vec<v1::TransactRequest>,
+        caller: &Caller,
+        deadline: Instant,
+    ) -> Result<(), Status> {
+        if batches.len() > limits::TRANSACTION_OPERATIONS {
+            return Err(Reason::TooMany.status("the check has too many batches; split it"));
+        }
+        let mut writes = Vec::new();
+        for batch in batches {
+            let transaction = batch.transaction.unwrap_or_default();
+            refuse_sealed(&transaction)?;
+            writes.push(Write {
+                ignores_schemas: batch.ignore_schemas,
+                ..Write::new(Actor::Client(caller.clone()), Change::Transact(transaction))
+            });
+        }
+        self.context.barrier(deadline).await?;
+        let (context, state) = (self.context.clone(), self.context.replica.store().view());
+        history::on_blocking_thread(move || Ok(review::rehearse_all(&context, state, &writes)?))
+            .await
     }
 }
 
@@ -199,7 +225,11 @@ impl Kv for KvService {
         request: Request<v1::CheckRequest>,
     ) -> Result<Response<v1::CheckResponse>, Status> {
         let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
-        let transaction = request.into_inner().transaction.unwrap_or_default();
+        let request = request.into_inner();
+        if !request.batches.is_empty() {
+            self.rehearse(request.batches, &caller, deadline).await?;
+        }
+        let transaction = request.transaction.unwrap_or_default();
         refuse_sealed(&transaction)?;
         let write = Write::new(Actor::Client(caller), Change::Transact(transaction));
         let problems = self.context.preview(write, deadline).await?;

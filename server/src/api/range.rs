@@ -10,7 +10,7 @@ use holdfast_kernel::{
     context::{NodeContext, range_counts::Visible},
     status,
 };
-use holdfast_model::{record::Record, schema::ConfigSchema};
+use holdfast_model::{layer::describes_import, record::Record, schema::ConfigSchema};
 use holdfast_proto::{Key, KeyRange, Revision, ValueKind, v1};
 use tonic::Status;
 
@@ -161,6 +161,7 @@ fn now(
         let shown = state.range(range).filter(|(key, _)| match wanted.shown {
             _ if !wanted.is_in_folder(key) => false,
             Shown::All => true,
+            Shown::WithoutRecords if describes_import(key.as_bytes()) => false,
             Shown::WithoutRecords => !records::is_left_out(state, range, key),
             Shown::OnlySchemas => records::kind(state, key) == Some(Record::Schema),
         });
@@ -192,6 +193,7 @@ fn then(
             let store = context.replica.store();
             let is_shown = match wanted.shown {
                 Shown::All => true,
+                Shown::WithoutRecords if describes_import(row.key.as_bytes()) => false,
                 Shown::WithoutRecords => {
                     !records::was_left_out(store, state, range, row.key, revision)
                 }

@@ -121,6 +121,7 @@ async fn history_is_read_compared_and_restored() {
     assert_eq!((page.revision, page.entries.len()), (then, 1));
 
     let diff = v1::DiffRequest {
+        for_rollback: false,
         without_records: false,
         range: prefix("p/"),
         from: then,

@@ -43,6 +43,17 @@ pub struct Difference {
     pub after: Option<AtRevision>,
 }
 
+/// What has changed since a revision, as far as the history knows.
+#[derive(Clone, Debug, Default)]
+pub struct KnownDifferences {
+    /// Ordered by key.
+    pub differences: Vec<Difference>,
+    /// The keys whose state at that revision was pruned.
+    pub unknown: Vec<Key>,
+    /// Keys that were deleted up to this later revision may have left no trace. 0: there are none.
+    pub forgotten_until: u64,
+}
+
 impl State {
     /// Known versions of a key, newest first, including the current one and deletions.
     pub fn history(&self, key: &[u8]) -> Vec<VersionMeta> {
@@ -155,6 +166,60 @@ impl State {
             now: meta,
             before,
         }
+    }
+
+    /// Like [`State::diff`] up to the newest revision, but a pruned version affects only its own key.
+    pub fn known_differences(
+        &self,
+        range: &KeyRange,
+        from: Revision,
+    ) -> Result<KnownDifferences, ReadError> {
+        let from = from.get();
+        if from > self.revision {
+            return Err(ReadError::Future {
+                newest: self.revision,
+            });
+        }
+        if from < self.compacted {
+            return Err(ReadError::Compacted {
+                oldest: self.compacted,
+            });
+        }
+        let floor = self.policies.floor(range);
+        let mut known = KnownDifferences {
+            forgotten_until: if floor > from { floor } else { 0 },
+            ..KnownDifferences::default()
+        };
+        for (key, entry, history) in self.keys.known(range, true) {
+            if entry.is_some_and(|entry| entry.meta.revision.get() <= from) {
+                continue;
+            }
+            let then = history.and_then(|history| history.at(from));
+            // Below the floor, a key that looks new may have been deleted and created again.
+            let may_be_pruned = || {
+                history.is_some_and(|history| history.pruned_until > 0)
+                    || self.policies.floor(&KeyRange::single(key)) > from
+            };
+            if then.is_none() && may_be_pruned() {
+                known.unknown.push(key.clone());
+                continue;
+            }
+            let then = then.filter(|meta| !meta.is_deletion());
+            if then.map(|meta| meta.digest) == entry.map(|entry| entry.meta.digest) {
+                continue;
+            }
+            let row = |meta: &VersionMeta, value| AtRevision {
+                key: key.clone(),
+                meta: meta.clone(),
+                value,
+            };
+            known.differences.push(Difference {
+                key: key.clone(),
+                before: then.map(|meta| row(meta, self.locate_older(key, meta.revision))),
+                after: entry.map(|entry| row(&entry.meta, ValueLocation::Memory(entry.clone()))),
+            });
+        }
+        Ok(known)
     }
 
     /// Keys of a range that differ between two revisions. Values are compared by digest.

@@ -80,7 +80,7 @@ pub use entry::{Entry, KeyEntry, RetiredValue, ValueLocation, VersionId, Version
 pub use fleet::{Fleet, Report, ReportKey, StoredReport};
 pub use guard::Guard;
 pub use hash::{Digest, StateHash};
-pub use history::{Difference, OlderChanges, OlderEvent};
+pub use history::{Difference, KnownDifferences, OlderChanges, OlderEvent};
 pub use keyring::{
     EpochBegin, EpochInfo, EpochWrap, MemberWrap, NodeKey, Recovery, RecoverySet, Seal,
     SealedVersion, Wrap,

@@ -22,6 +22,8 @@ pub const TRANSIT: u32 = 2;
 pub const MAINTENANCE: u32 = 3;
 /// Audit records with several keys. The reports of older nodes would not find those keys.
 pub const AUDITED_FOLDERS: u32 = 3;
+/// Keys with the dialect or the root of an import. Older nodes would list them, and check them against schemas.
+pub const IMPORT_ORIGINS: u32 = 3;
 /// Commands that set the cluster's time back.
 pub const TIME_CORRECTIONS: u32 = 3;
 /// Commands that add and remove single rules of a role.

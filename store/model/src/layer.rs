@@ -52,6 +52,7 @@ impl Selector {
         match layer {
             Layer::Default => Some(0),
             Layer::Cluster => Some(1),
+            Layer::Role(name) if name == IMPORT_ROLE => None,
             Layer::Role(name) if is_canary && name == rollout::ROLE => Some(2),
             Layer::Role(name) => Some(3 + self.roles.iter().position(|role| role == name)?),
             Layer::Node(name) => (self.node.as_ref() == Some(name)).then_some(usize::MAX - 1),
@@ -85,6 +86,15 @@ pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
         false => Ok((field, layer)),
     }
 }
+
+/// Whether a key describes the file that was imported to its folder.
+pub fn describes_import(key: &[u8]) -> bool {
+    let rest = key.strip_suffix(IMPORT_ROLE.as_bytes());
+    rest.is_some_and(|rest| rest.ends_with(b"@role:"))
+}
+
+/// The role of the keys that describe an imported file. No service has it, so they are in no configuration.
+pub const IMPORT_ROLE: &str = "_import";
 
 fn is_name(text: &str) -> bool {
     !text.is_empty() && !text.contains(['@', '/', ':'])

@@ -28,12 +28,12 @@ const FILES: [(&str, &str, &str); 6] = [
     ),
     (
         "a.toml",
-        "format = 'toml'\ntyped_secrets = ['password']",
+        "format = 'toml'",
         "password = 1234\nsince = 2024-01-02\n",
     ),
     (
         "a.yaml",
-        "format = 'yaml'\ntyped_secrets = ['passwords']",
+        "format = 'yaml'",
         "passwords:\n-\n  name: a\n  word: b\n",
     ),
     (
@@ -93,6 +93,36 @@ async fn imported_files_come_back_with_their_secrets() {
     );
     assert_eq!(agent.read("s/current/a.cnf"), FILES[2].2);
     assert!(agent.read("s/current/a.properties").contains("two"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn files_follow_the_stored_dialect_and_no_note() {
+    let (cluster, client) = one_node().await;
+    let operator = Operator::of(&cluster);
+    holdfast_tests::recovery::set_up(&operator.context, &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    let (path, content) = (cluster.folder().join("a.conf"), "[a]\nb = x;y\n");
+    fs::write(&path, content).unwrap();
+    operator
+        .ok(&format!(
+            "import {} --prefix f/ini --dialect python",
+            path.display()
+        ))
+        .await;
+    client.secrets().put("f/old/pin", "1234").await.unwrap();
+    let settings = "[[set]]\nname = 's'\nfolder = 's'\nprefixes = ['f/']\nsecrets = true\nfile = [\
+        { path = 'a', prefix = 'f/ini/', format = 'ini' }, \
+        { path = 'b', prefix = 'f/old/', format = 'toml', typed_secrets = ['pin'] }]\n";
+    let agent = Agent::new(&cluster, "agent", settings).unwrap();
+    agent.render(&["--once"]).await.success();
+    assert_eq!(agent.read("s/current/a"), content);
+    assert_eq!(agent.read("s/current/b"), "pin = 1234\n");
+
+    // What remains is the import of an earlier release, whose file must not change.
+    operator.ok("delete f/ini/_dialect@role:_import").await;
+    agent.render(&["--once"]).await.success();
+    assert_eq!(agent.read("s/current/a"), "[a]\nb = \"x;y\"\n");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -22,5 +22,6 @@ mod operator_certificates;
 mod other_users;
 mod package;
 mod releases;
+mod rollback;
 mod sealed_format;
 mod settings_files;

@@ -100,8 +100,11 @@ async fn a_registry_file_with_a_part_of_the_parameters_changes_only_these() {
     let all = file(
         "[HKEY_USERS\\App]\r\n\"A\"=\"1\"\r\n[HKEY_USERS\\App\\Jit]\r\n\"B\"=\"1\"\r\n\"C\"=\"1\"\r\n",
     );
-    // Without the default note, nothing tells the root.
+    // As an earlier release leaves it without the default note: nothing tells the root.
     import(&cluster, "all.reg", &all, &["--note", "first"])
+        .await
+        .success();
+    kvctl(&context, &["delete", "f/_root@role:_import"])
         .await
         .success();
     let reset = file("[-HKEY_USERS\\App\\Jit]\r\n[HKEY_USERS\\App\\Jit]\r\n\"B\"=\"2\"\r\n");
@@ -129,7 +132,7 @@ async fn a_registry_file_with_a_part_of_the_parameters_changes_only_these() {
             .collect::<Vec<_>>()
     };
     assert_eq!(keys().await, ["f/A", "f/Jit/B"]);
-    // Now a note tells it.
+    // Now it is stored.
     import(&cluster, "part.reg", &part, &[]).await.success();
     assert_eq!(keys().await, ["f/A", "f/Jit/B", "f/Jit/D"]);
     import(&cluster, "reset.reg", &reset, &[]).await.success();
@@ -177,7 +180,7 @@ async fn selected_keys_are_imported_as_secrets() {
     let refused = import(&cluster, "a.env", file, &["--secret", "*passwrd"]).await;
     refused.fails(2, &["'*passwrd'", "nothing was imported"]);
     let refused = import(&cluster, "a.env", file, &["--secret", "*password"]).await;
-    refused.fails(1, &["0 of 1 secrets"]);
+    refused.fails(1, &["0 of 4 keys"]);
 
     let shares = cluster.folder().join("shares");
     holdfast_tests::recovery::set_up(&context, &shares)

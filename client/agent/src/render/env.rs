@@ -8,7 +8,9 @@ use std::{collections::BTreeMap, io::Write as _};
 use holdfast_client::formats::{self, EnvDialect};
 use zeroize::Zeroizing;
 
-use super::{ReadValue, RenderError, ValueReader, limited_buffer::LimitedBuffer};
+use super::{
+    ReadValue, RenderError, ValueReader, limited_buffer::LimitedBuffer, typed_value, wipe,
+};
 
 /// An environment variable. Wiped when dropped.
 pub(crate) struct Variable {
@@ -123,6 +125,11 @@ fn name_of(key: &str, spelling: Names) -> String {
 fn variable(key: String, name: String, value: ReadValue<'_>) -> Result<Variable, RenderError> {
     let value = match value {
         ReadValue::Plaintext(value) => Zeroizing::new(formats::plain_text(value)),
+        ReadValue::Secret(secret) if let Some(mut value) = typed_value(secret) => {
+            let text = Zeroizing::new(formats::plain_text(&value));
+            wipe(&mut value);
+            text
+        }
         ReadValue::Secret(secret) => {
             let text = secret
                 .text()

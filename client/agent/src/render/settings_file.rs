@@ -4,9 +4,9 @@ use holdfast_client::{
     Value,
     formats::{self, FileWarning, SettingsFile, WarningReason},
 };
-use zeroize::{Zeroize as _, Zeroizing};
+use zeroize::Zeroizing;
 
-use super::{ReadValue, RenderError, ValueReader};
+use super::{ReadValue, RenderError, ValueReader, typed_value, wipe};
 use crate::settings::FileSettings;
 
 /// Returns the content, and what its program may misread.
@@ -21,7 +21,8 @@ pub(super) fn write<'a>(
         let value = match value {
             ReadValue::Plaintext(value) => value.clone(),
             ReadValue::Redacted(placeholder) => Value::Text(placeholder),
-            // As `import --secret` stores a binary value of the registry.
+            ReadValue::Secret(secret) if let Some(value) = typed_value(secret) => value,
+            // As earlier releases imported a binary value of the registry.
             ReadValue::Secret(secret)
                 if secret.text().is_err() || (is_registry && secret.expose().contains(&0)) =>
             {
@@ -49,6 +50,9 @@ pub(super) fn write<'a>(
     file.path.clone_from(&settings.path);
     file.prefix = prefix.to_owned();
     file.registry_root.clone_from(&settings.root);
+    if let Some(origin) = reader.values.origin(prefix, format) {
+        formats::origin::apply(&origin, &mut file);
+    }
     let written = file
         .write(&entries.0)
         .map_err(|error| RenderError::Format {
@@ -74,7 +78,7 @@ pub(super) fn write<'a>(
     ))
 }
 
-/// Reverses what `kvctl import --secret` does to a number, a boolean or a list.
+/// The number, boolean or list that a secret without such a type spells.
 fn typed(text: &str) -> Option<Value> {
     use serde_json::Value as Json;
     Some(match serde_json::from_str(text) {
@@ -97,11 +101,7 @@ struct Entries(Vec<(String, Value)>);
 impl Drop for Entries {
     fn drop(&mut self) {
         for (_, value) in &mut self.0 {
-            match value {
-                Value::Text(text) | Value::Json(text) => text.zeroize(),
-                Value::List(items) => items.zeroize(),
-                _ => {}
-            }
+            wipe(value);
         }
     }
 }

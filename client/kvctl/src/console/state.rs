@@ -7,7 +7,7 @@ use maud::Markup;
 use parking_lot::Mutex;
 
 use super::{monitor::Monitor, pending::Pending};
-use crate::{command::kv::import::secrets::Secrets, error::CommandError};
+use crate::error::CommandError;
 
 pub(super) struct Console {
     pub(super) client: Client,
@@ -29,7 +29,7 @@ pub(super) struct Operator {
 pub(super) struct DryRun {
     pub(super) prefix: String,
     pub(super) plan: ImportPlan,
-    pub(super) secrets: Secrets,
+    pub(super) secrets: Vec<Key>,
 }
 
 impl Console {

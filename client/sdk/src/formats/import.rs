@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_model::{escrow, record::Record};
+use holdfast_model::{escrow, layer::describes_import, record::Record};
 
 use crate::{
     Client, Entry, Key, KeyRange, RangeOptions, ReadError, Revision, Transacted, WriteError,
-    formats::{Current, Document, ImportPlan, PlanError, import_prefix, plan::Comparison},
+    formats::{
+        Current, Document, ImportPlan, PlanError, batch::Batch, import_prefix, plan::Comparison,
+    },
 };
 
 /// The result of an import.
@@ -114,7 +116,8 @@ pub async fn compare(
 }
 
 impl ImportPlan {
-    /// Executes the plan as a series of atomic transactions.
+    /// Executes the plan as one transaction if it fits. Otherwise a node checks all transactions before the first is
+    /// written. If they stop halfway, a new plan has the rest.
     pub async fn apply(&self, client: &Client, note: &str) -> Result<Imported, ImportError> {
         self.apply_with(client, note, |_| {}).await
     }
@@ -127,12 +130,18 @@ impl ImportPlan {
         mut progress: impl FnMut(usize),
     ) -> Result<Imported, ImportError> {
         let mut imported = Imported::default();
-        let of = self.changes().len();
-        let mut changes = self.changes().iter();
-        for transaction in self.batches() {
+        let (of, batches) = (self.keys(), self.batches());
+        if batches.len() > 1 {
+            let checked = Batch::check(&batches, client).await;
+            checked.map_err(|source| ImportError::Write {
+                done: 0,
+                of,
+                source,
+            })?;
+        }
+        for batch in batches {
             let done = imported.written + imported.deleted;
-            let operations = transaction.operations();
-            match client.transact(transaction, note).await {
+            match batch.write(client, note).await {
                 Ok(Transacted {
                     succeeded: false, ..
                 }) => {
@@ -141,8 +150,10 @@ impl ImportPlan {
                 Ok(transacted) => imported.revision = Some(transacted.revision),
                 Err(source) => return Err(ImportError::Write { done, of, source }),
             }
-            for change in changes.by_ref().take(operations) {
+            imported.written += batch.secrets.len();
+            for change in batch.changes {
                 match change.after {
+                    _ if describes_import(change.key.as_bytes()) => {}
                     Some(_) => imported.written += 1,
                     None => imported.deleted += 1,
                 }

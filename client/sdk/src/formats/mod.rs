@@ -43,7 +43,10 @@
 //!
 //! This module does not access the file system; callers pass and receive bytes.
 
+mod batch;
 mod import;
+#[doc(hidden)]
+pub mod origin;
 mod plan;
 #[cfg(test)]
 mod tests;

@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_formats::{is_empty_table, is_same_value};
-use holdfast_model::layer::{Layer, split_name};
+use holdfast_model::layer::{Layer, describes_import, split_name};
 
-use crate::{Condition, Key, KeyRange, Operation, Relation, Target, Transaction, Value, limits};
+use crate::{Condition, Key, KeyRange, Operation, Relation, Secret, Target, Transaction, Value};
 
-use super::{Deletion, Document, PlanError};
+use super::{Deletion, Document, PlanError, batch::Batch};
 
 /// The differences between a document and the current state.
 #[derive(Clone, Debug)]
 pub struct ImportPlan {
     changes: Vec<Change>,
+    secrets: Vec<(Key, Secret)>,
+    origin: Option<Change>,
     unchanged: usize,
     overlaps: Vec<Overlap>,
     kept: usize,
@@ -80,6 +82,33 @@ impl ImportPlan {
         self.kept += before - self.changes.len();
     }
 
+    /// Also writes these secrets, in the same transactions. They replace what the plan has for their keys.
+    ///
+    /// ```
+    /// use holdfast_client::{Key, Secret, formats::{self, Format, ImportPlan}};
+    ///
+    /// let mut plan = ImportPlan::new(&formats::read(b"HOST=db2", Format::Env)?, "shop", [])?;
+    /// plan.set_secrets(vec![(Key::try_from("shop/PASSWORD")?, Secret::from("hunter2"))]);
+    /// assert_eq!(plan.revisions(), 1);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn set_secrets(&mut self, secrets: Vec<(Key, Secret)>) {
+        let keys: BTreeSet<&Key> = secrets.iter().map(|(key, _)| key).collect();
+        self.changes.retain(|change| !keys.contains(&change.key));
+        self.secrets = secrets;
+    }
+
+    /// Also writes the origin of the file, which is not counted as a change.
+    #[doc(hidden)]
+    pub fn set_origin(&mut self, origin: Option<Change>) {
+        self.origin = origin;
+    }
+
+    /// The number of revisions that the import takes. With one, it is all or nothing.
+    pub fn revisions(&self) -> usize {
+        self.batches().len()
+    }
+
     /// The changes, ordered by key.
     pub fn changes(&self) -> &[Change] {
         &self.changes
@@ -100,29 +129,20 @@ impl ImportPlan {
         &self.overlaps
     }
 
-    /// The transactions to execute in order. Each has at most [`limits::TRANSACTION_OPERATIONS`]
+    /// The transactions to execute in order. Each has at most [`crate::limits::TRANSACTION_OPERATIONS`]
     /// keys and fits into one request. It fails as a whole if one of its keys was changed after
     /// planning.
     pub fn transactions(&self) -> Vec<Transaction> {
-        self.batches().collect()
+        self.batches().iter().map(Batch::transaction).collect()
     }
 
-    /// Creates each transaction when it is needed, since all together are as large as the file.
-    pub(super) fn batches(&self) -> impl Iterator<Item = Transaction> {
-        let mut changes = self.changes.iter().peekable();
-        std::iter::from_fn(move || {
-            let mut transaction = Transaction::new();
-            let mut bytes = 0;
-            while let Some(change) = changes.next_if(|change| {
-                transaction.operations() < limits::TRANSACTION_OPERATIONS
-                    && (bytes == 0 || bytes + change.bytes() <= MAX_TRANSACTION_BYTES)
-            }) {
-                bytes += change.bytes();
-                let extended = std::mem::take(&mut transaction).when(change.condition());
-                transaction = extended.then(change.operation());
-            }
-            (transaction.operations() > 0).then_some(transaction)
-        })
+    pub(super) fn batches(&self) -> Vec<Batch<'_>> {
+        Batch::divide(self.origin.iter().chain(&self.changes), &self.secrets)
+    }
+
+    /// The number of keys to change, with the secrets.
+    pub(super) fn keys(&self) -> usize {
+        self.changes.len() + self.secrets.len()
     }
 }
 
@@ -134,13 +154,13 @@ impl Current {
 
 impl Change {
     /// Requires that the key has not changed since planning.
-    fn condition(&self) -> Condition {
+    pub(super) fn condition(&self) -> Condition {
         let modified = self.before.as_ref().map_or(0, |before| before.modified);
         let target = Target::Modified(modified);
         Condition::new(KeyRange::single(&self.key), Relation::Equal, target)
     }
 
-    fn operation(&self) -> Operation {
+    pub(super) fn operation(&self) -> Operation {
         match &self.after {
             Some(value) => Operation::put(&self.key, value.clone()),
             None => Operation::delete(&self.key),
@@ -149,7 +169,7 @@ impl Change {
 
     /// An upper bound of the encoded size. The key is also part of the condition, and each list
     /// item has a tag and a length.
-    fn bytes(&self) -> usize {
+    pub(super) fn bytes(&self) -> usize {
         let value = self.after.as_ref().map_or(0, |value| match value {
             Value::List(items) => value.size() + 4 * items.len(),
             _ => value.size(),
@@ -214,6 +234,9 @@ impl Comparison {
     /// Compares a key of the current state.
     pub(super) fn add(&mut self, current: Current) -> Result<(), PlanError> {
         let key = current.key.clone();
+        if describes_import(key.as_bytes()) && !self.wanted.contains_key(&key) {
+            return Ok(());
+        }
         let after = self.wanted.remove(&key);
         if after
             .as_ref()
@@ -271,6 +294,8 @@ impl Comparison {
         self.changes.sort_by(|a, b| a.key.cmp(&b.key));
         ImportPlan {
             changes: self.changes,
+            secrets: Vec::new(),
+            origin: None,
             unchanged: self.unchanged,
             overlaps,
             kept: self
@@ -315,6 +340,3 @@ fn key(prefix: &str, name: &str) -> Result<Key, PlanError> {
         source,
     })
 }
-
-/// Leaves space for the other fields of the request.
-const MAX_TRANSACTION_BYTES: usize = limits::REQUEST_BYTES - 64 * 1024;

@@ -1,6 +1,6 @@
-//! History: versions of a key, differences between revisions, rollback and retention.
+//! History: versions of a key, differences between revisions, and retention.
 
-use std::time::Duration;
+use std::{mem::take, time::Duration};
 
 use holdfast_proto::{Key, KeyRange, Revision, v1};
 
@@ -136,27 +136,38 @@ impl Client {
         to: Option<Revision>,
     ) -> Result<Diff, ReadError> {
         let request = v1::DiffRequest {
+            for_rollback: false,
             without_records: self.hides_records,
             range: Some(range.into()),
             from: from.get(),
             to: to.map_or(0, Revision::get),
         };
+        Ok(self.request_diff(request).await?.0)
+    }
+
+    pub(super) async fn request_diff(
+        &self,
+        request: v1::DiffRequest,
+    ) -> Result<(Diff, Option<v1::RollbackRemarks>), ReadError> {
         let response = self
             .call(self.read_call(), |attempt| {
                 let request = &request;
                 async move {
-                    let answer = attempt.kv().diff(attempt.request(request.clone())).await;
-                    if !super::read::is_too_new(&answer, request.without_records) {
-                        return answer;
+                    let mut request = request.clone();
+                    loop {
+                        let answer = attempt.kv().diff(attempt.request(request.clone())).await;
+                        // Older agents refuse the fields that they do not know, so drop the newest one.
+                        let has_new_field =
+                            take(&mut request.for_rollback) || take(&mut request.without_records);
+                        if !read::is_too_new(&answer, has_new_field) {
+                            return answer;
+                        }
                     }
-                    let mut older = request.clone();
-                    older.without_records = false;
-                    attempt.kv().diff(attempt.request(older)).await
                 }
             })
             .await?
             .message;
-        Ok(Diff {
+        let diff = Diff {
             differences: response
                 .differences
                 .into_iter()
@@ -164,34 +175,8 @@ impl Client {
                 .collect::<Result<_, _>>()?,
             from: response.from,
             to: response.to,
-        })
-    }
-
-    /// Restores every key of a range to its state at revision `to`, in one new revision.
-    pub async fn rollback(
-        &self,
-        range: KeyRange,
-        to: Revision,
-        note: impl Into<String>,
-    ) -> Result<RolledBack, WriteError> {
-        let write = self.begin_write();
-        let request = v1::RollbackRequest {
-            request: Some(write.id().into()),
-            range: Some(range.into()),
-            to: to.get(),
-            note: note.into(),
-            ignore_schemas: self.ignores_schemas,
         };
-        let response = self
-            .call(self.write_call(), |attempt| {
-                let request = attempt.request(request.clone());
-                async move { attempt.kv().rollback(request).await }
-            })
-            .await?;
-        Ok(RolledBack {
-            revision: Revision::new(response.message.revision),
-            changed: response.message.changed,
-        })
+        Ok((diff, response.remarks))
     }
 
     /// Permanently discards all versions that were replaced before `revision`.

@@ -8,6 +8,7 @@ pub(crate) mod entry;
 pub(crate) mod history;
 pub(crate) mod prefix;
 pub(crate) mod read;
+pub(crate) mod rollback;
 pub(crate) mod secret;
 pub(crate) mod transaction;
 pub(crate) mod watch;
@@ -19,6 +20,7 @@ pub use self::{
     change::{ChangeError, ChangesClient, StoredChange},
     history::{Diff, Difference, History, HistoryOptions, Retention, RolledBack, Version},
     prefix::KeyPrefix,
+    rollback::{Batches, RollbackOptions, RollbackRemarks, RollbackReport},
     secret::{Alphabet, Recipe, RecipeError, Revealed, SecretError, SecretWritten},
     transaction::{OperationResult, Transacted},
     watch::{EventKind, WatchEvent},

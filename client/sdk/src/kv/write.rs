@@ -171,6 +171,7 @@ impl Client {
     /// to read its keys.
     pub async fn preview(&self, transaction: Transaction) -> Result<Vec<String>, ReadError> {
         let request = v1::CheckRequest {
+            batches: Vec::new(),
             transaction: Some(transaction.into_wire()),
         };
         let response = self.call(

@@ -90,7 +90,8 @@ pub fn broken(key: &Key) -> impl Fn(Violation) -> Failure {
 
 /// Checks a write against the rules of records and against schemas. Blocks.
 pub(super) fn review(context: &NodeContext, write: &Write) -> Result<Verdict, Failure> {
-    with_result(context, write, |review, spared| {
+    let before = context.replica.store().view();
+    with_result(context, before, write, |review, spared| {
         review.check_records(context)?;
         let note = judge(&review.objections(context), write)?;
         let relied_on = outermost(std::mem::take(&mut review.relied_on));
@@ -100,6 +101,24 @@ pub(super) fn review(context: &NodeContext, write: &Write) -> Result<Verdict, Fa
             note,
         })
     })
+}
+
+/// Fails as these writes would if they were made one after the other, without proposing any. Blocks.
+pub fn rehearse_all(
+    context: &NodeContext,
+    mut state: State,
+    writes: &[Write],
+) -> Result<(), Failure> {
+    for write in writes {
+        write.check_access(&state)?;
+        super::values::check_json(&write.change)?;
+        state = with_result(context, state, write, |review, _| {
+            review.check_records(context)?;
+            judge(&review.objections(context), write)?;
+            Ok(review.after.clone())
+        })?;
+    }
+    Ok(())
 }
 
 /// Refuses a write with objections, unless it ignores schemas. Returns its note, which then says so.
@@ -147,7 +166,8 @@ fn outermost(mut ranges: Vec<KeyRange>) -> Vec<KeyRange> {
 
 /// Why a review would refuse a write. Blocks.
 pub(super) fn objections(context: &NodeContext, write: &Write) -> Result<Vec<String>, Failure> {
-    with_result(context, write, |review, _| {
+    let before = context.replica.store().view();
+    with_result(context, before, write, |review, _| {
         let broken = review
             .check_records(context)
             .err()
@@ -160,10 +180,10 @@ pub(super) fn objections(context: &NodeContext, write: &Write) -> Result<Vec<Str
 
 fn with_result<T>(
     context: &NodeContext,
+    before: State,
     write: &Write,
     check: impl FnOnce(&mut Review<'_>, Vec<KeyRange>) -> Result<T, Failure>,
 ) -> Result<T, Failure> {
-    let before = context.replica.store().view();
     // Only rehearsals and previews still have plaintexts.
     let mut sealed = write.clone();
     secrets::seal(&context.keys, &before, &mut sealed.change)?;

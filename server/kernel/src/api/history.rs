@@ -111,29 +111,32 @@ pub async fn diff(
     // Revision 0 is the empty keyspace, so there is no earlier revision to compare with.
     let to = Revision::new(to).ok_or_else(|| invalid("the store is empty; there is no diff"))?;
     let store = context.replica.store().clone();
-    let differences = on_blocking_thread(move || {
-        differences(&state, &store, &range, from, to, request.without_records)
+    let (differences, remarks) = on_blocking_thread(move || {
+        if request.for_rollback {
+            let (changed, remarks) = super::rollback::undone(&store, &state, &range, from, true)?;
+            return Ok((differences(&store, changed)?, Some(remarks)));
+        }
+        let changed = state.diff(&range, from, to);
+        let mut changed = changed.map_err(|error| status::not_readable(&error))?;
+        if request.without_records {
+            changed.retain(|it| !is_record(&store, &state, &range, &it.key, [from, to]));
+        }
+        Ok((differences(&store, changed)?, None))
     })
     .await?;
     Ok(v1::DiffResponse {
         header: context.header_now(),
         differences,
+        remarks,
         from: from.get(),
         to: to.get(),
     })
 }
 
-fn differences(
-    state: &State,
-    store: &Store,
-    range: &KeyRange,
-    from: Revision,
-    to: Revision,
-    without_records: bool,
-) -> Result<Vec<v1::Difference>, Status> {
+fn differences(store: &Store, changed: Vec<Difference>) -> Result<Vec<v1::Difference>, Status> {
     let mut bytes = 0;
     let mut differences = Vec::new();
-    for difference in changed(store, state, range, from, to, without_records)? {
+    for difference in changed {
         let before = difference
             .before
             .map(|row| resolve(store, &row))
@@ -159,24 +162,16 @@ fn differences(
     Ok(differences)
 }
 
-/// Lists the keys whose values differ between two revisions, in order.
-pub(super) fn changed(
+/// Whether a comparison of a range at two revisions leaves out a key.
+pub(super) fn is_record(
     store: &Store,
     state: &State,
     range: &KeyRange,
-    from: Revision,
-    to: Revision,
-    without_records: bool,
-) -> Result<Vec<Difference>, Status> {
-    let mut changed = state
-        .diff(range, from, to)
-        .map_err(|error| status::not_readable(&error))?;
-    let is_record = |key: &Key| {
-        let was_left_out = |at| records::was_left_out(store, state, range, key, at);
-        was_left_out(from) || was_left_out(to) || records::is_deposited(state, range, key)
-    };
-    changed.retain(|difference| !(without_records && is_record(&difference.key)));
-    Ok(changed)
+    key: &Key,
+    revisions: [Revision; 2],
+) -> bool {
+    let was_left_out = |at| records::was_left_out(store, state, range, key, at);
+    revisions.into_iter().any(was_left_out) || records::is_deposited(state, range, key)
 }
 
 fn resolve(store: &Store, row: &AtRevision) -> Result<v1::Entry, Status> {

@@ -17,6 +17,7 @@ pub mod history;
 pub mod keyring;
 pub mod lease;
 pub mod lock;
+pub mod range_write;
 pub mod reflection;
 pub mod rollback;
 pub mod serving;

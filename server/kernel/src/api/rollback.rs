@@ -1,27 +1,26 @@
-//! Rollback: restores older values as one new revision.
+//! Rollback: restores older values as a new revision.
 //!
-//! The plan is made from a snapshot of the state and proposed as a transaction that fails if the range
-//! has changed since; then it is repeated. Secrets are encrypted again for their new version and never
-//! returned. Records stay as they are, unless the range names them.
+//! Secrets are encrypted again for their new version and never returned. They are never compared either, which would let
+//! a writer test guesses. A key that has become a secret stays one. Records stay as they are, unless the range names them.
 
 use std::{sync::Arc, time::Instant};
 
-use holdfast_core::{AtRevision, State, VersionId};
-use holdfast_proto::{
-    KeyRange, Revision, Value, limits,
-    log::v1::reply,
-    v1::{self, operation::Operation as Kind},
-};
+use holdfast_core::{AtRevision, Difference, State, VersionId};
+use holdfast_disk::Store;
+use holdfast_proto::{Key, KeyRange, Revision, Value, ValueKind, v1};
 use tonic::Status;
 
-use super::{convert::unexpected, history};
+use super::{
+    history,
+    range_write::{Plan, RangeWrite, as_secret, is_secret, plain_put},
+};
 use crate::{
-    access::{Caller, Permit},
-    admission::{Actor, Change, Write},
+    access::Caller,
+    admission::records,
     api::convert,
-    context::{NodeContext, deadline::pause},
-    keyring::envelopes::{self, OPENS_SOON},
-    status::{Reason, invalid},
+    context::NodeContext,
+    keyring::envelopes,
+    status::{self, Reason, invalid},
 };
 
 /// `Kv.Rollback`.
@@ -40,141 +39,109 @@ pub async fn rollback(
         request.note
     };
     let write = RangeWrite {
+        caller: caller.clone(),
         range: range.clone(),
         request: request.request,
         note,
         ignores_schemas: request.ignore_schemas,
+        in_batches: request.in_batches,
     };
-    let planner = context.clone();
-    let plan = move |state: &State| Ok((plan(&planner, state, &range, to)?, ()));
-    Ok(write_planned(context, caller, write, deadline, plan)
-        .await?
-        .0)
+    let (node, caller) = (context.clone(), caller.clone());
+    let plan = move |state: &State| {
+        // Whoever may not learn which keys are left out gets all of them or none.
+        let may_list = caller.permit(state).list(&range).is_ok();
+        let skips_lost = request.skip_lost && may_list;
+        let (changed, remarks) = undone(node.replica.store(), state, &range, to, skips_lost)?;
+        let mut plan = Plan::new();
+        for Difference { key, before, after } in changed {
+            let put = before.map(|then| again(&node, state, &then, request.replace_secrets));
+            // The old lease may no longer exist, so the value returns without one.
+            let put = put.transpose()?.map(|put| v1::PutOperation {
+                keep_lease: after.is_some(),
+                ..put
+            });
+            plan.insert(key, put);
+        }
+        Ok((plan, may_list.then_some(remarks)))
+    };
+    let (written, remarks) = write.run(context, deadline, plan).await?;
+    Ok(v1::RollbackResponse {
+        header: written.header(context),
+        revision: written.revision,
+        changed: written.changed,
+        remarks,
+        batches: Some(written.batches),
+    })
 }
 
-/// A change of any keys in a range.
-pub struct RangeWrite {
-    pub range: KeyRange,
-    pub request: Option<v1::RequestId>,
-    pub note: String,
-    pub ignores_schemas: bool,
-}
-
-/// Writes what `plan` makes of the newest state, and returns what else the plan has found.
-pub async fn write_planned<T: Send + 'static>(
-    context: &Arc<NodeContext>,
-    caller: &Caller,
-    mut write: RangeWrite,
-    deadline: Instant,
-    plan: impl Fn(&State) -> Result<(Vec<v1::Operation>, T), Status> + Send + Sync + 'static,
-) -> Result<(v1::RollbackResponse, T), Status> {
-    let plan = Arc::new(plan);
-    // Only the first attempt uses the caller's request id, so that a repeated call receives its result.
-    // Later attempts need none, because each applies only to its own snapshot.
-    let mut id = write.request.take();
-    let patience = deadline.min(Instant::now() + OPENS_SOON);
-    loop {
-        context.barrier(deadline).await?;
-        let check = |_: &State, permit: &Permit| permit.write_all(&write.range);
-        context.permit(caller, deadline, check).await?;
-        let state = context.replica.store().view();
-        let (plan, at) = (plan.clone(), state.revision());
-        let planned = history::on_blocking_thread(move || plan(&state)).await;
-        let (operations, found) = match planned {
-            Err(status) if Reason::KeyringClosed.is_of(&status) => {
-                pause(patience, status).await?;
-                continue;
-            }
-            planned => planned?,
-        };
-        if operations.is_empty() && id.is_none() {
-            let response = v1::RollbackResponse {
-                header: context.header_now(),
-                revision: 0,
-                changed: 0,
-            };
-            return Ok((response, found));
-        }
-        let change = Change::Transact(v1::Transaction {
-            compare: vec![nothing_newer(&write.range, at)],
-            then: operations,
-            otherwise: Vec::new(),
-        });
-        let attempt = Write {
-            request: id.clone(),
-            note: write.note.clone(),
-            ignores_schemas: write.ignores_schemas,
-            ..Write::new(Actor::Client(caller.clone()), change)
-        };
-        let reply = match context.write(attempt, deadline).await.map_err(Status::from) {
-            // A new epoch started, or a secret was written, after it was encrypted. Nothing remains of
-            // such an attempt.
-            Err(status) if Reason::Reseal.is_of(&status) => {
-                pause(deadline, status).await?;
-                continue;
-            }
-            reply => reply?.into_wire(),
-        };
-        id = None;
-        let Some(reply::Body::Transact(result)) = reply.body else {
-            return Err(unexpected());
-        };
-        if result.succeeded {
-            let changed = result.results.len() as u64;
-            let response = v1::RollbackResponse {
-                header: context.header(reply.revision),
-                revision: if changed == 0 { 0 } else { reply.revision },
-                changed,
-            };
-            return Ok((response, found));
-        }
-        if Instant::now() >= deadline {
-            return Err(Reason::Conflict.status(
-                "the keys kept changing, so nothing was written; retry with a longer timeout or a \
-                 narrower range",
-            ));
-        }
-    }
-}
-
-/// Returns the operations that restore the range to revision `to`.
-fn plan(
-    context: &NodeContext,
+/// The changes that a rollback to revision `to` undoes. May read the disk.
+pub(super) fn undone(
+    store: &Store,
     state: &State,
     range: &KeyRange,
     to: Revision,
-) -> Result<Vec<v1::Operation>, Status> {
+    skips_lost: bool,
+) -> Result<(Vec<Difference>, v1::RollbackRemarks), Status> {
     let Some(now) = Revision::new(state.revision()) else {
-        return Ok(Vec::new());
+        return Ok(Default::default());
     };
-    let changed = history::changed(context.replica.store(), state, range, to, now, true)?;
-    if changed.len() > limits::TRANSACTION_OPERATIONS {
-        return Err(Reason::TooMany.status(format!(
-            "{} keys differ from revision {to}, and a rollback changes at most {} at once; \
-             nothing was changed; roll back narrower ranges one after the other",
-            changed.len(),
-            limits::TRANSACTION_OPERATIONS
-        )));
+    let known = state.known_differences(range, to);
+    let known = known.map_err(|error| status::not_readable(&error))?;
+    let is_included = |key: &Key| !history::is_record(store, state, range, key, [to, now]);
+    let skips_lost = skips_lost && range.as_single().is_none();
+    // The parts of a record belong together.
+    let may_skip = |key: &Key| skips_lost && records::kind(state, key).is_none();
+    let mut remarks = v1::RollbackRemarks::default();
+    for key in known.unknown.into_iter().filter(is_included) {
+        if !may_skip(&key) {
+            return Err(pruned(to));
+        }
+        remarks.lost.push(key.to_bytes());
     }
-    changed
+    // A single key with a history has left its trace.
+    if range
+        .as_single()
+        .is_none_or(|key| state.history(key).is_empty())
+    {
+        remarks.forgotten_until = known.forgotten_until;
+    }
+    if remarks.forgotten_until > 0 && !skips_lost {
+        return Err(pruned(to));
+    }
+    let mut changed = Vec::new();
+    for difference in known
+        .differences
         .into_iter()
-        .map(|difference| {
-            let kind = match difference.before {
-                // The old lease may no longer exist, so the value returns without one.
-                Some(then) => Kind::Put(v1::PutOperation {
-                    keep_lease: difference.after.is_some(),
-                    ..again(context, state, &then)?
-                }),
-                None => Kind::Delete(v1::DeleteOperation {
-                    range: Some(KeyRange::single(&difference.key).into()),
-                    previous: false,
-                }),
-            };
-            Ok(v1::Operation {
-                operation: Some(kind),
-            })
-        })
-        .collect()
+        .filter(|it| is_included(&it.key))
+    {
+        let key = &difference.key;
+        match &difference.before {
+            Some(then) if then.meta.kind == Some(ValueKind::Sealed) => {
+                let is_destroyed = state.wrap(key.as_bytes(), then.meta.revision).is_none();
+                if is_destroyed && may_skip(key) {
+                    remarks.lost.push(key.to_bytes());
+                    continue;
+                }
+                remarks.secrets.push(key.to_bytes());
+            }
+            then if is_secret(state, key) => {
+                remarks.secrets.push(key.to_bytes());
+                remarks
+                    .were_plain
+                    .extend(then.as_ref().map(|_| key.to_bytes()));
+            }
+            _ => {}
+        }
+        changed.push(difference);
+    }
+    Ok((changed, remarks))
+}
+
+fn pruned(to: Revision) -> Status {
+    Reason::Compacted.status(format!(
+        "a version of revision {to} was compacted; nothing was changed; choose a later revision from `kvctl history`, or \
+         use `kvctl backup restore`"
+    ))
 }
 
 /// Returns the put of an older version.
@@ -182,32 +149,18 @@ fn again(
     context: &NodeContext,
     state: &State,
     then: &AtRevision,
+    replaces_secrets: bool,
 ) -> Result<v1::PutOperation, Status> {
-    let payload = match history::value_of(context.replica.store(), then)? {
-        Value::Sealed(payload) => payload,
-        value => {
-            return Ok(v1::PutOperation {
-                key: then.key.to_bytes(),
-                value: Some(value.into()),
-                // The value was plaintext before.
-                replace_secret: true,
-                ..v1::PutOperation::default()
-            });
+    let plaintext = match history::value_of(context.replica.store(), then)? {
+        Value::Sealed(payload) => {
+            let id = VersionId {
+                key: then.key.clone(),
+                revision: then.meta.revision,
+            };
+            envelopes::open(&context.keys, state, &id, then.meta.version, &payload)?
         }
+        value if !replaces_secrets && is_secret(state, &then.key) => as_secret(state, &value),
+        value => return Ok(plain_put(&then.key, value)),
     };
-    let id = VersionId {
-        key: then.key.clone(),
-        revision: then.meta.revision,
-    };
-    let plaintext = envelopes::open(&context.keys, state, &id, then.meta.version, &payload)?;
     envelopes::seal(&context.keys, state, &then.key, &plaintext)
-}
-
-/// The condition that no key of the range was written after `revision`.
-fn nothing_newer(range: &KeyRange, revision: u64) -> v1::Compare {
-    v1::Compare {
-        range: Some(range.clone().into()),
-        relation: v1::compare::Relation::Less.into(),
-        target: Some(v1::compare::Target::Modified(revision + 1)),
-    }
 }

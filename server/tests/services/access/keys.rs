@@ -98,6 +98,7 @@ async fn a_read_is_allowed_as_a_whole_or_refused() {
     denied(kv.history(history("names/a", true)).await);
     denied(kv.history(history("other/a", false)).await);
     let diff = |range| v1::DiffRequest {
+        for_rollback: false,
         without_records: false,
         range,
         from: 1,

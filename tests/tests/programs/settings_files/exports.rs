@@ -82,6 +82,10 @@ async fn an_export_has_the_dialect_and_the_root_of_the_import() {
         ("[HKEY_USERS\\X]".to_owned(), false)
     );
     operator.ok("put f/E/F other").await;
+    assert!(!root_of("f/E").await.1);
+    // Earlier releases have written only notes.
+    operator.ok("delete f/_root@role:_import").await;
+    assert!(!root_of("f").await.1);
     assert!(root_of("f/E").await.1);
 }
 

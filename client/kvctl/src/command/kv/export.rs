@@ -7,7 +7,7 @@ use holdfast_client::{
     formats::{Dialect, FileFormat, Format, SettingsFile, import_prefix},
     guarded_fs,
 };
-use holdfast_model::layer::{Layer, Selector, split_name};
+use holdfast_model::layer::{Layer, Selector, describes_import, split_name};
 
 use super::import::{
     origin::Origins,
@@ -85,11 +85,16 @@ impl Export {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let (output, prefix) = (&session.output, import_prefix(self.prefix.as_str()));
         let mut file = self.describe(&prefix)?;
-        let client = session.connect().await?.without_records();
+        let with_records = session.connect().await?;
+        let client = with_records.without_records();
         Selection::new(&client, output, &self.prefix.keys())
             .warn_if_left_out("use `kvctl get`")
             .await;
-        let (fields, revision) = self.read(&client, &prefix).await?;
+        let (mut fields, revision) = self.read(&client, &prefix).await?;
+        fields
+            .origins
+            .read(&with_records, &file, self.revision)
+            .await?;
         let all = fields.values.len();
         let entries = fields
             .values
@@ -135,7 +140,7 @@ impl Export {
         match (file.format == Format::Reg.into(), &file.registry_root) {
             (true, Some(root)) => origin = Some(format!(" below {root}")),
             (true, None) => output.warn(format_args!(
-                "the notes of the keys do not tell for which registry key {prefix} stands, so the file has a default; \
+                "no import tells for which registry key {prefix} stands, so the file has a default; \
                  name it with --root"
             )),
             (false, _) => {}
@@ -217,6 +222,7 @@ impl Fields {
         // The writer says what is wrong with a name.
         let (field, layer) = split_name(name).unwrap_or((name, Layer::Cluster));
         match selector.rank(&layer, false) {
+            None if describes_import(key.as_bytes()) => {}
             None => self.other_overrides.push(name.to_owned()),
             Some(rank)
                 if self

@@ -32,8 +32,8 @@ use crate::{
 
 /// Import the parameters of a file under a prefix, or the keys of a running etcd
 ///
-/// Writes only what differs, in transactions of up to 512 keys. Stops if another client changes one of the
-/// keys meanwhile. Keys with the prefix that are not in the file are kept, unless you add --sync.
+/// Writes what differs and the secrets as one revision. More than 512 keys are checked first and written in batches. Stops if
+/// another client changes one of the keys meanwhile. Keys with the prefix that are not in the file are kept, unless you add --sync.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Import {
     /// File to import, or a folder with a file for each key; - reads standard input
@@ -80,8 +80,7 @@ pub(crate) struct Import {
     #[arg(long)]
     pub(crate) dry_run: bool,
 
-    /// Note that is stored in the history of each key [default: the file's name, with the dialect or the root for
-    /// later exports]
+    /// Note that is stored in the history of each key [default: the file's name]
     #[arg(long, value_name = "TEXT")]
     pub(crate) note: Option<String>,
 
@@ -133,8 +132,12 @@ impl Import {
             .spare(&client, &prefix, &mut content.document, output)
             .await?;
         let to_note = origin::key_to_note(&origins, &prefix, &content, &note);
+        let origin = origin::change(&client, &prefix, &content).await?;
         let mut plan = formats::compare(&client, &prefix, content.document, self.sync).await?;
         plan.keep(&kept);
+        plan.set_origin(origin.filter(|_| !is_empty));
+        let secret_keys = secrets.keys.clone();
+        plan.set_secrets(secrets.into_pairs());
         // A file that a failed command has left empty must not empty a configuration.
         if is_empty && !plan.changes().is_empty() {
             return Err(CommandError::failed(format!(
@@ -145,15 +148,18 @@ impl Import {
         let root = content.registry_root.as_deref();
         self.check_root(session, root.filter(|root| !origins.has_root(root)), &plan)?;
         warn(output, &client, &prefix, &plan).await;
-        let secret_keys = secrets.keys.clone();
         let done = match self.dry_run {
             true => None,
-            false => Some(self.write(session, &client, &plan, secrets, &note).await?),
+            false => Some(
+                self.write(session, &client, &plan, &secret_keys, &note)
+                    .await?,
+            ),
         };
         if self.dry_run {
-            warn_about_refused(output, &client, &plan).await;
+            warn_about_refused(output, &client, &plan, &secret_keys).await;
         }
-        if plan.changes().iter().all(|change| change.after.is_none())
+        if secret_keys.is_empty()
+            && plan.changes().iter().all(|change| change.after.is_none())
             && let Some(key) = to_note
         {
             self.renote(output, &client, &key, &note).await;
@@ -172,28 +178,21 @@ impl Import {
         session: &Session,
         client: &Client,
         plan: &ImportPlan,
-        secrets: Secrets,
+        secrets: &[Key],
         note: &str,
     ) -> Result<Imported, CommandError> {
         self.confirm_sync(session, plan)?;
-        let stored = secrets.keys.len() as u64;
-        let secrets_at = secrets.store(&session.output, client, note).await?;
-        let bar = progress::bar(session, Some(plan.changes().len() as u64), "keys");
+        let keys = plan.changes().len() + secrets.len();
+        let bar = progress::bar(session, Some(keys as u64), "keys");
         let imported = plan.apply_with(client, note, |done| bar.set_position(done as u64));
         let imported = imported.await;
         bar.finish_and_clear();
-        let imported = imported.map_err(|error| match stored {
-            0 => CommandError::from(error),
-            _ => CommandError::from(error)
-                .context(format_args!("only {} stored", count(stored, "secret"))),
-        })?;
-        Ok(Imported {
-            revision: imported.revision.or(secrets_at),
-            ..imported
-        })
+        let imported = imported?;
+        secrets::warn_about_history(&session.output, client, secrets).await;
+        Ok(imported)
     }
 
-    /// Exports take the dialect and the root from a note, so an import that changes nothing else writes one.
+    /// Earlier releases take the dialect and the root from a note, so an import that changes nothing else writes one.
     async fn renote(&self, output: &Output, client: &Client, key: &Key, note: &str) {
         if self.dry_run {
             return output.info(format_args!(
@@ -278,6 +277,12 @@ impl Import {
 
 /// Warns about everything in an import that is probably a mistake.
 pub(crate) async fn warn(output: &Output, client: &Client, prefix: &str, plan: &ImportPlan) {
+    if let batches @ 2.. = plan.revisions() {
+        output.warn(format_args!(
+            "this is too large for one revision, so it takes {batches} batches, and services may see the states between \
+             them; if it stops, import again for the rest"
+        ));
+    }
     warn_about_overlaps(output, plan.overlaps());
     let values = plan
         .changes()
@@ -295,11 +300,18 @@ pub(crate) async fn warn(output: &Output, client: &Client, prefix: &str, plan: &
 }
 
 /// Warns about what services would not accept of a dry run.
-pub(crate) async fn warn_about_refused(output: &Output, client: &Client, plan: &ImportPlan) {
+pub(crate) async fn warn_about_refused(
+    output: &Output,
+    client: &Client,
+    plan: &ImportPlan,
+    secrets: &[Key],
+) {
     let changes = plan
         .changes()
         .iter()
         .map(|change| (&change.key, change.after.as_ref()));
+    let sealed = Value::Sealed(Default::default());
+    let changes = changes.chain(secrets.iter().map(|key| (key, Some(&sealed))));
     schemas::warn_about_refused(output, client, changes.collect::<Vec<_>>()).await;
 }
 

@@ -1,6 +1,10 @@
 //! `rollback`: restores keys to an earlier revision.
 
-use holdfast_client::{Client, Entry, HistoryOptions, Key, KeyRange, Revision};
+use holdfast_client::{
+    Client, Entry, HistoryOptions, Key, KeyRange, Revision, Value,
+    kv::{Batches, RollbackOptions, RollbackRemarks},
+    limits,
+};
 use holdfast_model::record::Record;
 use serde_json::json;
 
@@ -13,12 +17,16 @@ use crate::{
         view::KeyView,
     },
     error::CommandError,
+    output::Output,
     schemas,
     selection::{Selection, for_dry_run},
     session::Session,
 };
 
 /// Restore a key to its value at an earlier revision, as a new revision
+///
+/// Secrets stay encrypted. With --prefix, keys whose version is no longer kept stay as they are, and more than 512 keys are
+/// written in batches.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Rollback {
     /// Key to restore
@@ -32,6 +40,10 @@ pub(crate) struct Rollback {
     /// Restore all keys below KEY/, or with KEY* all that begin with it
     #[arg(long)]
     prefix: bool,
+
+    /// Give a key that has become a secret its older value as plaintext, instead of encrypting that value
+    #[arg(long)]
+    replace_secret: bool,
 
     /// Show the changes without writing them
     #[arg(long)]
@@ -64,9 +76,14 @@ impl Rollback {
             selection.warn_if_left_out("leave out --prefix").await;
         }
         if self.dry_run {
-            return show_changes(session, &for_dry_run(&client).await, range, to).await;
+            return show_changes(session, &for_dry_run(&client).await, range, &self).await;
         }
-        let done = client.rollback(range, to, note).await?;
+        let mut options = RollbackOptions::default();
+        (options.note, options.replace_secrets) = (note, self.replace_secret);
+        (options.skip_lost, options.in_batches) = (self.prefix, self.prefix);
+        let done = client.rollback_with(range, to, options).await?;
+        self.warn(&session.output, &done.remarks);
+        report_batches(&session.output, &done.batches)?;
         if done.revision.is_none() && !self.prefix {
             self.check_key_existed(&client).await?;
         }
@@ -74,6 +91,9 @@ impl Rollback {
             return session.output.json(&json!({
                 "revision": done.revision.map(Revision::get),
                 "changed": done.changed,
+                "batches": done.batches.written,
+                "secrets": views(&done.remarks.secrets),
+                "lost": views(&done.remarks.lost),
             }));
         }
         session.output.info(match done.revision {
@@ -81,9 +101,46 @@ impl Rollback {
                 let keys = count(done.changed, "key");
                 format!("{keys} restored to revision {to}, as revision {revision}")
             }
+            None if !done.remarks.lost.is_empty() => "nothing was written".to_owned(),
             None => format!("nothing has changed since revision {to}; nothing was written"),
         });
         Ok(())
+    }
+
+    fn warn(&self, output: &Output, remarks: &RollbackRemarks) {
+        let name = |keys: &[Key], what: &str, advice: &str| {
+            if !keys.is_empty() {
+                let keys: Vec<_> = keys.iter().map(Key::to_string).collect();
+                output.warn(format_args!("{what}: {}; {advice}", keys.join(", ")));
+            }
+        };
+        name(
+            &remarks.secrets,
+            "the rollback takes back these secrets",
+            "check that their older state is still valid",
+        );
+        let (what, advice) = match self.replace_secret {
+            true => (
+                "these secrets become plaintext",
+                "`kvctl secret put` encrypts them again",
+            ),
+            false => (
+                "these were plaintext then, and stay encrypted",
+                "--replace-secret restores them as plaintext",
+            ),
+        };
+        name(&remarks.were_plain, what, advice);
+        name(
+            &remarks.lost,
+            "these stay as they are, because their version was pruned or destroyed",
+            "write them yourself, or use `kvctl backup restore`",
+        );
+        if let Some(revision) = remarks.forgotten_until {
+            output.warn(format_args!(
+                "keys that were deleted up to revision {revision} may stay missing, because the history no longer has \
+                 them; `kvctl backup restore` brings them back"
+            ));
+        }
     }
 
     /// Fails if the key never existed: it is probably misspelt.
@@ -103,15 +160,48 @@ impl Rollback {
     }
 }
 
-/// The differences between the newest revision and `to`, which a rollback would undo.
+/// Says that a change took several revisions, and fails if some are missing.
+pub(crate) fn report_batches(output: &Output, batches: &Batches) -> Result<(), CommandError> {
+    let Batches {
+        written, planned, ..
+    } = batches;
+    if let Some(why) = &batches.stopped {
+        return Err(CommandError::failed(format!(
+            "only {written} of {planned} batches were written; repeat the command for the rest. The next batch failed: {why}"
+        )));
+    }
+    if *written > 1 {
+        output.warn(format_args!(
+            "this was too large for one revision, so it took {written} batches; services may have seen the states between them"
+        ));
+    }
+    Ok(())
+}
+
+fn views(keys: &[Key]) -> serde_json::Value {
+    json!(keys.iter().map(KeyView::new).collect::<Vec<_>>())
+}
+
+/// The differences that a rollback would undo.
 async fn show_changes(
     session: &Session,
     client: &Client,
     range: KeyRange,
-    to: Revision,
+    rollback: &Rollback,
 ) -> Result<(), CommandError> {
-    let diff = client.diff(range, to, None).await?;
-    let differences = diff.differences;
+    let (diff, remarks) = client.preview_rollback(range, rollback.to).await?;
+    rollback.warn(&session.output, &remarks);
+    let mut differences = diff.differences;
+    for then in differences.iter_mut().flat_map(|one| &mut one.before) {
+        if !rollback.replace_secret && remarks.were_plain.binary_search(&then.key).is_ok() {
+            then.value = Some(Value::Sealed(Default::default()));
+        }
+    }
+    if differences.len() > limits::TRANSACTION_OPERATIONS {
+        session
+            .output
+            .warn("this is too large for one revision, so it would be written in batches");
+    }
     let plain = differences
         .iter()
         .filter(|one| !one.before.iter().chain(&one.after).any(Entry::is_secret));
@@ -130,6 +220,8 @@ async fn show_changes(
         return session.output.json(&json!({
             "dry_run": true,
             "changed": differences.len(),
+            "secrets": views(&remarks.secrets),
+            "lost": views(&remarks.lost),
             "keys": keys.collect::<Vec<_>>(),
         }));
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use holdfast_proto::{Key, KeyRange, Revision, Timestamp, v1};
 
 use super::BackupClient;
-use crate::WriteError;
+use crate::{WriteError, kv::Batches};
 
 /// Options of [`BackupClient::restore`].
 #[derive(Clone, Debug, Default)]
@@ -16,6 +16,10 @@ pub struct RestoreOptions {
     pub dry_run: bool,
     /// A comment for the history. Empty: the revision of the backup.
     pub note: String,
+    /// A key that has become a secret gets its older value as plaintext. By default, that value is encrypted.
+    pub replace_secrets: bool,
+    /// More than 512 keys or 4 MiB take several revisions; check [`Batches::stopped`]. By default, they are refused.
+    pub in_batches: bool,
 }
 
 /// What [`BackupClient::restore`] has changed, or would change.
@@ -24,6 +28,8 @@ pub struct RestoreOptions {
 pub struct RestoredKeys {
     /// The new revision; `None`: nothing was written.
     pub revision: Option<Revision>,
+    /// Its revisions.
+    pub batches: Batches,
     /// The keys that differed.
     pub keys: Vec<RestoredKey>,
     /// After a dry run, why the write would be refused, for instance by a schema.
@@ -50,7 +56,8 @@ pub struct RestoredKey {
 
 impl BackupClient {
     /// Sends the content of a backup file of this cluster to a node, which writes the keys of `range` that differ as one
-    /// revision: at most 512 keys and 4 MiB. Secrets are included and never leave the node. Needs `admin:backup` and the
+    /// revision: at most 512 keys and 4 MiB without [`RestoreOptions::in_batches`].
+    /// Secrets are included and never leave the node. Needs `admin:backup` and the
     /// right to write the range. After [`WriteError::Unknown`], repeat the call.
     ///
     /// ```no_run
@@ -75,6 +82,8 @@ impl BackupClient {
             dry_run: options.dry_run,
             note: options.note,
             ignore_schemas: self.client.ignores_schemas,
+            replace_secrets: options.replace_secrets,
+            in_batches: options.in_batches,
             data: Bytes::new(),
         };
         let parts = file
@@ -101,6 +110,7 @@ impl BackupClient {
         });
         Ok(RestoredKeys {
             revision: Revision::new(response.revision),
+            batches: Batches::from_wire(response.batches.unwrap_or_default()),
             keys: keys.collect(),
             objections: response.objections,
             backup_revision: response.backup_revision,

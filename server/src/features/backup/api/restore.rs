@@ -9,20 +9,17 @@ use bytes::Bytes;
 use holdfast_core::{Entry, State, VersionId};
 use holdfast_kernel::{
     access::{Caller, Permit},
-    admission::{Actor, Change, Write, records},
+    admission::{records, review::rehearse_all},
     api::{
         convert,
-        rollback::{RangeWrite, write_planned},
+        range_write::{Plan, RangeWrite, as_secret, is_secret, plain_put},
     },
     audit::{Entry as AuditEntry, action},
     context::{NodeContext, deadline},
     keyring::envelopes,
     status::{Reason, invalid},
 };
-use holdfast_proto::{
-    Key, KeyRange, Value, limits,
-    v1::{self, operation::Operation},
-};
+use holdfast_proto::{Key, KeyRange, Value, limits, v1};
 use holdfast_seal::{Keyring, SecretBytes, stream::Unlock};
 use tokio::io::AsyncWriteExt as _;
 use tonic::{Status, Streaming};
@@ -64,6 +61,8 @@ pub(super) async fn restore(
     }
     let write = RangeWrite {
         range: range.clone(),
+        caller: caller.clone(),
+        in_batches: request.in_batches,
         request: None,
         note: match request.note.is_empty() {
             true => format!("restored from a backup of revision {backup_revision}"),
@@ -76,30 +75,23 @@ pub(super) async fn restore(
         backup,
         range,
         sync: request.sync,
+        replaces_secrets: request.replace_secrets,
     };
+    let unwritten = write.clone();
     let plan = move |state: &State| {
-        let (operations, keys) = planner.plan(state)?.into_iter().unzip();
-        Ok(match request.dry_run {
-            true => (Vec::new(), (keys, operations)),
-            false => (operations, (keys, Vec::new())),
-        })
+        let (plan, keys) = planner.plan(state)?;
+        if !request.dry_run {
+            return Ok((plan, (keys, Vec::new())));
+        }
+        let batches = unwritten.batches(plan, state.revision())?;
+        let refusal = rehearse_all(&planner.context, state.clone(), &batches).err();
+        let objection = refusal.map(|failure| Status::from(failure).message().to_owned());
+        Ok((Plan::new(), (keys, Vec::from_iter(objection))))
     };
-    let (written, (keys, then)) = write_planned(context, caller, write, until, plan).await?;
-    let mut objections = Vec::new();
-    if !then.is_empty() {
-        let change = Change::Transact(v1::Transaction {
-            then,
-            ..v1::Transaction::default()
-        });
-        let unwritten = Write {
-            ignores_schemas: request.ignore_schemas,
-            ..Write::new(Actor::Client(caller.clone()), change)
-        };
-        // This needs the right to read.
-        objections = context.preview(unwritten, until).await.unwrap_or_default();
-    }
+    let (written, (keys, objections)) = write.run(context, until, plan).await?;
     Ok(v1::RestoreBackupResponse {
-        header: written.header,
+        header: written.header(context),
+        batches: Some(written.batches),
         revision: written.revision,
         keys,
         backup_revision,
@@ -183,54 +175,36 @@ struct Planner {
     backup: State,
     range: KeyRange,
     sync: bool,
+    replaces_secrets: bool,
 }
 
 impl Planner {
-    fn plan(&self, state: &State) -> Result<Vec<(v1::Operation, v1::RestoredKey)>, Status> {
+    fn plan(&self, state: &State) -> Result<(Plan, Vec<v1::RestoredKey>), Status> {
         let is_included = |(key, entry): &(&Key, &Arc<Entry>)| {
             let is_left_out = |state| records::is_left_out(state, &self.range, key);
             entry.meta.lease.is_none() && !is_left_out(&self.backup) && !is_left_out(state)
         };
-        let wanted = self.backup.range(&self.range).filter(is_included);
-        let puts =
-            wanted.map(|(key, entry)| Ok((key, self.put(state, key, entry)?.map(Operation::Put))));
+        let mut plan = Plan::new();
+        for (key, entry) in self.backup.range(&self.range).filter(is_included) {
+            if let Some(put) = self.put(state, key, entry)? {
+                plan.insert(key.clone(), Some(put));
+            }
+        }
         let added = state.range(&self.range).filter(is_included);
         let added = added.filter(|(key, _)| self.sync && self.backup.get(key.as_bytes()).is_none());
         let added = added.filter(|(key, _)| !records::is_deposited(state, &self.range, key));
-        let deletions = added.map(|(key, _)| {
-            let deletion = v1::DeleteOperation {
-                range: Some(KeyRange::single(key).into()),
-                previous: false,
-            };
-            Ok::<_, Status>((key, Some(Operation::Delete(deletion))))
+        plan.extend(added.map(|(key, _)| (key.clone(), None)));
+        let keys = plan.iter().map(|(key, put)| v1::RestoredKey {
+            key: key.to_bytes(),
+            existed: state.get(key.as_bytes()).is_some(),
+            deleted: put.is_none(),
+            secret: put
+                .as_ref()
+                .map_or_else(|| is_secret(state, key), |put| put.seal.is_some()),
         });
-        let (mut plan, mut bytes) = (Vec::new(), 0);
-        for step in puts.chain(deletions) {
-            let (key, operation @ Some(_)) = step? else {
-                continue;
-            };
-            let operation = v1::Operation { operation };
-            bytes += prost::Message::encoded_len(&operation);
-            if plan.len() == limits::TRANSACTION_OPERATIONS || bytes > limits::REQUEST_BYTES {
-                return Err(Reason::TooMany.status(format!(
-                    "more than {} keys or {} MiB differ from the backup, which is the most for one change; nothing \
-                     was changed; restore narrower prefixes one after the other",
-                    limits::TRANSACTION_OPERATIONS,
-                    limits::REQUEST_BYTES >> 20,
-                )));
-            }
-            let [then, now] = [&self.backup, state].map(|state| state.get(key.as_bytes()));
-            let described = v1::RestoredKey {
-                key: key.to_bytes(),
-                existed: now.is_some(),
-                deleted: then.is_none(),
-                secret: then
-                    .or(now)
-                    .is_some_and(|it| matches!(it.value, Value::Sealed(_))),
-            };
-            plan.push((operation, described));
-        }
-        Ok(plan)
+        let mut keys: Vec<_> = keys.collect();
+        keys.sort_by_key(|key| key.deleted);
+        Ok((plan, keys))
     }
 
     /// `None` if the key has that value, or if the backup has only a destroyed secret.
@@ -241,21 +215,22 @@ impl Planner {
         then: &Entry,
     ) -> Result<Option<v1::PutOperation>, Status> {
         let now = state.get(key.as_bytes());
-        if !matches!(then.value, Value::Sealed(_)) {
+        let was_plain = !matches!(then.value, Value::Sealed(_));
+        if was_plain && (self.replaces_secrets || !is_secret(state, key)) {
             let differs = now.is_none_or(|now| now.value != then.value);
-            return Ok(differs.then(|| v1::PutOperation {
-                key: key.to_bytes(),
-                value: Some(then.value.clone().into()),
-                // The value was plaintext before.
-                replace_secret: true,
-                ..v1::PutOperation::default()
-            }));
+            return Ok(differs.then(|| plain_put(key, then.value.clone())));
         }
         let keyring = self.context.keys.opened(state)?;
-        let Some(wanted) = secret(&keyring, &self.backup, key)? else {
-            return Ok(None);
+        let wanted = match secret(&keyring, &self.backup, key)? {
+            Some(wanted) => wanted,
+            None if was_plain => as_secret(state, &then.value),
+            None => return Ok(None),
         };
-        if secret(&keyring, state, key)?.is_some_and(|now| now.expose() == wanted.expose()) {
+        let is_same = |now: SecretBytes| {
+            now.expose() == wanted.expose() && now.secret_type() == wanted.secret_type()
+        };
+        // A comparison with a plain value would let its author test a guess.
+        if !was_plain && secret(&keyring, state, key)?.is_some_and(is_same) {
             return Ok(None);
         }
         envelopes::seal(&self.context.keys, state, key, &wanted).map(Some)

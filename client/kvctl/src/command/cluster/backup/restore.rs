@@ -6,6 +6,7 @@ use holdfast_client::{RestoreOptions, RestoredKey, Revision, guarded_fs};
 use serde_json::json;
 
 use crate::{
+    command::kv::rollback::report_batches,
     convert::{
         prefix::Prefix,
         text::count,
@@ -33,6 +34,10 @@ pub(crate) struct Restore {
     #[arg(long)]
     sync: bool,
 
+    /// Give a key that has become a secret its older value as plaintext, instead of encrypting that value
+    #[arg(long)]
+    replace_secret: bool,
+
     /// Show the changes without writing them
     #[arg(long)]
     dry_run: bool,
@@ -53,9 +58,11 @@ impl Restore {
         })?;
         let mut options = RestoreOptions::default();
         (options.sync, options.dry_run) = (self.sync, self.dry_run);
+        (options.replace_secrets, options.in_batches) = (self.replace_secret, true);
         options.note = self.note.unwrap_or_default();
         let backups = session.connect_to_write(self.force).await?.backups();
         let done = backups.restore(file, self.prefix.range(), options).await?;
+        report_batches(&session.output, &done.batches)?;
         for objection in &done.objections {
             session
                 .output
@@ -70,6 +77,7 @@ impl Restore {
                 "dry_run": self.dry_run,
                 "revision": done.revision.map(Revision::get),
                 "backup_revision": done.backup_revision,
+                "batches": done.batches.written,
                 "changed": done.keys.len(),
                 "keys": keys.collect::<Vec<_>>(),
             }));

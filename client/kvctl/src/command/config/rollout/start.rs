@@ -33,6 +33,10 @@ pub(super) struct Start {
     #[command(flatten)]
     reading: FileArguments,
 
+    /// Encrypt the keys of the file that match, as for `kvctl import`. May be repeated
+    #[arg(long, value_name = "PATTERN")]
+    secret: Vec<String>,
+
     #[command(flatten)]
     pace: Pace,
 
@@ -48,9 +52,15 @@ pub(super) struct Start {
 impl Start {
     pub(super) async fn run(self, session: &Session, client: &Client) -> Result<(), CommandError> {
         let name = self.file.display();
-        let content = self
+        let (content, secrets) = self
             .reading
-            .read_and_warn(client, &self.file, self.prefix.as_str(), &session.output)
+            .read_and_warn(
+                client,
+                &self.file,
+                self.prefix.as_str(),
+                &self.secret,
+                &session.output,
+            )
             .await?;
         let prefix = import_prefix(self.prefix.as_str());
         let mut values = Vec::new();
@@ -73,7 +83,10 @@ impl Start {
             wait: self.pace.wait,
             note: self.note.unwrap_or_else(|| format!("rollout of {name}")),
         };
-        let started = client.rollouts().start(rollout).await?;
+        let started = client
+            .rollouts()
+            .start_with_secrets(rollout, secrets)
+            .await?;
         if session.is_json() && !self.pace.follow {
             return session.output.json(&super::status::to_json(&started));
         }

@@ -30,9 +30,9 @@ pub(crate) struct Check {
 impl Check {
     pub(super) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         let client = session.connect().await?;
-        let content = self
+        let (content, _) = self
             .reading
-            .read_and_warn(&client, &self.file, &self.prefix, &session.output)
+            .read_and_warn(&client, &self.file, &self.prefix, &[], &session.output)
             .await?;
         let prefix = import_prefix(&self.prefix);
         let range = KeyRange::prefix(prefix.clone());

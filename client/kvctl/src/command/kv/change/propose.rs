@@ -2,10 +2,8 @@
 
 use std::path::PathBuf;
 
-use holdfast_client::{Key, ValueKind, formats::import_prefix};
-use serde_json::json;
+use holdfast_client::{Key, Value, ValueKind, formats::import_prefix};
 
-use super::name;
 use crate::{
     command::kv::{import::source::FileArguments, put},
     convert::{
@@ -47,6 +45,15 @@ pub(super) struct Propose {
     #[command(flatten)]
     reading: FileArguments,
 
+    /// Encrypt the keys of the file that match, as for `kvctl import`. May be repeated
+    #[arg(
+        long,
+        value_name = "PATTERN",
+        requires = "file",
+        conflicts_with = "key"
+    )]
+    secret: Vec<String>,
+
     /// Note for the reviewer and the history
     #[arg(
         long,
@@ -60,7 +67,7 @@ pub(super) struct Propose {
 impl Propose {
     pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let mut values = Vec::new();
+        let (mut values, mut secrets) = (Vec::new(), Vec::new());
         let prefix = match (&self.key, &self.file) {
             (Some(key), _) => {
                 let value = match (&self.value, self.delete) {
@@ -79,14 +86,14 @@ impl Propose {
                     }
                 };
                 values.push((key.clone(), value));
-                let text = key.to_string();
-                text[..text.rfind('/').map_or(0, |slash| slash + 1)].to_owned()
+                super::folder(key)
             }
             (None, Some(file)) => {
                 let prefix = import_prefix(self.prefix.as_deref().unwrap_or_default());
-                let content = self
+                let content;
+                (content, secrets) = self
                     .reading
-                    .read_and_warn(&client, file, &prefix, &session.output)
+                    .read_and_warn(&client, file, &prefix, &self.secret, &session.output)
                     .await?;
                 for parameter in content.document.entries {
                     let key = Key::try_from(format!("{prefix}{}", parameter.key));
@@ -98,16 +105,13 @@ impl Propose {
             (None, None) => return Err(CommandError::usage("give a key, or a file with --file")),
         };
         let changes = values.iter().map(|(key, value)| (key, value.as_ref()));
+        let sealed = Value::Sealed(Default::default());
+        let changes = changes.chain(secrets.iter().map(|(key, _)| (key, Some(&sealed))));
         schemas::warn_about_refused(&session.output, &client, changes).await;
-        let proposed = client.changes().propose(prefix, values, self.note).await?;
-        let name = name(&proposed);
-        if session.is_json() {
-            return session.output.json(&json!({ "name": name }));
-        }
-        session.output.line(&name)?;
-        session.output.info(format_args!(
-            "someone else can apply it with `kvctl change approve {name}`"
-        ));
-        Ok(())
+        let proposed = client
+            .changes()
+            .propose_with_secrets(prefix, values, secrets, self.note)
+            .await?;
+        super::proposed(session, &proposed)
     }
 }

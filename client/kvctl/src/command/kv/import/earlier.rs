@@ -6,10 +6,11 @@ use std::collections::{HashMap, HashSet};
 
 use holdfast_client::{
     Client, KeyRange, RangeOptions, ReadError,
-    formats::{Deletion, FileContent, FileFormat, Format, SettingsFile},
+    formats::{Deletion, FileContent, FileFormat, Format, SettingsFile, origin},
 };
+use holdfast_model::layer::describes_import;
 
-use super::origin::{Origins, origin_of};
+use super::origin::Origins;
 use crate::{error::CommandError, output::Output};
 
 /// What a prefix contains.
@@ -20,7 +21,7 @@ struct Earlier {
     names: Vec<String>,
 }
 
-/// Reads the file again if the prefix says more about it than the file does. Returns what the notes of the prefix say.
+/// Reads the file again if the prefix says more about it than the file does. Returns the origins of the prefix.
 pub(crate) async fn follow(
     client: &Client,
     file: &SettingsFile,
@@ -34,7 +35,7 @@ pub(crate) async fn follow(
     ) {
         return Ok(Origins::default());
     }
-    let earlier = match Earlier::read(client, &file.prefix).await {
+    let earlier = match Earlier::read(client, file).await {
         // Commands that need this right fail by themselves.
         Err(ReadError::Denied { .. }) => Earlier::default(),
         earlier => earlier?,
@@ -47,7 +48,8 @@ pub(crate) async fn follow(
 }
 
 impl Earlier {
-    async fn read(client: &Client, prefix: &str) -> Result<Self, ReadError> {
+    async fn read(client: &Client, file: &SettingsFile) -> Result<Self, ReadError> {
+        let prefix = file.prefix.as_str();
         let options = RangeOptions {
             keys_only: true,
             ..RangeOptions::default()
@@ -55,11 +57,18 @@ impl Earlier {
         let mut pages = client.pages(KeyRange::prefix(prefix.to_owned()), options);
         let mut earlier = Self::default();
         while let Some(page) = pages.next().await? {
-            for entry in &page.entries {
+            for entry in page
+                .entries
+                .iter()
+                .filter(|entry| !describes_import(entry.key.as_bytes()))
+            {
                 earlier.origins.add(prefix, entry);
                 let name = entry.key.as_str().and_then(|key| key.strip_prefix(prefix));
                 earlier.names.extend(name.map(str::to_owned));
             }
+        }
+        if !earlier.names.is_empty() {
+            earlier.origins.read(client, file, None).await?;
         }
         Ok(earlier)
     }
@@ -71,7 +80,7 @@ impl Earlier {
         content: &mut FileContent,
         output: &Output,
     ) -> Result<(), CommandError> {
-        let (prefix, own) = (&file.prefix, origin_of(content));
+        let (prefix, own) = (&file.prefix, origin::of(content));
         let is_named = file.dialect.is_some() || file.registry_root.is_some();
         let mut noted = file.clone();
         (noted.dialect, noted.registry_root) = (None, None);
@@ -110,7 +119,7 @@ impl Earlier {
         Ok(())
     }
 
-    /// Without a note: refuses a registry file whose keys exist just as well below a part of its root.
+    /// Without an origin: refuses a registry file whose keys exist just as well below a part of its root.
     fn check_root(&self, prefix: &str, content: &FileContent) -> Result<(), CommandError> {
         let Some(root) = &content.registry_root else {
             return Ok(());

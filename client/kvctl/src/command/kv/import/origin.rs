@@ -1,21 +1,22 @@
-//! What an export needs to write the keys of an import for the same program: the root of a `.reg` file, or the dialect of
-//! an INI file.
+//! Finds and stores the [origin] of a prefix: the root of a `.reg` file, or the dialect of an INI file.
 //!
-//! The note of an import names it, as in `import of my.cnf (db/: mysql)`. So it needs no key and no right of its own, and
-//! lasts as long as one of the imported values.
+//! Earlier releases keep it only in the note of an import, as in `import of my.cnf (db/: mysql)`. So imports still write
+//! such notes, and a note counts if it is newer than the key of the origin.
 
 use std::fmt::Display;
 
 use holdfast_client::{
-    Client, Condition, Entry, Key, KeyRange, Operation, Relation, Revision, Target, Transaction,
-    formats::{Dialect, FileContent, FileFormat, Format, SettingsFile, names},
+    Capability, Client, Condition, Entry, Key, KeyRange, Operation, RangeOptions, ReadError,
+    Relation, Revision, Target, Transaction, Value,
+    formats::{Change, Current, FileContent, FileFormat, Format, SettingsFile, origin},
 };
+use holdfast_model::cluster_version;
 
 use crate::error::CommandError;
 
 /// The default note of an import.
 pub(crate) fn note(name: impl Display, prefix: &str, content: &FileContent) -> String {
-    let origin = origin_of(content);
+    let origin = origin::of(content);
     // The end of a long path says more.
     let name = name.to_string();
     let name = &name[name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES))..];
@@ -26,17 +27,52 @@ pub(crate) fn note(name: impl Display, prefix: &str, content: &FileContent) -> S
     }
 }
 
-pub(super) fn origin_of(content: &FileContent) -> String {
-    let ruled_out = content
-        .ruled_out
-        .iter()
-        .map(|dialect| format!("{NOT}{dialect}"));
-    match (content.registry_root.as_deref(), content.dialect) {
-        (Some(""), _) => ABOVE_HIVES.to_owned(),
-        (Some(root), _) => root.to_owned(),
-        (None, Some(dialect)) => dialect.to_string(),
-        (None, None) => ruled_out.collect::<Vec<_>>().join(", "),
+/// The write that stores the origin of a file, unless the prefix has it already.
+pub(crate) async fn change(
+    client: &Client,
+    prefix: &str,
+    content: &FileContent,
+) -> Result<Option<Change>, CommandError> {
+    let text = origin::of(content);
+    let format = match (&content.registry_root, content.dialect) {
+        (Some(_), _) => Format::Reg.into(),
+        (None, Some(dialect)) => dialect.format(),
+        (None, None) => FileFormat::Ini,
+    };
+    let Some(key) = key(prefix, format).filter(|_| !text.is_empty()) else {
+        return Ok(None);
+    };
+    let info = client.cluster().info().await;
+    if !info.is_ok_and(|info| info.version >= cluster_version::IMPORT_ORIGINS)
+        || is_denied(client, Capability::Write, &key).await
+    {
+        return Ok(None);
     }
+    let before = client.get(key.clone()).await?.map(|found| Current {
+        key: key.clone(),
+        modified: found.entry.modified.get(),
+        value: found.value().clone(),
+    });
+    let after = Value::Text(text);
+    let differs = before.as_ref().is_none_or(|before| before.value != after);
+    Ok(differs.then_some(Change {
+        key,
+        before,
+        after: Some(after),
+    }))
+}
+
+fn key(prefix: &str, format: FileFormat) -> Option<Key> {
+    Key::try_from(origin::key(prefix, format)?).ok()
+}
+
+/// Asks instead of trying, because the audit log records each denied attempt.
+async fn is_denied(client: &Client, capability: Capability, key: &Key) -> bool {
+    let decision = client
+        .access()
+        .can("", capability, Some(KeyRange::single(key)))
+        .await;
+    decision.is_ok_and(|decision| !decision.allowed)
 }
 
 /// For an import that changes no value: the key to write again, if the notes do not name its origin yet.
@@ -46,7 +82,7 @@ pub(crate) fn key_to_note(
     content: &FileContent,
     note: &str,
 ) -> Option<Key> {
-    let origin = origin_of(content);
+    let origin = origin::of(content);
     let is_known = [&origins.root, &origins.dialect]
         .into_iter()
         .flatten()
@@ -81,7 +117,7 @@ pub(crate) async fn renote(client: &Client, key: &Key, note: &str) -> Result<boo
     Ok(client.transact(transaction, note).await?.succeeded)
 }
 
-/// What the newest notes of the exported keys say about a prefix, each with its revision.
+/// The newest origins of a prefix, each with its revision.
 #[derive(Default)]
 pub(crate) struct Origins {
     root: Option<(Revision, String)>,
@@ -93,24 +129,66 @@ impl Origins {
         let Some(note) = entry.note.strip_suffix(')') else {
             return;
         };
-        // An import to a shorter prefix also tells about this one.
-        let ends = prefix.match_indices('/').map(|(at, _)| at + 1).chain([0]);
-        for (above, below) in ends.map(|end| prefix.split_at(end)) {
-            let Some((_, origin)) = note.split_once(&format!(" ({above}: ")) else {
-                continue;
-            };
-            if origin == ABOVE_HIVES || origin.to_ascii_uppercase().starts_with("HKEY_") {
-                let below = below.split_terminator('/');
-                let below = below.flat_map(|part| names(part).unwrap_or_default());
-                let root = below.fold(origin.to_owned(), |root, part| format!("{root}\\{part}"));
-                self.root = self.root.take().max(Some((entry.modified, root)));
-            } else {
-                self.dialect = self
-                    .dialect
-                    .take()
-                    .max(Some((entry.modified, origin.to_owned())));
+        for (above, below) in origin::folders(prefix) {
+            if let Some((_, text)) = note.split_once(&format!(" ({above}: ")) {
+                self.insert(entry.modified, origin::below(text, below));
             }
         }
+    }
+
+    /// After the notes, adds the stored origin of the file's prefix. If nothing else tells, that of a folder above it counts.
+    pub(crate) async fn read(
+        &mut self,
+        client: &Client,
+        file: &SettingsFile,
+        revision: Option<Revision>,
+    ) -> Result<(), ReadError> {
+        for (above, below) in origin::folders(&file.prefix) {
+            let Some(key) = key(above, file.format) else {
+                continue;
+            };
+            if !below.is_empty()
+                && (self.of(file).is_some() || is_denied(client, Capability::Read, &key).await)
+            {
+                break;
+            }
+            let options = RangeOptions {
+                revision,
+                ..RangeOptions::default()
+            };
+            let entries = match client.range(KeyRange::single(&key), options).await {
+                Err(ReadError::Denied { .. }) => break,
+                Err(_) if !below.is_empty() => break,
+                page => page?.entries,
+            };
+            if let [
+                Entry {
+                    value: Some(Value::Text(text)),
+                    modified,
+                    ..
+                },
+            ] = &entries[..]
+            {
+                self.insert(*modified, origin::below(text, below));
+            }
+        }
+        Ok(())
+    }
+
+    fn insert(&mut self, revision: Revision, text: String) {
+        let known = match origin::is_root(&text) {
+            true => &mut self.root,
+            false => &mut self.dialect,
+        };
+        *known = known.take().max(Some((revision, text)));
+    }
+
+    fn of(&self, file: &SettingsFile) -> Option<&str> {
+        let known = match file.format {
+            FileFormat::Ini => &self.dialect,
+            _ => &self.root,
+        };
+        known.as_ref().map(|(_, text)| text.as_str())
     }
 
     /// Whether an earlier import had this root.
@@ -121,21 +199,10 @@ impl Origins {
 
     /// Completes what the options leave open.
     pub(crate) fn apply_to(&self, file: &mut SettingsFile) {
-        match (file.format, &self.root, &self.dialect) {
-            (FileFormat::Typed(Format::Reg), Some((_, root)), _) => {
-                file.registry_root.get_or_insert_with(|| root.clone());
-            }
-            (FileFormat::Ini, _, Some((_, origin))) if file.dialect.is_none() => {
-                let ruled_out = origin.split(", ").filter_map(|part| part.strip_prefix(NOT));
-                file.ruled_out = ruled_out.filter_map(|name| name.parse().ok()).collect();
-                file.dialect = origin.parse::<Dialect>().ok();
-            }
-            _ => {}
+        if let Some(text) = self.of(file) {
+            origin::apply(text, file);
         }
     }
 }
 
-/// The root of a file with several hives, as regedit calls it.
-const ABOVE_HIVES: &str = "Computer";
-const NOT: &str = "not ";
 const MAX_NAME_BYTES: usize = 512;

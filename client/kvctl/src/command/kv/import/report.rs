@@ -55,6 +55,15 @@ impl Report<'_> {
             None => format!("dry run, nothing was written: {counts}"),
             Some(Imported {
                 revision: Some(revision),
+                written: 0,
+                deleted: 0,
+            }) => {
+                format!(
+                    "only the dialect or the root was written ({counts}) at revision {revision}"
+                )
+            }
+            Some(Imported {
+                revision: Some(revision),
                 ..
             }) => {
                 let keys = self.plan.changes().len() + self.secrets.len();
@@ -84,6 +93,7 @@ impl Report<'_> {
             "prefix": self.prefix,
             "dry_run": self.done.is_none(),
             "revision": self.done.and_then(|done| done.revision),
+            "batches": self.plan.revisions(),
             "added": added,
             "changed": changed,
             "deleted": deleted,
@@ -141,7 +151,7 @@ mod tests {
         };
         assert_eq!(
             report.to_json().to_string(),
-            r#"{"prefix":"p/","dry_run":true,"revision":null,"added":1,"changed":0,"deleted":0,"unchanged":0,"changes":[{"key":"p/A","before":null,"after":{"type":"integer","value":1}}],"secrets":[{"key":"p/B"}]}"#
+            r#"{"prefix":"p/","dry_run":true,"revision":null,"batches":1,"added":1,"changed":0,"deleted":0,"unchanged":0,"changes":[{"key":"p/A","before":null,"after":{"type":"integer","value":1}}],"secrets":[{"key":"p/B"}]}"#
         );
     }
 }

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use holdfast_client::{
-    Client, Key, Secret, SecretPutOptions, Value,
+    Client, Key, Secret, Value,
     formats::{Document, import_prefix, plain_text},
+    secret::{self, SecretType},
 };
 
 use super::suspicious;
@@ -36,7 +37,7 @@ impl Secrets {
             blank: Vec::new(),
         };
         let prefix = import_prefix(prefix);
-        let (mut plain, mut lists, mut retyped) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut plain, mut lists, mut fractions) = (Vec::new(), Vec::new(), Vec::new());
         for parameter in std::mem::take(&mut document.entries) {
             let (key, value) = (&parameter.key, &parameter.value);
             let mut matches = |name: &str| {
@@ -61,25 +62,14 @@ impl Secrets {
                 plain.push(parameter);
                 continue;
             }
-            let bytes = match value {
-                // The agent could not tell them from text.
-                Value::Bytes(bytes)
-                    if str::from_utf8(bytes).is_ok_and(|text| !text.contains('\0')) =>
-                {
-                    retyped.push(key.clone());
-                    bytes.to_vec()
-                }
-                Value::Text(_) | Value::Bytes(_) => value.to_canonical().to_vec(),
-                _ => {
-                    retyped.push(key.clone());
-                    text_of(value).into_bytes()
-                }
-            };
+            if matches!(value, Value::Float(_)) {
+                fractions.push(key.clone());
+            }
             let key = Key::try_from(format!("{prefix}{key}").as_str());
             secrets
                 .keys
                 .push(key.map_err(|error| CommandError::failed(error.to_string()))?);
-            secrets.values.push(Secret::from(bytes));
+            secrets.values.push(secret_of(value));
         }
         document.entries = plain;
         if let Some(first) = lists.first() {
@@ -90,11 +80,10 @@ impl Secrets {
                 globset::escape(first)
             )));
         }
-        if !retyped.is_empty() {
+        if !fractions.is_empty() {
             output.warn(format_args!(
-                "secrets are text, so these lose their type, and numbers their spelling (1.10 is 1.1): {}; put numbers \
-                 in quotes, or name numbers and lists in typed_secrets of kvagent",
-                retyped.join(", ")
+                "these secrets are numbers, which lose their spelling (1.10 is 1.1): {}; put them in quotes if they are text",
+                fractions.join(", ")
             ));
         }
         match is_used.iter().position(|used| !used) {
@@ -135,54 +124,41 @@ impl Secrets {
         Ok(self.keys.iter().cloned().collect())
     }
 
-    /// Stores them, and reports plaintext values that stay in the history. Returns the last revision.
-    pub(crate) async fn store(
-        self,
-        output: &Output,
-        client: &Client,
-        note: &str,
-    ) -> Result<Option<u64>, CommandError> {
-        let mut revision = None;
-        let mut readable = Vec::new();
-        let of = self.keys.len();
-        for (done, (key, value)) in self.keys.into_iter().zip(self.values).enumerate() {
-            let options = SecretPutOptions {
-                note: note.to_owned(),
-                ..SecretPutOptions::default()
-            };
-            let written = client.secrets().put_with(key.clone(), value, options).await;
-            let written = written.map_err(|error| {
-                CommandError::from(error).context(format_args!(
-                    "{done} of {of} secrets and no other key were imported before this; import again for the rest"
-                ))
-            })?;
-            revision = Some(written.revision.get());
-            if plain_versions::number(client, &key).await > 0 {
-                readable.push(key.to_string());
-            }
-        }
-        if !readable.is_empty() {
-            output.warn(format_args!(
-                "older plaintext values can still be read in the history of {}; `kvctl secret put KEY --forget-history` \
-                 removes them",
-                readable.join(", ")
-            ));
-        }
-        Ok(revision)
+    /// The secrets with their keys and types.
+    pub(crate) fn into_pairs(self) -> Vec<(Key, Secret)> {
+        self.keys.into_iter().zip(self.values).collect()
     }
 }
 
-/// A list has one item per line, unless the agent could not tell that from JSON, from text or from other items.
-fn text_of(value: &Value) -> String {
-    let text = plain_text(value);
-    let is_json =
-        || text.starts_with(['[', '{']) || serde_json::from_str::<serde_json::Value>(&text).is_ok();
-    match value {
-        Value::List(items) if items.len() < 2 || is_json() || !text.lines().eq(items) => {
-            serde_json::Value::from(items.clone()).to_string()
+/// Names the secrets whose plaintext values stay in the history.
+pub(crate) async fn warn_about_history(output: &Output, client: &Client, keys: &[Key]) {
+    let mut readable = Vec::new();
+    for key in keys {
+        if plain_versions::number(client, key).await > 0 {
+            readable.push(key.to_string());
         }
-        _ => text,
     }
+    if !readable.is_empty() {
+        output.warn(format_args!(
+            "older plaintext values can still be read in the history of {}; `kvctl secret put KEY --forget-history` \
+             removes them",
+            readable.join(", ")
+        ));
+    }
+}
+
+/// Dates become text, because templates and earlier agents would show their markers.
+fn secret_of(value: &Value) -> Secret {
+    let Value::Json(json) = value else {
+        return secret::from_value(value);
+    };
+    let text = plain_text(value);
+    let is_date = json.starts_with('"') && text != *json;
+    Secret::from(text).with_type(if is_date {
+        SecretType::Text
+    } else {
+        SecretType::Json
+    })
 }
 
 fn compile(patterns: &[String]) -> Result<GlobSet, CommandError> {
@@ -204,19 +180,6 @@ mod tests {
     use holdfast_client::formats::{self, Format};
 
     use super::*;
-
-    #[test]
-    fn lists_that_lines_would_change_are_json() {
-        for (items, expected) in [
-            (&["a", "b"][..], "a\nb"),
-            (&["a"], r#"["a"]"#),
-            (&["a\nb"], r#"["a\nb"]"#),
-            (&[""], r#"[""]"#),
-        ] {
-            let list = Value::List(items.iter().map(|item| (*item).to_owned()).collect());
-            assert_eq!(text_of(&list), expected);
-        }
-    }
 
     #[test]
     fn each_pattern_must_match_a_key() {

@@ -6,7 +6,7 @@ use std::{
 };
 
 use holdfast_client::{
-    Client,
+    Client, Key, Secret,
     formats::{
         self, Dialect, FileContent, FileFormat, FileWarning, InvalidFile, SettingsFile,
         TextEncoding, WarningReason, import_prefix,
@@ -14,6 +14,7 @@ use holdfast_client::{
     guarded_fs, limits,
 };
 
+use super::secrets::Secrets;
 use crate::{error::CommandError, output::Output};
 
 /// How to read a file, in every command that takes one.
@@ -42,14 +43,15 @@ pub(crate) struct Source {
 }
 
 impl FileArguments {
-    /// Reads a file, and warns about what is left out or may be misread.
+    /// Reads a file, takes out the secrets that match `patterns`, and warns about what is left out or may be misread.
     pub(crate) async fn read_and_warn(
         &self,
         client: &Client,
         path: &Path,
         prefix: &str,
+        patterns: &[String],
         output: &Output,
-    ) -> Result<FileContent, CommandError> {
+    ) -> Result<(FileContent, Vec<(Key, Secret)>), CommandError> {
         let Source { mut content, file } = self.read(path, prefix, None)?;
         if let Some((file, bytes)) = file {
             super::earlier::follow(client, &file, &bytes, &mut content, output).await?;
@@ -58,6 +60,15 @@ impl FileArguments {
             output.warn("the deletions in the file are left out; `kvctl import` applies them");
         }
         warn(output, &content);
+        let secrets = Secrets::take(&mut content.document, prefix, patterns, output)?;
+        secrets
+            .spare(
+                client,
+                &import_prefix(prefix),
+                &mut content.document,
+                output,
+            )
+            .await?;
         let entries = content.document.entries.iter();
         let values = entries.map(|entry| {
             (
@@ -65,10 +76,10 @@ impl FileArguments {
                 &entry.value,
             )
         });
-        super::suspicious::warn(output, prefix, values, |_| {
-            "remove them from the file, and use `kvctl secret put`".to_owned()
+        super::suspicious::warn(output, &import_prefix(prefix), values, |pattern| {
+            format!("--secret '{pattern}' encrypts the first in an import, a proposal or a rollout")
         });
-        Ok(content)
+        Ok((content, secrets.into_pairs()))
     }
 
     /// `root` is the registry key for which the prefix stands.

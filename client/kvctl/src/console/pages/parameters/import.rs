@@ -67,16 +67,17 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
         .map(str::to_owned)
         .collect();
     let mut document = std::mem::take(&mut content.document);
-    let secrets = Secrets::take(&mut document, &prefix, &patterns, &output)?;
-    let kept = secrets
-        .spare(client, &prefix, &mut document, &output)
-        .await?;
+    let taken = Secrets::take(&mut document, &prefix, &patterns, &output)?;
+    let kept = taken.spare(client, &prefix, &mut document, &output).await?;
     let mut plan = formats::compare(client, &prefix, document, false).await?;
     plan.keep(&kept);
+    plan.set_origin(origin::change(client, &prefix, &content).await?);
+    let secrets = taken.keys.clone();
+    plan.set_secrets(taken.into_pairs());
     import::warn(&output, client, &prefix, &plan).await;
-    import::warn_about_refused(&output, client, &plan).await;
+    import::warn_about_refused(&output, client, &plan, &secrets).await;
     let note = origin::note(request.text("name"), &prefix, &content);
-    let has_changes = !plan.changes().is_empty() || !secrets.keys.is_empty();
+    let has_changes = !plan.changes().is_empty() || !secrets.is_empty();
     let dry_run = DryRun {
         prefix,
         plan,
@@ -115,9 +116,9 @@ pub(in crate::console::pages) async fn apply(console: &Console, request: &Reques
         ));
     };
     let (note, output) = (request.text("note"), Output::collecting());
-    let keys = count((plan.changes().len() + secrets.keys.len()) as u64, "key");
-    secrets.store(&output, &console.client, &note).await?;
+    let keys = count((plan.changes().len() + secrets.len()) as u64, "key");
     plan.apply(&console.client, &note).await?;
+    import::secrets::warn_about_history(&output, &console.client, &secrets).await;
     let result = html! { (Tone::Good.message(format!("{keys} imported."))) (warnings(output)) };
     Ok(Reply::Done(
         Link::to("parameters").with("prefix", prefix),
@@ -188,15 +189,15 @@ fn changes(DryRun { plan, secrets, .. }: &DryRun) -> Markup {
                 }
             }
         }
-        @for key in secrets.keys.iter().take(MAX_ROWS) {
+        @for key in secrets.iter().take(MAX_ROWS) {
             tr { td.wrap { (keys::name(key.as_bytes())) } td colspan="3" { (Tone::Neutral.badge("encrypt")) } }
         }
     };
     html! {
         p {
             "Nothing has been written yet: " (added) " to add, " (changed) " to change, " (deleted) " to delete, "
-            (secrets.keys.len()) " to encrypt, " (plan.unchanged()) " unchanged."
-            @if changes.len().max(secrets.keys.len()) > MAX_ROWS { " The first " (MAX_ROWS) " are shown." }
+            (secrets.len()) " to encrypt, " (plan.unchanged()) " unchanged."
+            @if changes.len().max(secrets.len()) > MAX_ROWS { " The first " (MAX_ROWS) " are shown." }
         }
         (table(&["Key", "Action", "Before", "After"], "The file changes nothing.", rows))
     }

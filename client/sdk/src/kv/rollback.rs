@@ -1,0 +1,202 @@
+//! Rollbacks: older values as a new revision.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdfast_proto::{Key, KeyRange, Revision, v1};
+
+use crate::{Client, Diff, ReadError, Reason, RolledBack, WriteError};
+
+/// Options of [`Client::rollback_with`], which returns a [`RollbackReport`] with [`RollbackRemarks`] and [`Batches`].
+///
+/// ```no_run
+/// use holdfast_client::{Client, Revision, kv::RollbackOptions};
+///
+/// # async fn example(client: Client, to: Revision) -> Result<(), Box<dyn std::error::Error>> {
+/// let (diff, remarks) = client.preview_rollback("shop/".into(), to).await?;
+/// println!("{} keys, {} secrets", diff.differences.len(), remarks.secrets.len());
+///
+/// let mut options = RollbackOptions::default();
+/// options.skip_lost = true;
+/// let report = client.rollback_with("shop/".into(), to, options).await?;
+/// println!("these stay as they are: {:?}", report.remarks.lost);
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct RollbackOptions {
+    /// A comment for the history. Empty: the restored revision.
+    pub note: String,
+    /// A key that has become a secret gets its older value as plaintext. By default, that value is encrypted.
+    pub replace_secrets: bool,
+    /// Keys whose version was pruned or destroyed stay as they are. By default, the rollback is refused.
+    pub skip_lost: bool,
+    /// More than 512 keys or 4 MiB take several revisions; check [`Batches::stopped`]. By default, they are refused.
+    pub in_batches: bool,
+}
+
+/// What [`Client::rollback_with`] has done.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RollbackReport {
+    /// The last new revision; `None`: nothing had to change.
+    pub revision: Option<Revision>,
+    /// The number of changed keys.
+    pub changed: u64,
+    /// Empty if the caller may not list the range.
+    pub remarks: RollbackRemarks,
+    /// Its revisions.
+    pub batches: Batches,
+}
+
+/// What a rollback does beyond restoring plain values.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct RollbackRemarks {
+    /// The secrets that get an older value, or are deleted.
+    pub secrets: Vec<Key>,
+    /// Those of them whose older value is plaintext.
+    pub were_plain: Vec<Key>,
+    /// The keys that stay as they are, because their version was pruned or destroyed.
+    pub lost: Vec<Key>,
+    /// Keys that were deleted up to this revision may stay missing, because the history no longer has their names.
+    pub forgotten_until: Option<Revision>,
+}
+
+/// How far a change has come that may take several revisions. Nodes of earlier releases report no batches.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Batches {
+    /// The number of batches that were written, each as one revision.
+    pub written: u64,
+    /// The number of all batches.
+    pub planned: u64,
+    /// Why the next batch failed. Repeat the call to write the rest.
+    pub stopped: Option<String>,
+}
+
+impl Client {
+    /// Restores every key of a range to its state at revision `to`, in one new revision. A key that has become a secret
+    /// stays one.
+    pub async fn rollback(
+        &self,
+        range: KeyRange,
+        to: Revision,
+        note: impl Into<String>,
+    ) -> Result<RolledBack, WriteError> {
+        let options = RollbackOptions {
+            note: note.into(),
+            ..RollbackOptions::default()
+        };
+        let RollbackReport {
+            revision, changed, ..
+        } = self.request_rollback(range, to, options).await?;
+        Ok(RolledBack { revision, changed })
+    }
+
+    /// Like [`Client::rollback`], with [`RollbackOptions`].
+    pub async fn rollback_with(
+        &self,
+        range: KeyRange,
+        to: Revision,
+        options: RollbackOptions,
+    ) -> Result<RollbackReport, WriteError> {
+        // Most rollbacks need neither. They keep the fast failover of other writes, and older agents understand them.
+        let whole = RollbackOptions {
+            skip_lost: false,
+            in_batches: false,
+            ..options.clone()
+        };
+        match self.request_rollback(range.clone(), to, whole).await {
+            Err(WriteError::Refused {
+                reason: Reason::TooMany | Reason::Compacted | Reason::Destroyed,
+                ..
+            }) if options.skip_lost || options.in_batches => {
+                self.request_rollback(range, to, options).await
+            }
+            result => result,
+        }
+    }
+
+    /// The changes that a rollback with [`RollbackOptions::skip_lost`] would undo. Needs only the right to read them.
+    pub async fn preview_rollback(
+        &self,
+        range: KeyRange,
+        to: Revision,
+    ) -> Result<(Diff, RollbackRemarks), ReadError> {
+        let request = v1::DiffRequest {
+            range: Some(range.into()),
+            from: to.get(),
+            to: 0,
+            without_records: self.hides_records,
+            for_rollback: true,
+        };
+        let (diff, remarks) = self.request_diff(request).await?;
+        Ok((
+            diff,
+            RollbackRemarks::from_wire(remarks.unwrap_or_default()),
+        ))
+    }
+
+    async fn request_rollback(
+        &self,
+        range: KeyRange,
+        to: Revision,
+        options: RollbackOptions,
+    ) -> Result<RollbackReport, WriteError> {
+        let write = self.begin_write();
+        let request = v1::RollbackRequest {
+            request: Some(write.id().into()),
+            range: Some(range.into()),
+            to: to.get(),
+            note: options.note,
+            ignore_schemas: self.ignores_schemas,
+            replace_secrets: options.replace_secrets,
+            skip_lost: options.skip_lost,
+            in_batches: options.in_batches,
+        };
+        let mut call = self.write_call();
+        if options.in_batches {
+            // Two nodes that write the same batches would stop each other.
+            call.hedge = false;
+            call.timeout = call.timeout.max(BATCHES_TIMEOUT);
+            call.attempt_timeout = call.timeout;
+        }
+        let response = self.call(call, |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.kv().rollback(request).await }
+        });
+        let response = response.await?.message;
+        Ok(RollbackReport {
+            revision: Revision::new(response.revision),
+            changed: response.changed,
+            remarks: RollbackRemarks::from_wire(response.remarks.unwrap_or_default()),
+            batches: Batches::from_wire(response.batches.unwrap_or_default()),
+        })
+    }
+}
+
+impl RollbackRemarks {
+    fn from_wire(wire: v1::RollbackRemarks) -> Self {
+        let keys = |keys: Vec<Bytes>| keys.into_iter().flat_map(Key::new).collect();
+        Self {
+            secrets: keys(wire.secrets),
+            were_plain: keys(wire.were_plain),
+            lost: keys(wire.lost),
+            forgotten_until: Revision::new(wire.forgotten_until),
+        }
+    }
+}
+
+impl Batches {
+    pub(crate) fn from_wire(wire: v1::Batches) -> Self {
+        Self {
+            written: wire.written,
+            planned: wire.planned,
+            stopped: (wire.written < wire.planned).then_some(wire.stopped),
+        }
+    }
+}
+
+/// The longest time that a node works on one request.
+pub(crate) const BATCHES_TIMEOUT: Duration = Duration::from_secs(120);

@@ -1,0 +1,255 @@
+//! Writes the difference between a range and an earlier state of it, for rollbacks and restores.
+//!
+//! The plan is made from a snapshot of the state and proposed as a transaction that fails if the range has changed since;
+//! then it is made again. A plan that needs several transactions is first applied to the snapshot, so that no right, rule
+//! or limit stops it halfway.
+
+use std::{sync::Arc, time::Instant};
+
+use holdfast_core::State;
+use holdfast_model::{cluster_version::SECRET_TYPES, secret};
+use holdfast_proto::{
+    Key, KeyRange, Value, ValueKind, limits,
+    log::v1::reply,
+    v1::{self, operation::Operation},
+};
+use holdfast_seal::{SecretBytes, SecretType};
+use tonic::Status;
+
+use super::{convert::unexpected, history};
+use crate::{
+    access::{Caller, Permit},
+    admission::{Actor, Change, Write, review::rehearse_all},
+    context::{NodeContext, deadline::pause},
+    keyring::envelopes::OPENS_SOON,
+    status::Reason,
+};
+
+/// A change of any keys in a range.
+#[derive(Clone)]
+pub struct RangeWrite {
+    pub caller: Caller,
+    pub range: KeyRange,
+    pub request: Option<v1::RequestId>,
+    pub note: String,
+    pub ignores_schemas: bool,
+    /// Whether it may take several revisions.
+    pub in_batches: bool,
+}
+
+/// The keys to change, each with its put. `None` deletes the key.
+pub type Plan = std::collections::BTreeMap<Key, Option<v1::PutOperation>>;
+
+/// What a [`RangeWrite`] has done.
+#[derive(Default)]
+pub struct Written {
+    /// That of the last batch; 0: nothing has changed.
+    pub revision: u64,
+    pub changed: u64,
+    pub batches: v1::Batches,
+}
+
+impl Written {
+    pub fn header(&self, context: &NodeContext) -> Option<v1::Header> {
+        match self.revision {
+            0 => context.header_now(),
+            revision => context.header(revision),
+        }
+    }
+}
+
+impl RangeWrite {
+    /// Writes what `plan` makes of the newest state, and returns what else the plan has found.
+    pub async fn run<T: Send + 'static>(
+        mut self,
+        context: &Arc<NodeContext>,
+        deadline: Instant,
+        plan: impl Fn(&State) -> Result<(Plan, T), Status> + Send + Sync + 'static,
+    ) -> Result<(Written, T), Status> {
+        let plan = Arc::new(plan);
+        let keyring_deadline = deadline.min(Instant::now() + OPENS_SOON);
+        loop {
+            context.barrier(deadline).await?;
+            let check = |_: &State, permit: &Permit| permit.write_all(&self.range);
+            context.permit(&self.caller, deadline, check).await?;
+            let (node, write, plan) = (context.clone(), self.clone(), plan.clone());
+            let planned = history::on_blocking_thread(move || {
+                let state = node.replica.store().view();
+                let (plan, found) = plan(&state)?;
+                let batches = write.batches(plan, state.revision())?;
+                if batches.len() > 1 {
+                    rehearse_all(&node, state, &batches)?;
+                }
+                Ok((batches, found))
+            });
+            let (batches, found) = match planned.await {
+                Err(status) if Reason::KeyringClosed.is_of(&status) => {
+                    pause(keyring_deadline, status).await?;
+                    continue;
+                }
+                planned => planned?,
+            };
+            match write_all(context, batches, deadline).await {
+                // A new epoch started, or a secret was written, after it was encrypted. Nothing remains of
+                // such an attempt.
+                Err(status) if Reason::Reseal.is_of(&status) => pause(deadline, status).await?,
+                Err(status) if Reason::Conflict.is_of(&status) && Instant::now() < deadline => {
+                    // Only the first attempt uses the caller's request id, so that a repeated call receives its result.
+                    // Later attempts need none, because each applies only to its own snapshot.
+                    self.request = None;
+                }
+                written => return Ok((written?, found)),
+            }
+        }
+    }
+
+    /// Divides a plan that was made at `revision` into transactions.
+    pub fn batches(&self, plan: Plan, revision: u64) -> Result<Vec<Write>, Status> {
+        let keys = plan.len();
+        let mut parts = divide(plan);
+        if parts.len() > 1 && !self.in_batches {
+            return Err(Reason::TooMany.status(format!(
+                "{keys} keys differ, and one revision changes at most {} keys and {} MiB; nothing was changed; use the \
+                 newest `kvctl`, which writes batches, or narrower prefixes one after the other",
+                limits::TRANSACTION_OPERATIONS,
+                limits::REQUEST_BYTES >> 20,
+            )));
+        }
+        let write = |range: &KeyRange, then, request| {
+            let change = Change::Transact(v1::Transaction {
+                compare: vec![nothing_newer(range, revision)],
+                then,
+                otherwise: Vec::new(),
+            });
+            Write {
+                request,
+                note: self.note.clone(),
+                ignores_schemas: self.ignores_schemas,
+                ..Write::new(Actor::Client(self.caller.clone()), change)
+            }
+        };
+        if parts.len() == 1 || (parts.is_empty() && self.request.is_some()) {
+            let then = parts.pop().map(|(_, then)| then).unwrap_or_default();
+            return Ok(vec![write(&self.range, then, self.request.clone())]);
+        }
+        // Without the request id: a repeated call has other batches, and must not receive the result of one of these.
+        Ok(parts
+            .into_iter()
+            .map(|(span, then)| write(&span, then, None))
+            .collect())
+    }
+}
+
+/// Whether the newest value of a key is a secret, also if the key was deleted since.
+pub fn is_secret(state: &State, key: &Key) -> bool {
+    let versions = state.history(key.as_bytes());
+    versions.iter().find_map(|meta| meta.kind) == Some(ValueKind::Sealed)
+}
+
+/// A plain value as the secret that takes its place.
+pub fn as_secret(state: &State, value: &Value) -> SecretBytes {
+    let secret = secret::from_value(value);
+    let secret_type = match state.cluster_version() >= SECRET_TYPES {
+        true => secret.secret_type(),
+        false => SecretType::Untyped,
+    };
+    SecretBytes::new(secret.expose().to_vec()).with_type(secret_type)
+}
+
+/// The put of a plain value, also in place of a secret.
+pub fn plain_put(key: &Key, value: Value) -> v1::PutOperation {
+    v1::PutOperation {
+        key: key.to_bytes(),
+        value: Some(value.into()),
+        replace_secret: true,
+        ..v1::PutOperation::default()
+    }
+}
+
+/// The operations of each transaction, with the range from its first key to its last one.
+fn divide(plan: Plan) -> Vec<(KeyRange, Vec<v1::Operation>)> {
+    let mut parts: Vec<(KeyRange, Vec<v1::Operation>)> = Vec::new();
+    let mut bytes = 0;
+    for (key, put) in plan {
+        let operation = match put {
+            Some(put) => Operation::Put(put),
+            None => Operation::Delete(v1::DeleteOperation {
+                range: Some(KeyRange::single(&key).into()),
+                previous: false,
+            }),
+        };
+        let size = operation.encoded_len();
+        let operation = v1::Operation {
+            operation: Some(operation),
+        };
+        bytes += size;
+        match parts.last_mut() {
+            Some((span, then))
+                if then.len() < limits::TRANSACTION_OPERATIONS && bytes <= BATCH_BYTES =>
+            {
+                let end = [key.as_bytes(), &[0]].concat();
+                *span = KeyRange::between(span.start().clone(), Some(end.into()));
+                then.push(operation);
+            }
+            _ => {
+                bytes = size;
+                parts.push((KeyRange::single(&key), vec![operation]));
+            }
+        }
+    }
+    parts
+}
+
+/// Only the first batch fails the call, because callers take a refusal to mean that nothing has changed.
+async fn write_all(
+    context: &Arc<NodeContext>,
+    batches: Vec<Write>,
+    deadline: Instant,
+) -> Result<Written, Status> {
+    let mut written = Written::default();
+    written.batches.planned = batches.len() as u64;
+    for batch in batches {
+        match write_one(context, batch, deadline).await {
+            Ok((_, 0)) => return Ok(Written::default()),
+            Ok((revision, changed)) => {
+                written.revision = revision;
+                written.changed += changed;
+                written.batches.written += 1;
+            }
+            Err(status) if written.changed == 0 => return Err(status),
+            Err(status) => {
+                written.batches.stopped = status.message().to_owned();
+                break;
+            }
+        }
+    }
+    Ok(written)
+}
+
+/// Returns the revision and the number of changed keys.
+async fn write_one(
+    context: &Arc<NodeContext>,
+    write: Write,
+    deadline: Instant,
+) -> Result<(u64, u64), Status> {
+    let reply = context.write(write, deadline).await?.into_wire();
+    match reply.body {
+        Some(reply::Body::Transact(result)) if result.succeeded => Ok((reply.revision, result.results.len() as u64)),
+        Some(reply::Body::Transact(_)) => Err(Reason::Conflict.status(
+            "the keys kept changing, so nothing was written; retry with a longer timeout or a narrower range",
+        )),
+        _ => Err(unexpected()),
+    }
+}
+
+/// The condition that no key of the range was written after `revision`.
+fn nothing_newer(range: &KeyRange, revision: u64) -> v1::Compare {
+    v1::Compare {
+        range: Some(range.clone().into()),
+        relation: v1::compare::Relation::Less.into(),
+        target: Some(v1::compare::Target::Modified(revision + 1)),
+    }
+}
+
+/// Leaves space for the other fields of the command.
+const BATCH_BYTES: usize = limits::REQUEST_BYTES - 64 * 1024;
