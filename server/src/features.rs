@@ -6,6 +6,7 @@ pub(crate) mod certificates;
 pub(crate) mod changes;
 pub(crate) mod escrow;
 mod fleet;
+mod lost_keys;
 pub(crate) mod recovery;
 mod services;
 mod syslog;
@@ -24,6 +25,7 @@ pub(crate) fn all(dir: &Arc<NodeDir>, audit: &audit::Settings) -> Vec<Box<dyn Fe
         Box::new(certificates::Certificates),
         Box::new(services::Services),
         Box::new(transit::Transit),
+        Box::new(lost_keys::LostKeys),
         Box::new(alerts::Alerts::default()),
         Box::new(escrow::Escrow),
         Box::new(syslog::Syslog::new(audit)),

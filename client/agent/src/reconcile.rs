@@ -4,6 +4,7 @@ mod certificate_status;
 mod deletion;
 mod error;
 mod fallback;
+mod held_keys;
 pub(crate) mod hook;
 mod hook_run;
 mod installation;

@@ -183,6 +183,7 @@ impl From<TransitError> for CommandError {
         match error {
             TransitError::Read(error) => error.into(),
             TransitError::Write(error) => error.into(),
+            TransitError::NoContext(_) => Self::usage(format!("{error} with --key-context")),
             error => Self::failed(error.to_string()),
         }
     }

@@ -115,6 +115,7 @@ pub use {holdfast_os::guarded_fs, holdfast_proto::coalescing_writer};
 pub mod last_good {
     pub use crate::config::{
         cache::SavedState,
+        held_keys::{HeldKey, HeldKeys},
         last_good::{LastGood, Trial},
     };
 }

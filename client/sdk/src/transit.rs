@@ -27,8 +27,8 @@ pub use self::{
     key::{MAX_PLAINTEXT_BYTES, TransitKey, TransitLoader},
 };
 use crate::{
-    Capability, Client, Consistency, DestroyOptions, Entry, Expected, FleetEntry, KeyRange,
-    RangeOptions, Secret, SecretPutOptions, WriteError,
+    Capability, Client, Condition, Consistency, DestroyOptions, Entry, Expected, FleetEntry,
+    KeyRange, Operation, RangeOptions, Secret, SecretPutOptions, Transaction, WriteError,
 };
 
 /// Manages named keys. Created by [`Client::transit`].
@@ -45,18 +45,54 @@ impl Client {
 impl TransitClient {
     /// Creates a key with its first version.
     pub async fn create(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
-        if self.read(name).await?.exists() {
+        self.create_as(name, false, note).await
+    }
+
+    /// Creates a key that encrypts only [with a context](TransitKey::with_context). Earlier releases refuse to use it.
+    pub async fn create_derived(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
+        self.create_as(name, true, note).await
+    }
+
+    async fn create_as(
+        &self,
+        name: &TransitName,
+        is_derived: bool,
+        note: &str,
+    ) -> Result<(), TransitError> {
+        let key = self.read(name).await?;
+        if key.exists() {
             return Err(TransitError::Exists(name.clone()));
         }
-        if self.0.cluster().info().await?.version < cluster_version::TRANSIT {
+        let needed = match is_derived {
+            true => cluster_version::DERIVED_KEYS,
+            false => cluster_version::TRANSIT,
+        };
+        if self.0.cluster().info().await?.version < needed {
             return Err(TransitError::NotPossible(
                 "older nodes could lose a key; update every node first".to_owned(),
             ));
         }
-        match self.add(name, 1, note).await {
-            Err(WriteError::Conflict { .. }) => Err(TransitError::Exists(name.clone())),
-            added => Ok(added?),
+        let (version, active) = (key.first_version(), name.active_key());
+        let first = name.version_key(version);
+        let mut transaction = Transaction::new()
+            .when(Condition::absent(&first))
+            .when(Condition::absent(&active));
+        if is_derived || version > 1 {
+            transaction = transaction.then(Operation::put(
+                &active,
+                transit::active_value(version, is_derived),
+            ));
         }
+        let secrets = vec![(first, new_secret())];
+        let created = self
+            .0
+            .secrets()
+            .transact(transaction, secrets, note.to_owned())
+            .await?;
+        created
+            .succeeded
+            .then_some(())
+            .ok_or_else(|| TransitError::Exists(name.clone()))
     }
 
     /// Adds a version, and returns its number. The cluster activates it when all [holders](Self::holders) have it.
@@ -208,7 +244,6 @@ impl TransitClient {
     }
 
     async fn add(&self, name: &TransitName, version: u32, note: &str) -> Result<(), WriteError> {
-        let secret = Secret::from(SymmetricKey::generate(&mut OsRandom).expose().to_vec());
         let options = SecretPutOptions {
             expected: Some(Expected::Absent),
             note: note.to_owned(),
@@ -217,7 +252,7 @@ impl TransitClient {
         let key = name.version_key(version);
         self.0
             .secrets()
-            .put_with(key, secret, options)
+            .put_with(key, new_secret(), options)
             .await
             .map(drop)
     }
@@ -238,4 +273,8 @@ impl TransitClient {
             .await?;
         Ok(())
     }
+}
+
+fn new_secret() -> Secret {
+    Secret::from(SymmetricKey::generate(&mut OsRandom).expose().to_vec())
 }

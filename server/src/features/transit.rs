@@ -22,7 +22,9 @@ use holdfast_kernel::{
     keyring::envelopes,
 };
 use holdfast_model::{
+    cluster_version,
     finding::Severity,
+    lost_key::KeyId,
     record::{Record, Violation, require},
     transit::{FOLDER, KEY_BYTES, KeyVersions, TransitName},
 };
@@ -51,6 +53,9 @@ impl Feature for Transit {
 fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     let mut names = BTreeSet::new();
     for key in review.records(Record::Transit) {
+        if KeyId::of_record(key).is_some() {
+            continue;
+        }
         let part = TransitName::of_key(key);
         if review.after.get(key.as_bytes()).is_some() {
             let length =
@@ -76,6 +81,11 @@ fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         review.rely_on(name.range());
         let key = name.active_key();
         let after = read(review.after, &name).map_err(broken(&key))?;
+        let is_supported = review.before.cluster_version() >= cluster_version::DERIVED_KEYS;
+        require(is_supported || !after.is_derived, || {
+            "older nodes could lose a derived key; update every node first".to_owned()
+        })
+        .map_err(broken(&key))?;
         // What an earlier release has stored there can be deleted.
         if let Ok(before) = read(review.before, &name) {
             before.check_change_to(&after).map_err(broken(&key))?;
@@ -167,7 +177,7 @@ fn all(state: &State) -> impl Iterator<Item = (TransitName, Result<KeyVersions, 
 }
 
 /// A plain value in the place of a version is none.
-fn read(state: &State, name: &TransitName) -> Result<KeyVersions, Violation> {
+pub(crate) fn read(state: &State, name: &TransitName) -> Result<KeyVersions, Violation> {
     let (range, active) = (name.range(), name.active_key());
     let is_secret = |key: &[u8]| {
         state

@@ -105,6 +105,7 @@ pub const IDS: &[&str] = &[
     "service-maintenance",
     "service-stopped",
     "service-moved",
+    "key-lost",
     "transit-unusable",
     "transit-waiting",
 ];

@@ -7,21 +7,37 @@ use serde::{
 
 /// Parses a record of a format that this program knows.
 pub(crate) fn read<T: DeserializeOwned>(json: &str) -> Result<T, serde_json::Error> {
+    read_up_to(json, FORMAT)
+}
+
+/// The same for a kind of record that has later formats.
+pub(crate) fn read_up_to<T: DeserializeOwned>(
+    json: &str,
+    newest: u32,
+) -> Result<T, serde_json::Error> {
     #[derive(Deserialize)]
     struct Header {
         format: Option<u32>,
     }
 
-    match serde_json::from_str::<Header>(json)?.format {
-        None | Some(FORMAT) => serde_json::from_str(json),
-        Some(other) => Err(serde_json::Error::custom(format!(
-            "it has format {other}, and this version of Holdfast reads format {FORMAT}"
+    match serde_json::from_str::<Header>(json)?
+        .format
+        .unwrap_or(FORMAT)
+    {
+        format if (FORMAT..=newest).contains(&format) => serde_json::from_str(json),
+        other => Err(serde_json::Error::custom(format!(
+            "it has format {other}, and this version of Holdfast reads format {newest}"
         ))),
     }
 }
 
 /// The text to store.
 pub(crate) fn write<T: Serialize>(record: &T) -> String {
+    write_as(record, FORMAT)
+}
+
+/// The same in a later format, which earlier releases refuse.
+pub(crate) fn write_as<T: Serialize>(record: &T, format: u32) -> String {
     #[derive(Serialize)]
     struct Stored<'a, T> {
         #[serde(flatten)]
@@ -29,10 +45,7 @@ pub(crate) fn write<T: Serialize>(record: &T) -> String {
         format: u32,
     }
 
-    let stored = Stored {
-        record,
-        format: FORMAT,
-    };
+    let stored = Stored { record, format };
     serde_json::to_string(&stored).expect("records contain only what JSON can represent")
 }
 

@@ -3,7 +3,8 @@
 //! | key below `holdfast/transit/NAME/` | value |
 //! |---|---|
 //! | `versions/N` | a secret of [`KEY_BYTES`] random bytes, written once |
-//! | `active` | the version that encrypts; 1 if it is missing |
+//! | `active` | the version that encrypts, and whether the key is derived; version 1 if it is missing |
+//! | `lost/…` | see [`lost_key`](crate::lost_key) |
 //!
 //! As with encryption certificates, a new version becomes active when all who decrypt have reported that they have it, and only
 //! its destruction by name removes a version.
@@ -15,6 +16,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     format,
+    lost_key::KeyId,
     record::{Stored, Violation, is_name, require},
     transaction::{Condition, Operation, Transaction},
 };
@@ -43,11 +45,17 @@ pub struct KeyVersions {
     pub active: u32,
     /// The revision that has activated it; 0 for the first version.
     pub activated: u64,
+    /// Whether each context has a key of its own.
+    pub is_derived: bool,
+    /// The highest number of a version that clients have reported as lost, or 0.
+    highest_lost: u32,
 }
 
 #[derive(Serialize, Deserialize)]
 struct Active {
     version: u32,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    derived: bool,
 }
 
 impl TransitName {
@@ -92,6 +100,15 @@ pub fn parse_version(text: &str) -> Option<u32> {
     text.parse().ok().filter(|_| !text.starts_with(['0', '+']))
 }
 
+/// The value of the key `active`.
+pub fn active_value(version: u32, derived: bool) -> Value {
+    let active = Active { version, derived };
+    Value::Json(match derived {
+        true => format::write_as(&active, DERIVED_FORMAT),
+        false => format::write(&active),
+    })
+}
+
 impl KeyVersions {
     /// Reads the keys of the store that belong to one name.
     pub fn read<'a>(
@@ -103,6 +120,8 @@ impl KeyVersions {
             versions: BTreeMap::new(),
             active: 1,
             activated: 0,
+            is_derived: false,
+            highest_lost: 0,
         };
         for stored in keys {
             match TransitName::of_key(stored.key) {
@@ -110,11 +129,16 @@ impl KeyVersions {
                     this.versions.insert(version, (stored.revision, stored.at));
                 }
                 Some((_, None)) => {
-                    let active: Active = format::read(stored.text)
+                    let active: Active = format::read_up_to(stored.text, DERIVED_FORMAT)
                         .map_err(|why| Violation(format!("{} is not valid: {why}", stored.key)))?;
                     (this.active, this.activated) = (active.version, stored.revision);
+                    this.is_derived = active.derived;
                 }
-                None => {}
+                None => {
+                    if let Some(KeyId::Named(_, number, _)) = KeyId::of_record(stored.key) {
+                        this.highest_lost = this.highest_lost.max(number);
+                    }
+                }
             }
         }
         Ok(this)
@@ -140,8 +164,18 @@ impl KeyVersions {
             .map_or(self.activated, |(_, written)| written.0);
         let is_recovered =
             written < lost_before || revision.saturating_sub(written) >= RECOVERY_REVISIONS;
-        self.latest()
-            .checked_add(if is_recovered { 100 } else { 1 })
+        let next = self
+            .latest()
+            .checked_add(if is_recovered { LOSS_GAP } else { 1 })?;
+        Some(next.max(self.highest_lost.checked_add(1)?))
+    }
+
+    /// The number with which a key begins. It is above the lost versions of an earlier key of this name.
+    pub fn first_version(&self) -> u32 {
+        match self.highest_lost {
+            0 => 1,
+            lost => lost.saturating_add(LOSS_GAP),
+        }
     }
 
     /// The version that waits to become active, with its revision and time.
@@ -159,10 +193,7 @@ impl KeyVersions {
                 &self.name.version_key(version),
                 revision,
             ));
-        Some(transaction.then(Operation::put(
-            &key,
-            Value::Json(format::write(&Active { version })),
-        )))
+        Some(transaction.then(Operation::put(&key, active_value(version, self.is_derived))))
     }
 
     /// Checks what one write does to a key.
@@ -175,6 +206,10 @@ impl KeyVersions {
                 )
             })?;
         }
+        require(
+            self.is_derived == after.is_derived || !self.exists() || !after.exists(),
+            || format!("the data of {name} depends on whether it is derived; create another key"),
+        )?;
         let is_forward = after.active >= self.active && after.versions.contains_key(&after.active);
         require(
             after.activated == self.activated || is_forward || !after.exists(),
@@ -215,5 +250,9 @@ impl fmt::Display for TransitName {
 }
 
 const MAX_NAME_BYTES: usize = 64;
+/// Earlier releases refuse it. They would encrypt without the context.
+const DERIVED_FORMAT: u32 = 2;
+/// Leaves room for lost versions that nobody has reported yet.
+const LOSS_GAP: u32 = 100;
 /// A restore as a new cluster skips this many.
 const RECOVERY_REVISIONS: u64 = 1 << 32;

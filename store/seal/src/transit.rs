@@ -41,6 +41,18 @@ pub fn open(key: &SymmetricKey, context: Context<'_>, sealed: &[u8]) -> Option<S
     aead::open(key, context.binding().as_bytes(), sealed).ok()
 }
 
+/// The key that a version of a derived key has for one context.
+pub fn derive(key: &SymmetricKey, context: &[u8]) -> SymmetricKey {
+    let source = SecretBytes::new([&key.expose()[..], context].concat());
+    SymmetricKey::derive_key("holdfast-seal/1 transit context", source.expose())
+}
+
+/// Identifies the secret of a version, and tells nothing about it: 32 hexadecimal digits.
+pub fn digest(secret: &[u8]) -> String {
+    let digest = blake3::derive_key("holdfast-seal/1 transit digest", secret);
+    blake3::Hash::from(digest).to_hex()[..32].to_owned()
+}
+
 impl Context<'_> {
     fn binding(self) -> Binding {
         let named = Binding::of(purpose::TRANSIT).bytes(self.name.as_bytes());

@@ -1,12 +1,17 @@
 //! The API for clients of Vault, and named keys.
 
 mod clients;
+mod deletion;
 mod differential;
 mod kv;
 mod links;
+mod logins;
 pub(crate) mod lost_history;
+mod lost_keys;
+mod polling;
 mod rights;
 mod transit;
+mod transit_keys;
 
 use std::{fs, os::unix::fs::MetadataExt as _, process::Command};
 
@@ -111,8 +116,13 @@ impl Served {
 
     /// With further tables in its settings.
     async fn with(cluster: &Cluster, node: &str, tables: &str) -> Self {
+        Self::with_settings(cluster, node, &format!("{TOKENS}{tables}")).await
+    }
+
+    /// With these settings after `listen`.
+    async fn with_settings(cluster: &Cluster, node: &str, rest: &str) -> Self {
         let [address] = ports::free().map(|port| format!("127.0.0.1:{port}"));
-        let settings = format!("[vault]\nlisten = '{address}'\n{TOKENS}{tables}");
+        let settings = format!("[vault]\nlisten = '{address}'\n{rest}");
         let agent = Agent::on_node(cluster, &format!("agent-{node}"), node, &settings).unwrap();
         let mut this = Self { agent, address };
         this.start().await;
@@ -179,6 +189,15 @@ async fn prepare(cluster: Cluster) -> (Cluster, Operator) {
     operator.ok("put billing/db/pool 20 --type integer").await;
     operator.ok("transit create billing-data").await;
     (cluster, operator)
+}
+
+/// Waits for the cluster version that stores types, and combines audit records.
+async fn until_upgraded(cluster: &Cluster) {
+    let client = cluster.client().await.unwrap();
+    let is_upgraded = || async { (client.cluster().info().await.ok()?.version >= 3).then_some(()) };
+    wait::until("the cluster version", TIMEOUT, is_upgraded)
+        .await
+        .unwrap();
 }
 
 const PASSWORD: &str = "correct horse";

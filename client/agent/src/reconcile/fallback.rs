@@ -245,6 +245,7 @@ impl Reconciler {
         let prefixes = self.good_prefixes(feed);
         let mut values = feed.last_good(&mut self.last_good, &prefixes).await?;
         values.templates = TemplateReader::with(self.record.good_templates.clone());
+        values.lost_keys = self.lost_keys();
         let values = Arc::new(values);
         // The keys that a failed change has added do not vanish by mistake.
         let installed = self.record.installed.clone().map(|installed| Installed {

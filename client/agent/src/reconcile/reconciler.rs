@@ -15,7 +15,7 @@ use std::{
 
 use holdfast_client::{
     Place, ReadError,
-    last_good::{LastGood, Trial},
+    last_good::{HeldKeys, LastGood, Trial},
 };
 use tokio::sync::watch;
 
@@ -48,6 +48,8 @@ pub(crate) struct Reconciler {
     /// The set that the check command rejected, as long as that is the current problem.
     pub(super) rejected: Option<RejectedSet>,
     pub(super) last_good: LastGood,
+    /// For an encryption certificate.
+    pub(super) held_keys: Option<HeldKeys>,
     /// The files of the last good state, if this process has built them.
     pub(super) good_files: Option<GoodFiles>,
     /// The values of the installed set, until they are kept as the last good state.
@@ -104,6 +106,7 @@ impl Reconciler {
             needs_inspection: true,
             rejected: None,
             good_files: None,
+            held_keys: None,
             candidate: None,
             trial: Trial::default(),
             followed: 0,
@@ -172,7 +175,7 @@ impl Reconciler {
             .is_unfinished()
             .then(|| schedule::retry_at(self.rejected.as_ref()));
         let usage = self.usage();
-        while !self.follow_trial(feed).await {
+        while !self.follow_trial(feed).await && !self.review_keys(feed).await {
             tokio::select! {
                 changed = feed.changed() => return changed && tokio::select! {
                     () = feed.until_quiet(self.settings.settle.get()) => true,
@@ -258,7 +261,7 @@ impl Reconciler {
         self.status.is_offline = feed.is_offline();
         self.reverted = feed.reverted();
         let values = match values {
-            Ok(values) => Arc::new(values),
+            Ok(values) => Arc::new(self.with_lost_keys(feed, values).await),
             Err(not_ready) => {
                 self.report_problem(0, not_ready.to_string());
                 return self.ensure_working_files(feed).await;

@@ -15,7 +15,7 @@ use std::{
 use holdfast_client::{
     Client, Entry, FleetEntry, HistoryOptions, KeptMirror, KeptMirrorError, Key, Mirror,
     MirrorOptions, MirrorReveal, MirroredSecret, ReadError, StartPolicy,
-    last_good::{LastGood, SavedState},
+    last_good::{HeldKeys, LastGood, SavedState},
 };
 use holdfast_os::modes;
 use parking_lot::Mutex;
@@ -121,6 +121,12 @@ impl MirrorPool {
             Some(state) => LastGood::open(&self.client, state.join("cache/good"), name).await,
             None => self.last_good_in_memory(),
         }
+    }
+
+    /// Loads the versions of an encryption certificate that a set has had.
+    pub(crate) async fn held_keys(&self, name: &str) -> HeldKeys {
+        let folder = self.state.as_ref().map(|state| state.join("cache/keys"));
+        HeldKeys::open(&self.client, folder, None, name).await
     }
 
     pub(crate) fn last_good_in_memory(&self) -> LastGood {

@@ -1,4 +1,7 @@
-//! Vault's transit engine, with the named keys of the cluster. The agent encrypts; no caller receives a key.
+//! Vault's transit engine, with the named keys of the cluster. The agent encrypts; no caller receives a named key.
+
+mod description;
+mod warnings;
 
 use std::{collections::BTreeMap, path::PathBuf, time::Duration};
 
@@ -32,6 +35,9 @@ enum Action {
     Encrypt,
     Decrypt,
     Rewrap,
+    DataKey,
+    /// Without its plaintext.
+    WrappedDataKey,
 }
 
 impl Keys {
@@ -109,10 +115,17 @@ pub(super) async fn route(
     path: &str,
     request: &mut Request,
 ) -> Result<Reply, Failure> {
-    let (action, name) = match (request.operation, path.split_once('/')) {
-        (Operation::Write, Some(("encrypt", name))) => (Action::Encrypt, name),
-        (Operation::Write, Some(("decrypt", name))) => (Action::Decrypt, name),
-        (Operation::Write, Some(("rewrap", name))) => (Action::Rewrap, name),
+    if request.operation == Operation::List && path.trim_end_matches('/') == "keys" {
+        return description::list(api, token).await;
+    }
+    let (endpoint, name) = path.rsplit_once('/').ok_or_else(Failure::unsupported)?;
+    let action = match (request.operation, endpoint) {
+        (Operation::Write, "encrypt") => Some(Action::Encrypt),
+        (Operation::Write, "decrypt") => Some(Action::Decrypt),
+        (Operation::Write, "rewrap") => Some(Action::Rewrap),
+        (Operation::Write, "datakey/plaintext") => Some(Action::DataKey),
+        (Operation::Write, "datakey/wrapped") => Some(Action::WrappedDataKey),
+        (Operation::Read | Operation::Write, "keys") => None,
         _ => return Err(Failure::unsupported()),
     };
     let name = token
@@ -123,14 +136,35 @@ pub(super) async fn route(
         Failure::denied("the [[vault.allow]] of this token does not name this key in transit")
     })?;
     let (body, key) = (request.json().await?, api.keys.get(name).await?);
+    // A key that is not derived ignores any context, as in Vault.
+    let ignores_context =
+        warnings::has(&body, "context") && key.versions().await.is_ok_and(|key| !key.is_derived);
+    let reply = match action {
+        Some(action) => apply_all(action, &key, &body, ignores_context).await?,
+        None if request.operation == Operation::Read => description::read(&key).await?,
+        None => description::create(&key, &body).await?,
+    };
+    Ok(warnings::of(&body, ignores_context).fold(reply, Reply::warn))
+}
+
+/// Applies an action to the body, or to each item of its batch.
+async fn apply_all(
+    action: Action,
+    key: &TransitKey,
+    body: &Map<String, Json>,
+    ignores_context: bool,
+) -> Result<Reply, Failure> {
     let Some(batch) = body.get("batch_input").filter(|batch| !batch.is_null()) else {
-        return action.apply(&key, &body).await.map(Reply::data);
+        return action
+            .apply(key, body, ignores_context)
+            .await
+            .map(Reply::data);
     };
     let batch = batch.as_array().filter(|batch| !batch.is_empty());
     let batch = batch.ok_or_else(|| Failure::invalid("missing batch input to process"))?;
     let (mut results, mut failures, empty) = (Vec::new(), 0, Map::new());
     for item in batch.iter().map(|item| item.as_object().unwrap_or(&empty)) {
-        let mut result = match action.apply(&key, item).await {
+        let mut result = match action.apply(key, item, ignores_context).await {
             Ok(result) => result,
             Err(Failure(StatusCode::BAD_REQUEST, why)) => {
                 failures += 1;
@@ -167,7 +201,12 @@ pub(super) async fn route(
 }
 
 impl Action {
-    async fn apply(self, key: &TransitKey, item: &Map<String, Json>) -> Result<Json, Failure> {
+    async fn apply(
+        self,
+        key: &TransitKey,
+        item: &Map<String, Json>,
+        ignores_context: bool,
+    ) -> Result<Json, Failure> {
         let text = |name: &str| item.get(name).and_then(Json::as_str);
         let decoded = |name: &str| {
             let bytes = text(name).map(|text| {
@@ -185,7 +224,14 @@ impl Action {
                 .filter(|text| !text.is_empty())
                 .ok_or_else(|| Failure::invalid("missing ciphertext to decrypt"))
         };
-        let failed = |error: TransitError| Failure::new(status(&error), chain(&error));
+        let context = if ignores_context {
+            None
+        } else {
+            decoded("context")?
+        };
+        let derived = context.map(|context| key.with_context(&context));
+        let key = derived.as_ref().unwrap_or(key);
+        let mut result = json!({});
         let encrypted = match self {
             Self::Decrypt => {
                 let plaintext = key
@@ -195,6 +241,13 @@ impl Action {
                 return Ok(json!({ "plaintext": BASE64_STANDARD.encode(plaintext.expose()) }));
             }
             Self::Rewrap => key.rewrap(ciphertext()?, &associated).await,
+            Self::DataKey | Self::WrappedDataKey => {
+                let plaintext = new_data_key(item)?;
+                if matches!(self, Self::DataKey) {
+                    result["plaintext"] = BASE64_STANDARD.encode(&plaintext).into();
+                }
+                key.encrypt(&plaintext, &associated).await
+            }
             Self::Encrypt => {
                 let plaintext = decoded("plaintext")?
                     .ok_or_else(|| Failure::invalid("missing plaintext to encrypt"))?;
@@ -203,16 +256,35 @@ impl Action {
         };
         let encrypted = encrypted.map_err(failed)?;
         let version = TransitKey::version_of(&encrypted).unwrap_or_default();
-        let asked = item
-            .get("key_version")
-            .and_then(|asked| asked.as_u64().or_else(|| asked.as_str()?.parse().ok()));
+        let asked = item.get("key_version").and_then(number);
         if asked.is_some_and(|asked| ![0, version.into()].contains(&asked)) {
             return Err(Failure::invalid(format!(
                 "only the active version, {version}, encrypts; leave out key_version"
             )));
         }
-        Ok(json!({ "ciphertext": encrypted, "key_version": version }))
+        result["ciphertext"] = encrypted.into();
+        result["key_version"] = version.into();
+        Ok(result)
     }
+}
+
+fn new_data_key(item: &Map<String, Json>) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    let bits = item.get("bits").filter(|bits| !bits.is_null());
+    let Some(bits @ (128 | 256 | 512)) = bits.map_or(Some(256), number) else {
+        return Err(Failure::invalid("invalid bit length; use 128, 256 or 512"));
+    };
+    let mut key = Zeroizing::new(vec![0; bits as usize / 8]);
+    getrandom::fill(&mut key).map_err(Failure::unavailable)?;
+    Ok(key)
+}
+
+/// Vault's command line sends numbers as text.
+fn number(value: &Json) -> Option<u64> {
+    value.as_u64().or_else(|| value.as_str()?.parse().ok())
+}
+
+fn failed(error: TransitError) -> Failure {
+    Failure::new(status(&error), chain(&error))
 }
 
 fn status(error: &TransitError) -> StatusCode {

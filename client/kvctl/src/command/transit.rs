@@ -26,7 +26,13 @@ pub(crate) struct Transit {
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Create a key
-    Create(Change),
+    Create {
+        #[command(flatten)]
+        change: Change,
+        /// Derive a key for each context, which every encryption and decryption must then give
+        #[arg(long)]
+        derived: bool,
+    },
     /// Add a version. It encrypts as soon as all services and agents that use the key have it
     Rotate {
         #[command(flatten)]
@@ -90,8 +96,12 @@ impl Transit {
             Action::Encrypt(data) => return data.encrypt(session, &transit).await,
             Action::Decrypt(data) => return data.decrypt(&transit).await,
             Action::Rewrap(data) => return data.rewrap(session, &transit).await,
-            Action::Create(Change { name, note }) => {
-                transit.create(&name, &note).await.map(|()| name)?
+            Action::Create { change, derived } => {
+                match derived {
+                    true => transit.create_derived(&change.name, &change.note).await?,
+                    false => transit.create(&change.name, &change.note).await?,
+                }
+                change.name
             }
             Action::Rotate { change, now } => rotate(session, &transit, change, now).await?,
             Action::Retire {
@@ -237,6 +247,7 @@ fn state(key: &KeyVersions, version: u32) -> &'static str {
     match version.cmp(&key.active) {
         std::cmp::Ordering::Less => "decrypts",
         std::cmp::Ordering::Equal => "active",
+        std::cmp::Ordering::Greater if version < key.latest() => "decrypts",
         std::cmp::Ordering::Greater => "waiting",
     }
 }
@@ -245,7 +256,7 @@ fn json(key: &KeyVersions) -> Json {
     let versions = key.versions.iter().map(|(version, (_, at))| {
         json!({ "version": version, "state": state(key, *version), "created_at": time::rfc3339(*at) })
     });
-    json!({ "name": key.name.as_str(), "active": key.active, "versions": Vec::from_iter(versions) })
+    json!({ "name": key.name.as_str(), "active": key.active, "derived": key.is_derived, "versions": Vec::from_iter(versions) })
 }
 
 fn parse_retired(text: &str) -> Result<Retired, &'static str> {

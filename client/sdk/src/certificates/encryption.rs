@@ -2,20 +2,29 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use holdfast_model::certificate::is_private_key;
+use holdfast_model::{certificate::is_private_key, lost_key::KeyId};
+use tokio::task::JoinSet;
 
 use super::{
-    CertificateLoadError, CertificateLoader, CertificateName, CertificatesClient, KeyedCertificate,
+    CertificateChain, CertificateLoadError, CertificateLoader, CertificateName, CertificatesClient,
+    KeyedCertificate,
     envelope::{self, Encryptor, EnvelopeError},
     live::{Live, Version, VersionError, certificate_text},
 };
-use crate::{Entry, Key, ReadError, Secret, Value, config::mirror::MirrorSnapshot};
+use crate::{
+    Entry, Key, Mirror, ReadError, Revision, Secret, Value,
+    config::{
+        held_keys::{HeldKey, HeldKeys, SharedKeys},
+        mirror::MirrorSnapshot,
+    },
+};
 
 /// Decrypts data with any version of a certificate that the cluster keeps.
 ///
 /// It follows the cluster and reports which versions it has. A renewed certificate is used for encryption only after
 /// every running service has its private key, so data stays readable while no server answers; with a
-/// [cache](CertificateLoader::cache) also after a restart.
+/// [cache](CertificateLoader::cache) also after a restart. If the cluster loses a version, as in a restore, that version
+/// still decrypts here.
 ///
 /// Clones share the versions; updates stop when the last one is dropped.
 ///
@@ -36,6 +45,8 @@ pub struct CertificateDecryptor {
     certificates: CertificatesClient,
     name: CertificateName,
     live: Arc<Live<Vec<KeyedCertificate>>>,
+    held: SharedKeys,
+    _task: Arc<JoinSet<()>>,
 }
 
 /// Why data could not be encrypted or decrypted with a certificate of the cluster.
@@ -82,10 +93,35 @@ impl CertificatesClient {
 impl CertificateLoader<CertificateDecryptor> {
     /// Loads the private keys. Fails if the cluster has no usable ones and the cache neither.
     pub async fn open(self) -> Result<CertificateDecryptor, CertificateLoadError> {
+        let (source, name) = (&self.source, self.source.name.clone());
+        let (folder, cache_key) = (source.cache.clone(), source.cache_key.clone());
+        let versions = |state: &MirrorSnapshot| held_versions(&name, state);
+        let mut keys =
+            HeldKeys::before_mirror(&source.client, folder, cache_key, &source.prefix, versions)
+                .await;
+        let live = match Live::open(source.clone(), Arc::new(build)).await {
+            // The cluster may have lost the whole certificate.
+            Err(missing @ CertificateLoadError::Missing { .. }) => {
+                keys.remember(Vec::new()).await;
+                keys.review(true).await;
+                if keys.absent().is_empty() {
+                    return Err(missing);
+                }
+                Live::open(source.clone(), Arc::new(build_or_empty)).await?
+            }
+            opened => opened?,
+        };
+        let mirror = live.mirror().clone();
+        keys.remember(versions(&mirror.snapshot())).await;
+        keys.review(mirror.has_quorum()).await;
+        let (held, mut task) = (keys.shared(), JoinSet::new());
+        task.spawn(hold(name.clone(), mirror, keys));
         Ok(CertificateDecryptor {
-            certificates: self.source.client.certificates(),
-            name: self.source.name.clone(),
-            live: Arc::new(Live::open(self.source, Arc::new(build)).await?),
+            certificates: source.client.certificates(),
+            name,
+            live: Arc::new(live),
+            held,
+            _task: Arc::new(task),
         })
     }
 }
@@ -108,7 +144,28 @@ impl CertificateDecryptor {
 
     fn open_with_known(&self, data: &[u8]) -> Result<Secret, EnvelopeError> {
         let versions = self.live.load();
-        let (plaintext, version) = envelope::open_by(versions.value.iter(), data)?;
+        let lost: Vec<_>;
+        let (plaintext, version) = match envelope::open_by(versions.value.iter(), data) {
+            Err(EnvelopeError::NoRecipient { .. }) => {
+                let parse = |key: &HeldKey| {
+                    KeyedCertificate::from_pem(key.certificate().as_bytes(), key.secret().expose())
+                };
+                let is_lost = |id: &KeyId| {
+                    let mut known = versions.certificates.iter();
+                    !known.any(
+                        |it| matches!(id, KeyId::Certificate(_, held) if *held == it.fingerprint),
+                    )
+                };
+                let held = self.held.load();
+                lost = held
+                    .iter()
+                    .filter(|(id, _)| is_lost(id))
+                    .flat_map(|(_, key)| parse(key))
+                    .collect();
+                envelope::open_by(versions.value.iter().chain(&lost), data)?
+            }
+            opened => opened?,
+        };
         self.live.note_use(&version.chain().info().fingerprint);
         Ok(plaintext)
     }
@@ -151,6 +208,54 @@ fn build(
     })
 }
 
+fn build_or_empty(
+    name: &CertificateName,
+    state: &MirrorSnapshot,
+    in_use: Option<&Version<Vec<KeyedCertificate>>>,
+) -> Result<Version<Vec<KeyedCertificate>>, VersionError> {
+    match build(name, state, in_use) {
+        Err(VersionError::Missing) => Ok(Version {
+            value: Vec::new(),
+            certificates: Vec::new(),
+            revision: Revision::after(None),
+        }),
+        built => built,
+    }
+}
+
+/// Passes each state of the mirror to `keys`.
+async fn hold(name: CertificateName, mirror: Mirror, mut keys: HeldKeys) {
+    let mut changes = mirror.watch_from(0);
+    loop {
+        match tokio::time::timeout(REVIEW_INTERVAL, changes.changed()).await {
+            Ok(true) => {
+                keys.remember(held_versions(&name, &mirror.snapshot()))
+                    .await
+            }
+            Ok(false) => return,
+            Err(_) => {}
+        }
+        keys.review(mirror.is_allowed()).await;
+    }
+}
+
+/// The versions whose private keys have arrived.
+fn held_versions(name: &CertificateName, state: &MirrorSnapshot) -> Vec<HeldKey> {
+    let held = |entry: &Arc<Entry>| {
+        let (pem, key) = version(entry)?;
+        let key = state.view.get(key.as_bytes())?;
+        let chain = CertificateChain::first_in(pem.as_bytes()).ok()?;
+        let id = KeyId::Certificate(name.clone(), chain.info().fingerprint.clone());
+        Some(HeldKey::new(
+            &id,
+            Some(key),
+            pem.into(),
+            state.secrets.get(key)?.clone(),
+        ))
+    };
+    state.view.iter().filter_map(held).collect()
+}
+
 /// The certificate in an entry, and where its private key is. `None` for other entries.
 fn version(entry: &Entry) -> Option<(&str, Key)> {
     let (_, part) = CertificateName::of_key(&entry.key)?;
@@ -165,4 +270,5 @@ fn version(entry: &Entry) -> Option<(&str, Key)> {
     }
 }
 
+const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -65,6 +65,7 @@ pub(super) enum VersionError {
 }
 
 /// Where a certificate is read from.
+#[derive(Clone)]
 pub(super) struct LiveSource {
     pub(super) client: Client,
     pub(super) name: CertificateName,
@@ -183,6 +184,11 @@ impl<T: Send + Sync + 'static> Live<T> {
     /// The version in use. Never blocks.
     pub(super) fn load(&self) -> Guard<Arc<Version<T>>> {
         self.shared.in_use.load()
+    }
+
+    #[cfg(feature = "envelopes")]
+    pub(super) fn mirror(&self) -> &Mirror {
+        &self.mirror
     }
 
     /// Waits until a change of the keys was processed.

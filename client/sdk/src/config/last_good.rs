@@ -117,6 +117,16 @@ impl LastGood {
         if Instant::now() >= self.review_at {
             self.state(mirrors).await;
         }
+        self.maintain_file().await;
+    }
+
+    /// The state as it was kept, for a caller that reviews it by itself.
+    pub(super) fn unreviewed(&self) -> Option<&SavedState> {
+        self.state.as_ref()
+    }
+
+    /// [`Self::maintain`] without the review.
+    pub(super) async fn maintain_file(&mut self) {
         if let Some(cache) = &self.cache {
             self.is_saved &= cache.follow_key(&self.client).await.is_ok();
         }

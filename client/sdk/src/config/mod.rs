@@ -7,6 +7,7 @@
 pub(crate) mod cache;
 #[cfg(feature = "figment")]
 pub(crate) mod figment_provider;
+pub(crate) mod held_keys;
 pub(crate) mod kept_mirror;
 pub(crate) mod last_good;
 pub(crate) mod mirror;

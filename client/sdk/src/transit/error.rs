@@ -50,8 +50,13 @@ pub enum TransitError {
     #[error("this is no ciphertext; it looks like vault:v1:BASE64")]
     Malformed,
     /// Authentication has failed.
-    #[error("the ciphertext was changed, or is for another key or other associated data")]
+    #[error(
+        "the ciphertext was changed, or is for another key or other associated data, or another context"
+    )]
     NotAuthentic,
+    /// A derived key was used without [a context](super::TransitKey::with_context).
+    #[error("missing 'context' for key derivation: the key {0} is derived, so pass a context")]
+    NoContext(TransitName),
     /// See [`MAX_PLAINTEXT_BYTES`].
     #[error(
         "plaintext and associated data have at most {MAX_PLAINTEXT_BYTES} bytes each; encrypt a key for larger data"

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use holdfast_model::transit::parse_version;
-use holdfast_seal::{OsRandom, SymmetricKey, transit};
+use holdfast_model::{lost_key::KeyId, transit::parse_version};
+use holdfast_seal::{OsRandom, SecretBytes, SymmetricKey, transit};
 use parking_lot::Mutex;
 use tokio::{task::JoinSet, time::Instant};
 
@@ -12,12 +12,17 @@ use super::{KeyVersions, TransitError, TransitName, report};
 use crate::{
     Client, Entry, Mirror, MirrorOptions, MirrorReveal, RangeOptions, ReadError, Secret,
     StartPolicy,
+    config::{
+        held_keys::{HeldKeys, SharedKeys},
+        mirror::MirrorSnapshot,
+    },
 };
 
 /// The limit of a plaintext, and of associated data: 4 MiB.
 pub const MAX_PLAINTEXT_BYTES: usize = 4 * 1024 * 1024;
 
-/// All versions of a key. It follows the cluster, and reports which it has.
+/// All versions of a key. It follows the cluster, and reports which it has. If the cluster loses a version, as
+/// in a restore, that version still decrypts here.
 ///
 /// Clones share them; updates stop when the last one is dropped.
 #[derive(Clone)]
@@ -26,6 +31,9 @@ pub struct TransitKey {
     name: TransitName,
     mirror: Mirror,
     uses: Uses,
+    held: SharedKeys,
+    /// Empty: none.
+    derivation_context: Arc<[u8]>,
     _tasks: Arc<JoinSet<()>>,
 }
 
@@ -84,6 +92,9 @@ impl TransitLoader {
     /// Begins to follow the key, which need not exist yet.
     pub async fn open(self) -> Result<TransitKey, TransitError> {
         let (client, prefix) = (self.client, self.name.prefix());
+        let versions = |state: &MirrorSnapshot| report::versions(&self.name, state);
+        let mut keys =
+            HeldKeys::before_mirror(&client, self.cache.clone(), None, &prefix, versions).await;
         let (mirror, kept) = match self.cache {
             Some(folder) => {
                 let kept = client
@@ -103,26 +114,52 @@ impl TransitLoader {
                 (client.mirror_with(prefix.clone(), options).await?, None)
             }
         };
+        keys.remember(versions(&mirror.snapshot())).await;
+        // A version may have been retired while this process was stopped.
+        keys.review(mirror.has_quorum()).await;
+        let held = keys.shared();
         let (uses, mut tasks) = (Uses::default(), JoinSet::new());
         let reporter = self.instance.map(|instance| client.reporter(instance));
         tasks.spawn(report::run(
             reporter,
-            prefix,
+            self.name.clone(),
             mirror.clone(),
             kept,
             Arc::clone(&uses),
+            keys,
         ));
         Ok(TransitKey {
             client,
             name: self.name,
             mirror,
             uses,
+            held,
+            derivation_context: Arc::default(),
             _tasks: Arc::new(tasks),
         })
     }
 }
 
 impl TransitKey {
+    /// The key of one context, such as a tenant. Only the same context decrypts its data. The key must have been
+    /// [created as derived](super::TransitClient::create_derived); any other refuses to encrypt with a context.
+    #[must_use]
+    pub fn with_context(&self, context: &[u8]) -> Self {
+        Self {
+            derivation_context: context.into(),
+            ..self.clone()
+        }
+    }
+
+    /// The versions that the cluster was last known to have.
+    pub async fn versions(&self) -> Result<KeyVersions, TransitError> {
+        self.check_allowed()?;
+        match self.known()? {
+            known if known.exists() => Ok(known),
+            known => self.newest(known.active).await,
+        }
+    }
+
     /// Encrypts with the active version. The result is `vault:vVERSION:BASE64`. `associated_data` is not stored in it, but
     /// must be the same for decryption: use it to tie a value to its row.
     pub async fn encrypt(
@@ -147,7 +184,14 @@ impl TransitKey {
                 "the active version of the key {name} was destroyed; add one with `kvctl transit rotate {name}`"
             )));
         }
+        if !known.is_derived && !self.derivation_context.is_empty() {
+            let name = &self.name;
+            return Err(TransitError::NotPossible(format!(
+                "the key {name} would not bind the context; use associated data, or a key that was created with --derived"
+            )));
+        }
         let (version, key) = (known.active, self.secret(known.active).await?);
+        let key = self.for_context(key, known.is_derived)?;
         let sealed = transit::seal(
             &mut OsRandom,
             &key,
@@ -171,9 +215,9 @@ impl TransitKey {
         let sealed = BASE64_STANDARD
             .decode(encoded)
             .map_err(|_| TransitError::Malformed)?;
-        let key = self.secret(version).await?;
-        let opened = transit::open(&key, self.context(version, associated_data)?, &sealed);
-        let plaintext = opened.ok_or(TransitError::NotAuthentic)?;
+        let plaintext = self
+            .open(self.context(version, associated_data)?, &sealed)
+            .await?;
         self.uses.lock().insert(
             version,
             jiff::tz::Offset::UTC
@@ -196,6 +240,54 @@ impl TransitKey {
     /// The version that a ciphertext names.
     pub fn version_of(ciphertext: &str) -> Option<u32> {
         parse_version(ciphertext.strip_prefix(PREFIX)?.rsplit_once(':')?.0)
+    }
+
+    /// Tries each version with this number: after a loss of history there may be several.
+    async fn open(
+        &self,
+        context: transit::Context<'_>,
+        sealed: &[u8],
+    ) -> Result<SecretBytes, TransitError> {
+        let open = |key, is_derived| {
+            transit::open(&self.for_context(key, is_derived)?, context, sealed)
+                .ok_or(TransitError::NotAuthentic)
+        };
+        let mut failure = None;
+        for (id, held) in self.held.load().iter() {
+            if matches!(id, KeyId::Named(_, number, _) if *number == context.version)
+                && !self.mirror.is_denied()
+                && let Some(key) = SymmetricKey::from_slice(held.secret().expose())
+            {
+                match open(key, held.is_derived()) {
+                    Ok(plaintext) => return Ok(plaintext),
+                    Err(error) => failure = Some(error),
+                }
+            }
+        }
+        // The version may be on its way.
+        let key = self.secret(context.version).await;
+        open(
+            key.map_err(|error| failure.unwrap_or(error))?,
+            self.known()?.is_derived,
+        )
+    }
+
+    fn for_context(
+        &self,
+        key: SymmetricKey,
+        is_derived: bool,
+    ) -> Result<SymmetricKey, TransitError> {
+        match &*self.derivation_context {
+            _ if !is_derived => Ok(key),
+            [] => Err(TransitError::NoContext(self.name.clone())),
+            context => Ok(transit::derive(&key, context)),
+        }
+    }
+
+    fn check_allowed(&self) -> Result<(), ReadError> {
+        self.mirror
+            .denial()
+            .map_or(Ok(()), |message| Err(ReadError::Denied { message }))
     }
 
     fn context<'a>(
@@ -248,9 +340,7 @@ impl TransitKey {
     }
 
     async fn secret(&self, version: u32) -> Result<SymmetricKey, TransitError> {
-        if let Some(message) = self.mirror.denial() {
-            return Err(ReadError::Denied { message }.into());
-        }
+        self.check_allowed()?;
         let key = self.name.version_key(version);
         let find = || {
             // If the cluster denies the key to this identity, its old copy must not be used.

@@ -1,23 +1,29 @@
 //! Tells the cluster which versions of a key this process has, and with which it has decrypted.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use holdfast_model::transit::DECRYPTED_ITEM;
+use holdfast_model::{lost_key::KeyId, transit::DECRYPTED_ITEM};
+use holdfast_seal::transit::digest;
 
-use super::key::Uses;
-use crate::{KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject};
+use super::{KeyVersions, TransitName, key::Uses};
+use crate::{
+    Entry, KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject, Value,
+    config::{
+        held_keys::{HeldKey, HeldKeys},
+        mirror::MirrorSnapshot,
+    },
+};
 
-/// Also keeps the cache open. With one, a version counts only when it is on the disk.
+/// Also maintains `keys`, and keeps the cache open. With a cache, a version counts only when it is on the disk.
 pub(super) async fn run(
     reporter: Option<Reporter>,
-    prefix: String,
+    name: TransitName,
     mirror: Mirror,
     kept: Option<KeptMirror>,
     uses: Uses,
+    mut keys: HeldKeys,
 ) {
-    let Some(reporter) = reporter else {
-        return std::future::pending().await;
-    };
+    let prefix = name.prefix();
     let (mut changes, mut held) = (mirror.watch_from(0), 0);
     let loaded = kept
         .as_ref()
@@ -25,6 +31,7 @@ pub(super) async fn run(
         .map_or(0, |_| mirror.view().changed());
     loop {
         let state = mirror.snapshot();
+        keys.remember(versions(&name, &state)).await;
         if state.is_complete() {
             held = state.view.changed();
         }
@@ -49,12 +56,33 @@ pub(super) async fn run(
             failed: false,
         };
         report.items = uses.lock().iter().map(item).collect();
-        reporter.tell(report);
+        if let Some(reporter) = &reporter {
+            reporter.tell(report);
+        }
+        keys.review(mirror.is_allowed()).await;
         let wait = if is_saving { SAVE_INTERVAL } else { INTERVAL };
         if tokio::time::timeout(wait, changes.changed()).await == Ok(false) {
             return;
         }
     }
+}
+
+/// The versions whose secrets have arrived.
+pub(super) fn versions(name: &TransitName, state: &MirrorSnapshot) -> Vec<HeldKey> {
+    let key = KeyVersions::read(name.clone(), state.view.iter().map(|entry| entry.stored()));
+    let is_derived = Value::Boolean(key.is_ok_and(|key| key.is_derived));
+    let version = |entry: &Arc<Entry>| {
+        let ((name, number), secret) =
+            (TransitName::of_key(&entry.key)?, state.secrets.get(entry)?);
+        let id = KeyId::Named(name, number?, digest(secret.expose()));
+        Some(HeldKey::new(
+            &id,
+            Some(entry),
+            is_derived.clone(),
+            secret.clone(),
+        ))
+    };
+    state.view.iter().filter_map(version).collect()
 }
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);

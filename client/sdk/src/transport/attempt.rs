@@ -123,6 +123,10 @@ impl Attempt {
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
+    pub(crate) fn lost_keys(&self) -> v1::lost_keys_client::LostKeysClient<CheckedChannel> {
+        v1::lost_keys_client::LostKeysClient::new(self.channel())
+    }
+
     pub(crate) fn cluster(&self) -> v1::cluster_client::ClusterClient<CheckedChannel> {
         v1::cluster_client::ClusterClient::new(self.channel())
             .max_decoding_message_size(limits::MESSAGE_BYTES)

@@ -136,12 +136,15 @@ impl RestoreArguments {
             restored.old_cluster,
         );
         match self.keep_identity {
-            true => print_consequences(&restored, made_at_ms)?,
+            true => print_consequences(&restored)?,
             false => anstream::println!(
-                "Revisions continue after {}. Nodes and contexts of the old cluster cannot connect.",
+                "Revisions continue after {}. Nodes and contexts of the old cluster cannot connect.\n\
+                 If encryption keys were added after the backup, see \"A lost version\" in languages.md before you give\n\
+                 agents new contexts.",
                 restored.revision
             ),
         }
+        print_undone(made_at_ms);
         if !is_checked {
             anstream::println!(
                 "The origin of the backup was not verified; give the old cluster's ca.crt with --authority to do so."
@@ -153,21 +156,29 @@ impl RestoreArguments {
     }
 }
 
+/// What an operator has to repeat after any restore.
+fn print_undone(made_at_ms: u64) {
+    anstream::println!(
+        "Warning: everything after {} is undone, also revocations of identities and certificates,\n\
+         withdrawn rights, destroyed secrets and a replacement of the CA. Repeat those with `kvctl identity revoke`,\n\
+         `certificate revoke`, `grant remove`, `secret destroy`, `transit retire` and `ca replace`.\n\
+         `kvctl identity list` and `kvctl grant list` show who has access again.",
+        utc(made_at_ms),
+    );
+}
+
 /// What a restore with the old identity means for clients.
-fn print_consequences(restored: &Restored, made_at_ms: u64) -> Result<(), Box<dyn Error>> {
+fn print_consequences(restored: &Restored) -> Result<(), Box<dyn Error>> {
     let generation = restored.dir.generation()?.content;
     anstream::println!(
         "Revisions continue after {}, leases and locks from {}.\n\
          Clients continue with their files if they know the address {}.\n\
-         Warning: everything after {} is undone, also revocations of identities and certificates,\n\
-         withdrawn rights, destroyed secrets and a replacement of the CA. Repeat those.\n\
          Machines that enrolled later have no roles, and their keys in escrow are lost; see `kvctl fleet`.\n\
-         Later versions of named keys are only in the caches of agents. Before this node starts, copy an agent's\n\
-         state folder and its context with the key file; see \"A lost version\" in languages.md.",
+         Agents and services keep later versions of encryption keys; `kvctl fleet return-keys` brings them back.\n\
+         Those of earlier releases delete them, so before this node starts, see \"A lost version\" in languages.md.",
         restored.revision,
         utc(generation.leases_from_ms),
         generation.address,
-        utc(made_at_ms),
     );
     Ok(())
 }

@@ -61,11 +61,18 @@ enum Holder<'a> {
 }
 
 /// Includes those that are not running: what is encrypted in the meantime must not be lost to them if they start while
-/// no server answers.
+/// no server answers. Revoked ones never get the next version, and their thief may know the present one.
 fn holders(state: &State, prefix: String) -> impl Iterator<Item = Holder<'_>> {
+    let is_revoked = |identity: &str| {
+        let known = state.access().identity(identity);
+        known.is_some_and(|it| {
+            it.newest_revoked().is_some() && !it.has_valid_certificate(state.clock())
+        })
+    };
     let reports = state.fleet().reports(b"");
     reports.filter_map(
         move |(key, stored)| match key.prefix.strip_prefix(prefix.as_bytes())? {
+            _ if is_revoked(&key.identity) => None,
             b"" if key.set.is_empty() => Some(Holder::Service(stored.report.revision())),
             _ => {
                 let item = stored

@@ -49,27 +49,27 @@ pub(crate) struct Origin {
 impl Change {
     /// An empty change of a certificate.
     pub(crate) fn new(state: &State, name: &CertificateName) -> Self {
-        let mut change = Self {
-            unchanged: Vec::new(),
+        let mut change = Self::within(state, name.range());
+        // The first condition holds for a certificate that was deleted, which must not return.
+        change.requires_same(state, &name.key(CertificatePart::Settings));
+        change
+    }
+
+    /// An empty change that requires that no key of a range was written.
+    pub(crate) fn within(state: &State, range: KeyRange) -> Self {
+        Self {
+            unchanged: vec![v1::Compare {
+                range: Some(range.into()),
+                relation: Relation::Less.into(),
+                target: Some(Target::Modified(state.revision() + 1)),
+            }],
             puts: Vec::new(),
             secrets: Vec::new(),
             deletions: Vec::new(),
             warnings: Vec::new(),
             is_request: false,
             approves: false,
-        };
-        change.requires_unchanged(state, name);
-        change
-    }
-
-    fn requires_unchanged(&mut self, state: &State, name: &CertificateName) {
-        self.unchanged.push(v1::Compare {
-            range: Some(name.range().into()),
-            relation: Relation::Less.into(),
-            target: Some(Target::Modified(state.revision() + 1)),
-        });
-        // The first condition holds for a certificate that was deleted, which must not return.
-        self.requires_same(state, &name.key(CertificatePart::Settings));
+        }
     }
 
     /// Also requires that this key has not changed.

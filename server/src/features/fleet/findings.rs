@@ -83,7 +83,7 @@ pub(crate) fn reverted(status: &v1::StatusResponse) -> Option<Finding> {
         "clients have seen a history up to revision {lost} that the cluster no longer has, as after a return of all \
          nodes to snapshots; they keep their values and receive no changes"
     );
-    let solution = "kvctl fleet accept-revert # after writing again what was lost, and rewrapping the data of lost encryption keys";
+    let solution = "kvctl fleet accept-revert # after writing again what was lost";
     Some(Finding::new(
         "cluster-reverted",
         Critical,

@@ -8,7 +8,7 @@ use crate::{
     values::{Item, Values},
 };
 
-/// The previous versions, then the next one.
+/// The lost and the previous versions, then the next one.
 #[derive(Default)]
 pub(super) struct Versions {
     /// Each with the secret that holds its private key.
@@ -57,7 +57,24 @@ impl Versions {
                     .extend(pair.map(|pair| (format!("{prefix}{rest}"), pair)));
             }
         }
+        // Otherwise a version may be absent because it is denied.
+        if !versions.is_incomplete {
+            versions.add_lost(name, values);
+        }
         Some(versions)
+    }
+
+    fn add_lost(&mut self, name: &CertificateName, values: &Values) {
+        let lost = values.lost_keys.iter().flat_map(|key| {
+            KeyedCertificate::from_pem(leaf(key.certificate().as_bytes()), key.secret().expose())
+        });
+        for pair in lost {
+            let info = pair.chain().info();
+            if self.others.iter().all(|(_, it)| it.chain().info() != info) {
+                let place = name.previous(&info.fingerprint, CertificatePart::Key);
+                self.others.insert(0, (place.to_string(), pair));
+            }
+        }
     }
 }
 

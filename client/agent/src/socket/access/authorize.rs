@@ -4,9 +4,10 @@
 //! message again must therefore yield the same bytes.
 
 use bytes::Bytes;
+use holdfast_model::lost_key::KeyId;
 use holdfast_model::secret::final_key;
 use holdfast_proto::{
-    KeyRange,
+    Key, KeyRange,
     v1::{self, operation::Operation as Kind},
 };
 use prost::Message;
@@ -138,6 +139,14 @@ pub(super) fn fleet_list(grants: &Grants, message: &Bytes) -> Result<(), Denial>
 pub(super) fn fleet_forget(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::FleetForgetRequest = decode(message)?;
     grants.write(&KeyRange::prefix(request.prefix))
+}
+
+pub(super) fn offer_key(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
+    let request: v1::OfferKeyRequest = decode(message)?;
+    let record = Key::new(request.record).ok();
+    let id = record.as_ref().and_then(KeyId::of_record);
+    let id = id.ok_or(Denial::Invalid("the request names no version of a key"))?;
+    grants.reveal(&id.range())
 }
 
 /// Both branches need access, because the result shows which one was taken.

@@ -260,6 +260,11 @@ pub(super) const METHODS: &[Method] = &[
         Route::Write,
         keys(authorize::fleet_forget),
     ),
+    row(
+        "holdfast.v1.LostKeys/Offer",
+        Route::Write,
+        keys(authorize::offer_key),
+    ),
     row("holdfast.v1.Fleet/Administrators", Route::Read, ANY_GRANT),
 ];
 

@@ -1,6 +1,7 @@
 //! `fleet`: which services and agents use which revision, and why some do not use the newest.
 
 mod forget;
+mod lost_keys;
 pub(crate) mod show;
 
 use std::process::ExitCode;
@@ -59,9 +60,10 @@ enum Action {
     /// Accept the cluster's state after all nodes have returned to snapshots
     ///
     /// Services and agents that know the lost history keep their values until then. Afterwards they replace them with the
-    /// cluster's, so first write again what they must not lose, and let an agent rewrap what lost versions of named keys
-    /// have encrypted.
+    /// cluster's, so first write again what they must not lose. They keep lost encryption keys for `return-keys`.
     AcceptRevert,
+    ReturnKeys(lost_keys::ReturnKeys),
+    DiscardKeys(lost_keys::DiscardKeys),
 }
 
 impl Fleet {
@@ -78,6 +80,8 @@ impl Fleet {
         match action {
             Action::List(list) => return list.run(session).await,
             Action::Forget(forget) => forget.run(session, &session.connect().await?).await?,
+            Action::ReturnKeys(keys) => keys.run(session).await?,
+            Action::DiscardKeys(keys) => keys.run(session).await?,
             Action::AcceptRevert => accept_revert(session, &session.connect().await?).await?,
         }
         Ok(ExitCode::SUCCESS)

@@ -22,6 +22,9 @@ pub(super) struct Data {
         hide_default_value = true
     )]
     associated_data: String,
+    /// For a key that was created with --derived: the context, which must be the same to decrypt
+    #[arg(long, value_name = "TEXT")]
+    key_context: Option<String>,
     /// Reason for the audit log, which records that the key was read
     #[arg(
         long,
@@ -93,11 +96,9 @@ impl Data {
 
     async fn open(&self, transit: &TransitClient) -> Result<TransitKey, TransitError> {
         transit.get(&self.name).await?;
-        transit
-            .key(self.name.clone(), &self.reason)
-            .without_reports()
-            .open()
-            .await
+        let loader = transit.key(self.name.clone(), &self.reason);
+        let key = loader.without_reports().open().await?;
+        Ok(key.with_context(self.key_context.as_deref().unwrap_or_default().as_bytes()))
     }
 }
 

@@ -97,6 +97,8 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Secrets/RevealFolder", keys(&[Read]))
         .reads()
         .described(acts::SECRETS_REVEAL_FOLDER),
+    Method::new("holdfast.v1.Secrets/ConfirmFolders", keys(&[Read])).reads(),
+    Method::new("holdfast.v1.Secrets/FolderHistory", keys(&[List, Read])).reads(),
     Method::new("holdfast.v1.Secrets/Transact", keys(&[Write, Delete]))
         .writes()
         .described(acts::SECRETS_TRANSACT),
@@ -144,6 +146,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Fleet/Forget", keys(&[Read, Delete])),
     // Every reader of a configuration has to know whose overrides are valid.
     Method::new("holdfast.v1.Fleet/Administrators", keys(&[Read])),
+    Method::new("holdfast.v1.LostKeys/Offer", keys(&[Reveal])),
     Method::new("holdfast.v1.Monitoring/Health", Required::Certificate)
         .when_fenced()
         .on_witness(),

@@ -1,0 +1,152 @@
+//! `fleet return-keys` and `discard-keys`: decide about the encryption keys that only clients have.
+
+use std::time::Duration;
+
+use holdfast_client::{Client, Expected, KeyRange, PutOptions, RangeOptions, Revision, WriteError};
+use holdfast_model::{
+    certificate::CertificateName,
+    lost_key::{KeyId, LossState, LostKey},
+    transit,
+};
+use serde_json::json;
+use tokio::time::Instant;
+
+use crate::{error::CommandError, prompt, session::Session};
+
+/// Bring back the encryption keys that the cluster has lost and clients still hold
+///
+/// These are the versions of named keys and encryption certificates that the finding key-lost names, as after a restore.
+/// They return for decryption only, and replace no version.
+#[derive(Debug, clap::Args)]
+pub(super) struct ReturnKeys {
+    /// Only those with this prefix, such as certificates/NAME/ or holdfast/transit/NAME/ [default: all]
+    #[arg(value_name = "KEYS")]
+    keys: Option<String>,
+}
+
+/// Let clients destroy encryption keys that the cluster has lost
+///
+/// What those keys have encrypted can never be decrypted again.
+#[derive(Debug, clap::Args)]
+pub(super) struct DiscardKeys {
+    /// The subject of a finding key-lost, or a prefix such as certificates/NAME/ or holdfast/transit/NAME/
+    #[arg(value_name = "KEYS")]
+    keys: String,
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+}
+
+/// An open record.
+struct Loss {
+    id: KeyId,
+    record: LostKey,
+    revision: Revision,
+}
+
+impl ReturnKeys {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let (client, prefix) = (session.connect().await?, self.keys.unwrap_or_default());
+        let (mut wanted, mut problems) = (Vec::new(), Vec::new());
+        for loss in losses(&client, &prefix).await? {
+            match loss.decide(&client, LossState::Wanted).await {
+                Ok(()) => wanted.push(loss),
+                // The others can still return.
+                Err(error @ (WriteError::Invalid { .. } | WriteError::Refused { .. })) => {
+                    problems.push(error.to_string())
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        let (mut returned, deadline) = (Vec::new(), Instant::now() + RETURN_TIMEOUT);
+        while !wanted.is_empty() && Instant::now() < deadline {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let open = losses(&client, &prefix).await?;
+            returned.extend(wanted.extract_if(.., |loss| open.iter().all(|it| it.id != loss.id)));
+        }
+        problems.extend(wanted.iter().map(|Loss { id, record, .. }| {
+            format!("{id} has not arrived yet; start a client that holds it, such as {}, which then returns it", record.holder)
+        }));
+        if problems.is_empty() || !returned.is_empty() {
+            print(session, &returned, "is back, for decryption only")?;
+        }
+        match problems.is_empty() {
+            true => Ok(()),
+            false => Err(CommandError::failed(problems.join("; "))),
+        }
+    }
+}
+
+impl DiscardKeys {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let client = session.connect().await?;
+        let losses = losses(&client, &self.keys).await?;
+        for loss in &losses {
+            let question = format!(
+                "Discard {}? What it has encrypted can never be decrypted again.",
+                loss.id
+            );
+            prompt::confirm_unless(self.yes, &question)?;
+            loss.decide(&client, LossState::Discarded).await?;
+        }
+        print(session, &losses, "is discarded")
+    }
+}
+
+impl Loss {
+    async fn decide(&self, client: &Client, state: LossState) -> Result<(), WriteError> {
+        let options = PutOptions {
+            expected: Some(Expected::At(self.revision)),
+            ..PutOptions::default()
+        };
+        let value = self.record.clone().in_state(state);
+        client
+            .put_with(self.id.record(), value, options)
+            .await
+            .map(drop)
+    }
+}
+
+async fn losses(client: &Client, prefix: &str) -> Result<Vec<Loss>, CommandError> {
+    let folders = [CertificateName::PREFIX, transit::FOLDER];
+    let prefixes = match prefix {
+        "" => &folders[..],
+        _ if folders.iter().any(|folder| prefix.starts_with(folder)) => &[prefix],
+        _ => {
+            return Err(CommandError::usage(
+                "name the keys as certificates/NAME/ or holdfast/transit/NAME/",
+            ));
+        }
+    };
+    let mut losses = Vec::new();
+    for prefix in prefixes {
+        let range = KeyRange::prefix(prefix.to_string());
+        let page = client.range_all(range, RangeOptions::default()).await?;
+        losses.extend(page.entries.iter().filter_map(|entry| {
+            Some(Loss {
+                id: KeyId::of_record(&entry.key)?,
+                record: LostKey::read(entry.value.as_ref()?).filter(LostKey::is_open)?,
+                revision: entry.modified,
+            })
+        }));
+    }
+    Ok(losses)
+}
+
+fn print(session: &Session, losses: &[Loss], outcome: &str) -> Result<(), CommandError> {
+    if session.is_json() {
+        let keys = losses.iter().map(|loss| loss.id.place().to_string());
+        return session
+            .output
+            .json(&json!({ "keys": Vec::from_iter(keys) }));
+    }
+    if losses.is_empty() {
+        session.output.info("no client has reported a lost key");
+    }
+    losses
+        .iter()
+        .try_for_each(|loss| session.output.line(format_args!("{} {outcome}", loss.id)))
+}
+
+const RETURN_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -1,0 +1,273 @@
+//! The versions of a named key or an encryption certificate that this client has had.
+//!
+//! A mirror follows the cluster also into an older state. So each holder passes the versions in its mirror to [`HeldKeys`],
+//! and decrypts with all of those.
+//!
+//! Invariants:
+//! 1. **Absent does not mean retired.** A version is dropped only if the cluster's history has had it, or a node says so.
+//! 2. **A secret is sent only after an administrator has asked for it**; see [`holdfast_model::lost_key`].
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
+    sync::Arc,
+    time::Duration,
+};
+
+use arc_swap::ArcSwap;
+use holdfast_model::lost_key::KeyId;
+use holdfast_proto::v1::{self, KeyFate};
+use tokio::time::Instant;
+
+use super::{
+    cache::{CacheLocation, SavedState},
+    last_good::LastGood,
+    mirror::{MirrorSnapshot, RevealedSecret},
+};
+use crate::{
+    Client, Entry, HistoryOptions, Key, MirrorView, MirroredSecret, ReadError, Secret, Value,
+};
+
+/// The versions of one named key or certificate.
+pub struct HeldKeys {
+    client: Client,
+    file: LastGood,
+    keys: SharedKeys,
+    /// Those that the mirror lacks.
+    absent: BTreeSet<KeyId>,
+    /// Those whose loss the cluster has recorded. They are offered until it closes the record.
+    lost: BTreeSet<KeyId>,
+    review_at: Instant,
+}
+
+/// For readers, which never wait.
+pub(crate) type SharedKeys = Arc<ArcSwap<BTreeMap<KeyId, HeldKey>>>;
+
+/// One version, as the file has it. The entry is that of the secret from which it was read, with three changes: the key
+/// identifies the version, the note is the key of that secret, and the value is the public part.
+#[derive(Clone)]
+pub struct HeldKey(Arc<RevealedSecret>);
+
+impl HeldKey {
+    /// `public` is the certificate as text, or whether a named key is derived. `source` is the secret's entry, if known.
+    pub fn new(id: &KeyId, source: Option<&Entry>, public: Value, secret: Secret) -> Self {
+        // No history has or has pruned this revision.
+        let unknown = Entry::local(id.place(), public, u64::MAX);
+        let source = source.unwrap_or(&unknown);
+        let entry = Entry {
+            key: id.record(),
+            note: source.key.to_string(),
+            value: unknown.value.clone(),
+            ..source.clone()
+        };
+        Self(Arc::new(RevealedSecret {
+            entry: Arc::new(entry),
+            secret,
+            needs_reason: false.into(),
+        }))
+    }
+
+    /// The certificate, PEM; empty for a named key.
+    pub fn certificate(&self) -> &str {
+        self.0.entry.stored().text
+    }
+
+    /// The private key, or the secret of a named key.
+    pub fn secret(&self) -> &Secret {
+        &self.0.secret
+    }
+
+    pub(crate) fn is_derived(&self) -> bool {
+        self.0.entry.value == Some(Value::Boolean(true))
+    }
+
+    fn with_id(self) -> Option<(KeyId, Self)> {
+        Some((KeyId::of_record(&self.0.entry.key)?, self))
+    }
+}
+
+impl HeldKeys {
+    /// Loads the versions with this name from a folder of caches. Without one, they end with the process.
+    pub async fn open(
+        client: &Client,
+        folder: Option<PathBuf>,
+        cache_key: Option<Secret<[u8; 32]>>,
+        name: &str,
+    ) -> Self {
+        let file = match folder {
+            Some(folder) => {
+                let location = CacheLocation {
+                    folder,
+                    key: cache_key,
+                };
+                LastGood::open_at(client, &location, &format!("{name}\0held keys")).await
+            }
+            None => LastGood::in_memory(client),
+        };
+        let mut keys = BTreeMap::new();
+        if let Some(state) = file.unreviewed() {
+            let held = |entry: &Arc<Entry>| HeldKey(state.secret(entry)?.revealed).with_id();
+            keys.extend(state.view("").iter().filter_map(held));
+        }
+        Self {
+            client: client.with_timeout(TIMEOUT),
+            file,
+            keys: Arc::new(ArcSwap::from_pointee(keys)),
+            absent: BTreeSet::new(),
+            lost: BTreeSet::new(),
+            review_at: Instant::now(),
+        }
+    }
+
+    /// The same for the mirror of a prefix, before that is opened: after an upgrade, only its cache has the versions.
+    pub(crate) async fn before_mirror(
+        client: &Client,
+        folder: Option<PathBuf>,
+        key: Option<Secret<[u8; 32]>>,
+        prefix: &str,
+        versions: impl FnOnce(&MirrorSnapshot) -> Vec<HeldKey>,
+    ) -> Self {
+        let mut this = Self::open(client, folder.clone(), key.clone(), prefix).await;
+        if let Some(folder) = folder.filter(|_| this.is_new())
+            && let Ok(cache) = (CacheLocation { folder, key }).open(client, prefix).await
+            && let Ok(cached) = Arc::new(cache).load_with_endpoints(client).await
+        {
+            this.remember(versions(&SavedState::of_cached(&cached).snapshot()))
+                .await;
+        }
+        this
+    }
+
+    /// Whether nothing was loaded or remembered yet.
+    pub fn is_new(&self) -> bool {
+        self.file.unreviewed().is_none()
+    }
+
+    /// Adds the versions that the mirror has now. All others are absent.
+    pub async fn remember(&mut self, current: Vec<HeldKey>) {
+        let current: BTreeMap<_, _> = current.into_iter().filter_map(HeldKey::with_id).collect();
+        let mut keys = BTreeMap::clone(&self.keys.load());
+        let absent = keys.keys().filter(|id| !current.contains_key(id));
+        let absent: BTreeSet<_> = absent.cloned().collect();
+        if absent != self.absent {
+            (self.absent, self.review_at) = (absent, Instant::now());
+        }
+        keys.extend(current);
+        self.store(keys).await;
+    }
+
+    /// The versions that the mirror lacks, and that are not known to be retired.
+    pub fn absent(&self) -> Vec<HeldKey> {
+        let keys = self.keys.load();
+        self.absent
+            .iter()
+            .filter_map(|id| keys.get(id).cloned())
+            .collect()
+    }
+
+    /// Maintains the file, and if `can_ask`, asks the cluster about absent versions. Call it every few seconds. Returns whether
+    /// it has dropped one.
+    pub async fn review(&mut self, can_ask: bool) -> bool {
+        self.file.maintain_file().await;
+        if !can_ask || Instant::now() < self.review_at {
+            return false;
+        }
+        let before = self.keys.load_full();
+        let mut keys = BTreeMap::clone(&before);
+        for id in &self.absent | &self.lost {
+            match self.fate(&id, &before[&id]).await {
+                Ok(KeyFate::Retired) => {
+                    keys.remove(&id);
+                    self.absent.remove(&id);
+                    self.lost.remove(&id);
+                }
+                Ok(KeyFate::Present) => {
+                    self.lost.remove(&id);
+                }
+                Ok(KeyFate::Lost | KeyFate::Wanted) => {
+                    if self.lost.insert(id.clone()) {
+                        tracing::warn!(
+                            "the cluster has lost {id}, which stays here; see `kvctl check`"
+                        );
+                    }
+                }
+                Err(ReadError::Unreachable { .. }) => break,
+                Err(error) => tracing::debug!(%error, "cannot find out whether {id} was retired"),
+            }
+        }
+        self.review_at = Instant::now() + REVIEW_INTERVAL;
+        let has_dropped = keys.len() < before.len();
+        if has_dropped {
+            self.store(keys).await;
+        }
+        has_dropped
+    }
+
+    pub(crate) fn shared(&self) -> SharedKeys {
+        Arc::clone(&self.keys)
+    }
+
+    async fn fate(&self, id: &KeyId, key: &HeldKey) -> Result<KeyFate, ReadError> {
+        // Nodes of earlier releases answer this too.
+        if self.absent.contains(id) {
+            let source = &key.0.entry;
+            let history = self
+                .client
+                .history(source.note.as_str(), HistoryOptions::default())
+                .await?;
+            match history
+                .versions
+                .iter()
+                .position(|it| it.entry.is_same_version(source))
+            {
+                Some(0) => return Ok(KeyFate::Present),
+                // It was destroyed, or has moved to a place from which the mirror gets it.
+                Some(_) => return Ok(KeyFate::Retired),
+                None => {}
+            }
+        }
+        match self.offer(id.record(), key, None).await? {
+            KeyFate::Wanted => self.offer(id.record(), key, Some(key.secret())).await,
+            fate => Ok(fate),
+        }
+    }
+
+    async fn offer(
+        &self,
+        record: Key,
+        key: &HeldKey,
+        secret: Option<&Secret>,
+    ) -> Result<KeyFate, ReadError> {
+        let request = v1::OfferKeyRequest {
+            record: record.to_bytes(),
+            written: key.0.entry.modified.get(),
+            is_derived: key.is_derived(),
+            certificate: key.certificate().to_owned(),
+            secret: secret.map(|secret| v1::SecretValue {
+                plaintext: secret.expose().clone().into(),
+                ..v1::SecretValue::default()
+            }),
+        };
+        let response = self.client.call(self.client.write_call(), |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.lost_keys().offer(request).await }
+        });
+        Ok(response.await?.message.fate())
+    }
+
+    async fn store(&mut self, keys: BTreeMap<KeyId, HeldKey>) {
+        let view = MirrorView::of(keys.values().map(|key| Arc::clone(&key.0.entry)), 1..=1);
+        let secret = |key: &HeldKey| MirroredSecret {
+            revealed: Arc::clone(&key.0),
+            is_newest: false,
+            age: Duration::MAX,
+        };
+        let secrets: Vec<_> = keys.values().map(secret).collect();
+        let state = SavedState::new(1, &[Arc::new(view)], secrets.iter());
+        self.keys.store(Arc::new(keys));
+        self.file.keep(state).await;
+    }
+}
+
+const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(5);

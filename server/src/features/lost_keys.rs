@@ -1,0 +1,144 @@
+//! The server's part of [lost keys](holdfast_model::lost_key): who decides about them, and their finding.
+
+mod api;
+mod offer;
+
+use std::sync::Arc;
+
+use holdfast_core::State;
+use holdfast_kernel::{
+    admission::{
+        Actor, Failure,
+        review::{Review, broken},
+    },
+    context::{
+        NodeContext,
+        findings::{Finding, Visibility},
+    },
+    feature::Feature,
+    health::Survey,
+    keyring::{Keys, envelopes},
+};
+use holdfast_model::{
+    certificate::{CertificateName, CertificatePurpose},
+    finding::Severity,
+    lost_key::{KeyId, LossState, LostKey},
+    record::{Violation, require},
+};
+use holdfast_proto::{KeyRange, v1::lost_keys_server::LostKeysServer};
+use holdfast_seal::transit::digest;
+use tonic::{Status, service::RoutesBuilder};
+
+use crate::features::{certificates::stored, transit};
+
+/// Versions of named keys and encryption certificates that only clients have.
+pub(crate) struct LostKeys;
+
+impl Feature for LostKeys {
+    fn serve(&self, context: &Arc<NodeContext>, routes: &mut RoutesBuilder) {
+        routes.add_service(LostKeysServer::new(api::LostKeysService(context.clone())));
+    }
+
+    /// A decision lets a node write a version, or makes clients destroy one. Its author needs the rights for both.
+    fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
+        for id in review.changed.iter().filter_map(KeyId::of_record) {
+            let Some(lost) = record(review.after, &id) else {
+                continue;
+            };
+            if let Actor::Client(caller) | Actor::Approver { caller, .. } = review.actor {
+                let permit = caller.permit(review.before);
+                permit.write_all(&id.range())?;
+                permit.delete(&id.range())?;
+            }
+            if lost.state == LossState::Wanted && !is_present(review.keys, review.after, &id)? {
+                check_return(review.after, &id, &lost).map_err(broken(&id.record()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
+        let (keys, state) = (&survey.context.keys, survey.state);
+        let folders =
+            [CertificateName::PREFIX, holdfast_model::transit::FOLDER].map(KeyRange::prefix);
+        let all = folders
+            .iter()
+            .flat_map(|folder| open_records(state, folder));
+        // A backup may have brought it back.
+        all.filter(|(id, _)| !is_present(keys, state, id).unwrap_or(false))
+            .map(|(id, lost)| finding(state, &id, &lost))
+            .collect()
+    }
+}
+
+fn finding(state: &State, id: &KeyId, lost: &LostKey) -> Finding {
+    let mut description = format!(
+        "the cluster has lost {id}; only clients such as {} can decrypt its data",
+        lost.holder
+    );
+    let solution = match check_return(state, id, lost) {
+        Ok(()) => format!("kvctl fleet return-keys {}", id.prefix()),
+        Err(why) => {
+            description += &format!(", and {why}");
+            format!(
+                "kvctl fleet discard-keys {} # only when no data needs it any more",
+                id.record()
+            )
+        }
+    };
+    Finding::new(
+        "key-lost",
+        Severity::Critical,
+        id.record().to_string(),
+        description,
+        solution,
+    )
+    .visible_to(Visibility::Prefix(id.prefix().into()))
+}
+
+fn record(state: &State, id: &KeyId) -> Option<LostKey> {
+    LostKey::read(&state.get(id.record().as_bytes())?.value)
+}
+
+fn open_records(state: &State, range: &KeyRange) -> Vec<(KeyId, LostKey)> {
+    let all = state
+        .range(range)
+        .filter_map(|(key, entry)| Some((KeyId::of_record(key)?, LostKey::read(&entry.value)?)));
+    all.filter(|(_, lost)| lost.is_open()).collect()
+}
+
+/// Whether the cluster has the secret of a version.
+fn is_present(keys: &Keys, state: &State, id: &KeyId) -> Result<bool, Status> {
+    Ok(match id {
+        KeyId::Named(.., wanted) => envelopes::open_current(keys, state, &id.place())?
+            .is_some_and(|secret| digest(secret.expose()) == *wanted),
+        KeyId::Certificate(name, fingerprint) => {
+            stored::versions(state, name).iter().any(|(place, chain)| {
+                chain.info().fingerprint == *fingerprint
+                    && stored::revision(state, &stored::beside(place, "key")) > 0
+            })
+        }
+    })
+}
+
+/// Whether an absent version has a place to return to.
+fn check_return(state: &State, id: &KeyId, lost: &LostKey) -> Result<(), Violation> {
+    match id {
+        KeyId::Named(name, number, _) => {
+            let key = transit::read(state, name)?;
+            let collides = key.versions.contains_key(number)
+                || (key.exists() && key.is_derived != lost.derived);
+            require(!collides, || {
+                "it collides with a key that was created later; rewrap its data through a client that holds it".to_owned()
+            })
+        }
+        KeyId::Certificate(name, _) => {
+            let purpose = stored::settings(state, name).map(|settings| settings.purpose);
+            require(purpose == Some(CertificatePurpose::Encryption), || {
+                format!(
+                    "it can return only after `kvctl certificate issue {name} --purpose encryption`"
+                )
+            })
+        }
+    }
+}

@@ -1,0 +1,69 @@
+//! `holdfast.v1.LostKeys`.
+
+use std::sync::Arc;
+
+use holdfast_kernel::{
+    access::Caller,
+    admission::Actor,
+    api::{convert, history::on_blocking_thread},
+    audit::{Entry, action},
+    context::{NodeContext, deadline},
+    status::invalid,
+};
+use holdfast_model::lost_key::KeyId;
+use holdfast_proto::v1::{self, KeyFate, lost_keys_server::LostKeys};
+use tonic::{Request, Response, Status};
+
+use super::offer::Offer;
+use crate::features::certificates::change::Origin;
+
+pub(super) struct LostKeysService(pub(super) Arc<NodeContext>);
+
+#[tonic::async_trait]
+impl LostKeys for LostKeysService {
+    async fn offer(
+        &self,
+        request: Request<v1::OfferKeyRequest>,
+    ) -> Result<Response<v1::OfferKeyResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let (context, request) = (&self.0, request.into_inner());
+        let id = KeyId::of_record(&convert::key(request.record.clone())?)
+            .ok_or_else(|| invalid("this names no version of a named key or a certificate"))?;
+        let (place, has_secret) = (id.place(), request.secret.is_some());
+        context.barrier(deadline).await?;
+        let permit = caller.permit_now(context);
+        permit.read(&id.range())?;
+        permit.reveal(place.as_bytes(), NOTE)?;
+
+        let offer = Offer {
+            context: context.clone(),
+            state: context.replica.store().view(),
+            holder: caller.author().to_string(),
+            id,
+            request,
+        };
+        let (mut fate, change) = on_blocking_thread(move || offer.plan()).await?;
+        if let Some(change) = change {
+            if has_secret && fate == KeyFate::Present {
+                let entry = Entry::by_caller(caller.who(), action::SECRET_PUT);
+                let entry = entry.target(place.to_bytes()).reason(NOTE.to_owned());
+                context.audit.record(entry).await?;
+            }
+            let origin = Origin {
+                request: None,
+                actor: Actor::Node(context.author()),
+                note: format!("{NOTE}: {}", caller.author()),
+            };
+            if change.commit(context, &origin, deadline).await?.is_none() {
+                // Another write came first, so the client has to ask again.
+                fate = KeyFate::Lost;
+            }
+        }
+        Ok(Response::new(v1::OfferKeyResponse {
+            header: context.header_now(),
+            fate: fate.into(),
+        }))
+    }
+}
+
+const NOTE: &str = "a client holds a lost key";
