@@ -391,6 +391,12 @@ impl fmt::Debug for v1::Value {
     }
 }
 
+impl fmt::Debug for v1::SecretValue {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SecretValue(..)")
+    }
+}
+
 impl fmt::Debug for v1::value::Kind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Kind(..)")
