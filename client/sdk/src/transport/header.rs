@@ -88,6 +88,7 @@ impl_has_header!(
     FleetReportResponse,
     FleetListResponse,
     FleetForgetResponse,
+    OfferKeyResponse,
     FleetAdministratorsResponse,
     HealthResponse,
     ListReceiversResponse,

@@ -237,7 +237,7 @@ async fn a_service_starts_with_and_returns_keys_that_were_created_after_the_back
     operator.ok(ISSUE).await;
     super::until_upgraded(&cluster).await;
     operator.ok("transit create rows --derived").await;
-    let folder = cluster.folder().to_owned();
+    let folder = cluster.folder().join("caches");
     let open = async |client: &Client, cache: &str| {
         let key = client.transit().key("rows".parse().unwrap(), "");
         let decryptor = client.certificates().decryptor("data".parse().unwrap(), "");
