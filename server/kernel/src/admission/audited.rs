@@ -1,9 +1,12 @@
 //! Records the writes of clients that change a secret, a service or the receivers of alerts, whichever request they come from.
 
 use futures::future::join_all;
-use holdfast_core::{Reply, ReplyBody, State};
+use holdfast_core::{OperationResult, Reply, ReplyBody, State, TransactionResult};
 use holdfast_model::{record::ALERTS, service};
-use holdfast_proto::{KeyRange, ValueKind};
+use holdfast_proto::{
+    KeyRange, ValueKind,
+    v1::{self, operation::Operation},
+};
 
 use super::{Actor, Change, Failure, Write, change::Step};
 use crate::{
@@ -15,9 +18,9 @@ use crate::{
 /// The records of a write in progress. If the caller leaves before its result, they say that it is unknown.
 pub(super) struct Audited<'a> {
     audit: &'a Audit,
-    entries: Vec<Entry>,
-    /// A transaction without an alternative changes nothing unless it succeeds.
-    needs_success: bool,
+    /// Each with the seal of the secret that it writes.
+    entries: Vec<(Entry, Option<v1::Seal>)>,
+    transaction: Option<v1::Transaction>,
 }
 
 impl<'a> Audited<'a> {
@@ -29,15 +32,14 @@ impl<'a> Audited<'a> {
         else {
             return None;
         };
-        let mut entries = Vec::new();
-        let mut add = |act, key: &[u8]| {
+        let entry = |act, key: &[u8]| {
             let entry = Entry::by_caller(caller.who(), act).target(key.to_vec());
-            entries.push(
-                entry
-                    .reason(write.note.clone())
-                    .request(write.request.as_ref()),
-            );
+            entry
+                .reason(write.note.clone())
+                .request(write.request.as_ref())
         };
+        let (mut entries, mut secrets) = (Vec::new(), Vec::new());
+        let mut add = |act, key: &[u8]| entries.push((entry(act, key), None));
         if let Change::Destroy(key, _) = &write.change {
             add(action::SECRET_DESTROY, key.as_bytes());
         }
@@ -52,7 +54,9 @@ impl<'a> Audited<'a> {
                 {
                     add(action::SERVICE_CHANGE, &put.key)
                 }
-                Step::Put(put) if put.seal.is_some() => add(action::SECRET_PUT, &put.key),
+                Step::Put(put) if put.seal.is_some() => {
+                    secrets.push((entry(action::SECRET_PUT, &put.key), put.seal.clone()))
+                }
                 Step::Put(put) if put.replace_secret => {
                     let key = KeyRange::between(
                         put.key.clone(),
@@ -64,10 +68,14 @@ impl<'a> Audited<'a> {
                 Step::Put(_) | Step::Compare(_) => {}
             }
         }
+        entries.append(&mut secrets);
         (!entries.is_empty()).then(|| Self {
             audit: &context.audit,
             entries,
-            needs_success: matches!(&write.change, Change::Transact(it) if it.otherwise.is_empty()),
+            transaction: match &write.change {
+                Change::Transact(transaction) => Some(transaction.clone()),
+                _ => None,
+            },
         })
     }
 
@@ -77,25 +85,49 @@ impl<'a> Audited<'a> {
         if is_unknown {
             return;
         }
-        let entries = std::mem::take(&mut self.entries).into_iter();
+        let mut entries = std::mem::take(&mut self.entries);
         let Ok(reply) = result else {
             return;
         };
-        if !(self.needs_success && matches!(&reply.body, ReplyBody::Transact(it) if !it.succeeded))
-        {
-            join_all(entries.map(|entry| self.audit.record_done(entry.revision(reply.revision))))
-                .await;
+        if let (Some(transaction), ReplyBody::Transact(result)) = (&self.transaction, &reply.body) {
+            if !result.succeeded && transaction.otherwise.is_empty() {
+                return;
+            }
+            entries.retain(|(_, seal)| {
+                seal.as_ref()
+                    .is_none_or(|seal| has_written(transaction, result, seal))
+            });
         }
+        let entries = entries
+            .into_iter()
+            .map(|(entry, _)| entry.revision(reply.revision));
+        join_all(entries.map(|entry| self.audit.record_done(entry))).await;
     }
 }
 
 impl Drop for Audited<'_> {
     fn drop(&mut self) {
-        for entry in self.entries.drain(..) {
+        for (entry, _) in self.entries.drain(..) {
             self.audit
                 .note(entry.reason("the outcome is unknown; see the history of the key"));
         }
     }
+}
+
+/// Whether the secret with this seal is in a branch that was executed.
+fn has_written(transaction: &v1::Transaction, result: &TransactionResult, seal: &v1::Seal) -> bool {
+    let branch = match result.succeeded {
+        true => &transaction.then,
+        false => &transaction.otherwise,
+    };
+    let mut steps = branch.iter().zip(&result.results);
+    steps.any(|(step, result)| match (&step.operation, result) {
+        (Some(Operation::Put(put)), _) => put.seal.as_ref() == Some(seal),
+        (Some(Operation::Transaction(inner)), OperationResult::Transaction(result)) => {
+            has_written(inner, result, seal)
+        }
+        _ => false,
+    })
 }
 
 /// Adds the secrets and receivers in a range; if they are many, the first ones and the range itself.

@@ -26,6 +26,11 @@ async fn a_transaction_writes_typed_secrets_and_parameters_or_nothing() {
     let revision = admin.json(&format!("txn {path}")).await["revision"].clone();
     assert_eq!(revisions(&admin).await, [revision.as_u64().unwrap(); 3]);
     assert_eq!(admin.ok("secret get app/tokens").await, "hunter2\nb");
+    let audit = admin.ok("audit tail").await;
+    assert!(
+        audit.contains("app/pin") && !audit.contains("app/unused"),
+        "{audit}"
+    );
 
     let invalid = Secret::from("hunter3").with_type(secret::SecretType::Integer);
     let both = Transaction::new()
