@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! 1. Revisions that the old cluster may have created after the backup are not reused: the new cluster skips
-//!    [`RESTORE_REVISION_GAP`] revisions.
+//!    at least [`RESTORE_REVISION_GAP`] revisions.
 //! 2. Everything up to the new revision is compacted, so that watches of the old cluster start over with a
 //!    snapshot.
 //! 3. The lineage, to which secrets are bound, does not change.
@@ -14,7 +14,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_proto::{NodeId, NodeName};
+use holdfast_proto::{NodeId, NodeName, Timestamp};
 
 use crate::{
     State, authority::Authorities, member::ClusterInfo, recent::RecentChanges, recover::Survivor,
@@ -23,7 +23,14 @@ use crate::{
 
 /// Number of skipped revisions. The old cluster may have continued after the backup; at 10,000 writes per
 /// second it needs five days for this many revisions.
-pub const RESTORE_REVISION_GAP: u64 = 1 << 32;
+///
+/// The versions of Vault's API are revisions modulo 2³¹ − 1. The second term makes them skip ahead, too.
+pub const RESTORE_REVISION_GAP: u64 = (1 << 32) + 10_000_000;
+
+/// One more revision is skipped for this much of the backup's age, so that a second restore of a backup passes the first.
+const AGE_PER_REVISION_MS: u64 = 100;
+/// Reached after 115 days. A wrong clock must not use up the versions.
+const MAX_AGE_REVISIONS: u64 = 100_000_000;
 
 /// Identity and first member of a restored cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,6 +43,8 @@ pub struct RestoredCluster {
     pub address: Arc<str>,
     /// SubjectPublicKeyInfo (DER) of that member.
     pub public_key: Bytes,
+    /// The time of the restore.
+    pub at: Timestamp,
 }
 
 impl State {
@@ -65,7 +74,12 @@ impl State {
         self.authorities = Authorities::default();
         self.sessions = Sessions::default();
         self.access.restore_first_admin();
-        self.revision = self.revision.checked_add(RESTORE_REVISION_GAP)?;
+        let age_ms = cluster
+            .at
+            .as_millis()
+            .saturating_sub(self.clock.now.as_millis());
+        let gap = RESTORE_REVISION_GAP + (age_ms / AGE_PER_REVISION_MS).min(MAX_AGE_REVISIONS);
+        self.revision = self.revision.checked_add(gap)?;
         self.compacted = self.revision;
         self.recent = RecentChanges::starting_at(self.revision + 1);
         Some(self)

@@ -141,6 +141,10 @@ pub(crate) fn restore_into(
         Some(holder) => Lock::Key(holder.unlock()),
         None => Lock::None,
     };
+    let at_ms = now
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis() as u64;
     let keep = keep.map(|keep| keep.check(options, &backup, &lock, now));
     let (authority, kept) = match keep.transpose()? {
         Some((authority, kept)) => (authority, Some(kept)),
@@ -167,6 +171,7 @@ pub(crate) fn restore_into(
         }
         let opened = keyring::open(&state, options.holder.as_ref())?;
         let node = RestoredCluster {
+            at: holdfast_proto::Timestamp::from_millis(at_ms),
             cluster_id: cluster_id.into(),
             name: options.name.clone(),
             address: advertise.as_str().into(),
@@ -229,10 +234,6 @@ pub(crate) fn restore_into(
     let entry = entry.reason(format!(
         "all records since the backup of {since} are missing"
     ));
-    let at_ms = now
-        .duration_since(SystemTime::UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_millis() as u64;
     audit::record_stopped(unfinished.audit(), id, entry, at_ms);
     let certificates = IssuedCertificates {
         authority: authority.certificate(),

@@ -303,6 +303,7 @@ fn restored_cluster_has_its_first_administrator_and_keeps_other_grants() {
     store.done(revoke("client/admin"));
     store.done(revoke("client/mallory"));
     let restored = store.state.clone().restored(RestoredCluster {
+        at: holdfast_proto::Timestamp::default(),
         cluster_id: "c-2".into(),
         name: "n1".parse().unwrap(),
         address: "127.0.0.1:7201".into(),

@@ -34,6 +34,7 @@ fn initialized_store() -> Store {
 
 fn restored_cluster(cluster: &str) -> RestoredCluster {
     RestoredCluster {
+        at: holdfast_proto::Timestamp::default(),
         cluster_id: cluster.into(),
         name: "n1".parse().unwrap(),
         address: "127.0.0.1:7201".into(),
@@ -66,6 +67,21 @@ fn revisions_and_member_ids_are_not_reused() {
     let again = new.restored(restored_cluster("c-3")).unwrap();
     assert!(again.member(founder).unwrap().removed);
     assert!(again.members().last().unwrap().id > founder);
+}
+
+#[test]
+fn revisions_also_rise_in_31_bits_with_each_restore_of_a_backup() {
+    let old = initialized_store().state;
+    let written = old.get(b"a").unwrap().meta.at.as_millis();
+    let [first, second] = [1, 2].map(|days| {
+        let at = holdfast_proto::Timestamp::from_millis(written + days * 86_400_000);
+        let new = old.clone().restored(RestoredCluster {
+            at,
+            ..restored_cluster("c-2")
+        });
+        new.unwrap().revision() % i32::MAX as u64
+    });
+    assert!(first > old.revision() + 1_000_000 && second > first + 100_000);
 }
 
 #[test]
