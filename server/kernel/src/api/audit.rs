@@ -1,6 +1,10 @@
 //! `holdfast.v1.Audit`, and the audit log for other nodes.
 
-use std::{pin::Pin, sync::Arc, time::Instant};
+use std::{
+    pin::Pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, future::try_join_all, stream};
@@ -234,6 +238,7 @@ async fn search(
     context: Arc<NodeContext>,
     filter: v1::AuditSearchRequest,
 ) -> Result<impl Stream<Item = Result<v1::AuditSearchResponse, Status>> + Send, Status> {
+    context.audit.record_counts(Duration::ZERO).await;
     let state = context.replica.store().view();
     let members = state
         .members()

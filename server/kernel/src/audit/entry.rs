@@ -1,9 +1,16 @@
 //! A record before it has its position in the chain.
 
 use bytes::Bytes;
-use holdfast_proto::v1::{self, AuditDecision, AuditRecord};
+use holdfast_proto::{
+    Key,
+    v1::{self, AuditDecision, AuditRecord},
+};
+use prost::Message as _;
 
-use super::Who;
+use super::{
+    Who,
+    format::{Hash, RECORD_BYTES},
+};
 
 /// An act, its author and the decision. Never contains values, tokens or keys.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -43,6 +50,47 @@ impl Entry {
     /// Adds the affected revision.
     pub fn revision(mut self, revision: u64) -> Self {
         self.record.revision = revision;
+        self
+    }
+
+    /// The act for keys of a folder with their revisions. With `may_combine`, in as few records as hold them.
+    pub fn for_keys(self, folder: &[u8], keys: &[(Key, u64)], may_combine: bool) -> Vec<Self> {
+        let name = |key: &Key| key.to_bytes().slice(folder.len()..);
+        let longest = keys.iter().map(|(key, _)| name(key).len()).max();
+        let fitting = KEYS_BYTES / (longest.unwrap_or(0) + KEY_OVERHEAD);
+        let chunks = keys.chunks(if may_combine {
+            fitting.min(MAX_KEYS)
+        } else {
+            1
+        });
+        let entry = |keys: &[(Key, u64)]| {
+            if let [(key, revision)] = keys {
+                return self.clone().target(key.to_bytes()).revision(*revision);
+            }
+            let mut entry = self.clone().target(folder.to_vec());
+            let keys = keys.iter().map(|(key, revision)| v1::AuditKey {
+                name: name(key),
+                revision: *revision,
+            });
+            entry.record.keys = keys.collect();
+            entry
+        };
+        chunks.map(entry).collect()
+    }
+
+    /// Identifies the entry, whichever connection of its machine the caller used. Also returns its size in bytes.
+    pub(super) fn fingerprint(&self) -> (Hash, usize) {
+        let mut record = self.record.clone();
+        record
+            .address
+            .truncate(record.address.rfind(':').unwrap_or(0));
+        let bytes = record.encode_to_vec();
+        (blake3::hash(&bytes).into(), bytes.len())
+    }
+
+    /// Says how often the act has happened again since its last record.
+    pub(super) fn repeated(mut self, times: u64) -> Self {
+        self.record.reason += &format!(" (unchanged, repetitions: {times})");
         self
     }
 
@@ -116,6 +164,20 @@ impl Entry {
     }
 }
 
+/// A stored record as its readers get it: once for each of its keys.
+pub(super) fn expand(mut record: AuditRecord) -> Vec<AuditRecord> {
+    let keys = std::mem::take(&mut record.keys);
+    if keys.is_empty() {
+        return vec![record];
+    }
+    let for_key = |key: v1::AuditKey| AuditRecord {
+        target: [&record.target[..], &key.name].concat().into(),
+        revision: key.revision,
+        ..record.clone()
+    };
+    keys.into_iter().map(for_key).collect()
+}
+
 /// Truncates a text from the caller at a character boundary, so that records have a bounded size.
 fn short(mut text: String) -> String {
     if text.len() > TEXT_BYTES {
@@ -127,3 +189,31 @@ fn short(mut text: String) -> String {
 
 /// The maximum length of a field.
 const TEXT_BYTES: usize = 1024;
+/// What the other fields leave of a record.
+const KEYS_BYTES: usize = RECORD_BYTES - 8 * TEXT_BYTES;
+/// The tags, the lengths and the revision of a key.
+const KEY_OVERHEAD: usize = 20;
+/// So that an expanded record fits into a message.
+const MAX_KEYS: usize = 512;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_keys_of_a_folder_fit_into_records_and_expand_to_single_ones() {
+        for (width, records) in [(3, 1), (1_000, 9)] {
+            let key = |number| Key::try_from(format!("a/{number:0width$}").as_str()).unwrap();
+            let keys: Vec<_> = (0..500)
+                .map(|number| (key(number), u64::MAX - number))
+                .collect();
+            let stored = |may_combine| -> Vec<_> {
+                let entries = Entry::by("client/a", "act").for_keys(b"a/", &keys, may_combine);
+                entries.into_iter().map(|it| it.into_record(1)).collect()
+            };
+            assert_eq!(stored(true).len(), records);
+            assert!(stored(true).iter().all(|it| it.encoded_len() <= KEYS_BYTES));
+            assert!(stored(true).into_iter().flat_map(expand).eq(stored(false)));
+        }
+    }
+}

@@ -18,7 +18,7 @@
 //! Invariants:
 //!
 //! * **An act is recorded before it is done.** [`Audit::record`] returns once the record is synced. A reveal or an
-//!   admin act that cannot be recorded is refused.
+//!   admin act that cannot be recorded is refused. Only [`repetitions`] that send no plaintext are counted first.
 //! * **Writes of secrets and renewals are recorded with their result**, if possible. They are in the Raft log, too.
 //! * **Plain reads and writes are not recorded**, so a full or slow disk does not affect them.
 //! * **Sequence numbers only rise**, also after crashes, damage and lost files. The log itself states what was lost,
@@ -40,6 +40,7 @@ pub(crate) mod format;
 mod journal;
 pub(crate) mod mend;
 pub(crate) mod read;
+pub(crate) mod repetitions;
 mod retention;
 pub mod search;
 pub(crate) mod segment;
@@ -76,6 +77,7 @@ use self::{
     copy::LogCopy,
     denials::Denials,
     journal::Journal,
+    repetitions::Repetitions,
     retention::Retention,
 };
 use crate::status::{self, Reason};
@@ -86,6 +88,7 @@ pub struct Audit {
     status: WriterStatus,
     folder: PathBuf,
     denied: Mutex<Denials>,
+    repetitions: Mutex<Repetitions>,
     thread: Mutex<Option<JoinHandle<()>>>,
     retention: Retention,
     settled_ms: Arc<AtomicU64>,
@@ -131,6 +134,7 @@ impl Audit {
             status,
             folder,
             denied: Mutex::new(Denials::new(Instant::now())),
+            repetitions: Mutex::default(),
             thread: Mutex::new(Some(thread)),
             retention,
             settled_ms,
@@ -157,6 +161,22 @@ impl Audit {
             Ok(Err(why)) => Err(not_recorded(&why)),
             Err(_) => Err(not_recorded("its disk does not respond")),
         }
+    }
+
+    /// Like [`Audit::record`], but only counts an act that was recorded within the last hour.
+    pub async fn record_or_count(&self, entry: Entry) -> Result<(), Status> {
+        if self.problem().is_none() && self.repetitions.lock().count(&entry) {
+            return Ok(());
+        }
+        self.record(entry.clone()).await?;
+        self.repetitions.lock().insert(entry, Instant::now());
+        Ok(())
+    }
+
+    /// Records the counts of the acts that were recorded at least `age` ago. A failing log reports that itself.
+    pub(crate) async fn record_counts(&self, age: Duration) {
+        let counts = self.repetitions.lock().take(age, Instant::now());
+        futures::future::join_all(counts.into_iter().map(|entry| self.record(entry))).await;
     }
 
     /// Records an act that has happened. Waits a moment for the disk, and then leaves the record in the queue.
@@ -256,6 +276,7 @@ impl Audit {
 
     /// Writes queued records and stops.
     pub async fn end(&self) {
+        self.record_counts(Duration::ZERO).await;
         self.jobs.lock().take();
         let Some(thread) = self.thread.lock().take() else {
             return;

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use super::{
     Log,
+    entry::expand,
     format::{Frame, HEADER_BYTES, frame},
     journal::Head,
     segment,
@@ -107,15 +108,18 @@ fn read_chunk(path: &Path, at: u64, most: u64, from: u64) -> io::Result<(Vec<Aud
     file.seek(SeekFrom::Start(at))?;
     let mut bytes = Vec::new();
     file.take(most.min(CHUNK_BYTES)).read_to_end(&mut bytes)?;
-    let (mut records, mut end) = (Vec::new(), 0);
+    let (mut records, mut end, mut expanded_bytes) = (Vec::new(), 0, 0);
     while let Frame::Record {
         body, bytes: all, ..
     } = frame(&bytes[end..])
+        && expanded_bytes < CHUNK_BYTES as usize
     {
         // `verify` checks whether records were changed.
         let record = AuditRecord::decode(body).unwrap_or_default();
         if record.sequence >= from {
-            records.push(record);
+            let expanded = expand(record);
+            expanded_bytes += expanded.iter().map(AuditRecord::encoded_len).sum::<usize>();
+            records.extend(expanded);
         }
         end += all;
     }

@@ -6,6 +6,7 @@ use holdfast_proto::v1::{AuditRecord, AuditReport, AuditSearchRequest, AuditSear
 
 use super::{
     RECOVER, RESTORE,
+    entry::expand,
     format::Hash,
     mend::{Segment, Segments},
     retention::Retention,
@@ -140,11 +141,11 @@ impl Search {
                 let (act, at) = (record.act.replace('/', " "), utc(record.at_ms));
                 self.gaps.push(format!("{act} at {at}: {}", record.reason));
             }
-            if self.matches(&record) {
+            for record in expand(record).into_iter().filter(|it| self.matches(it)) {
                 response.records.push(record);
                 response.members.push(member);
             }
-            if response.records.len() == MAX_RECORDS {
+            if response.records.len() >= MAX_RECORDS {
                 break;
             }
         }

@@ -9,9 +9,14 @@ use bytes::Bytes;
 use holdfast_core::Anchor;
 use holdfast_proto::log::v1 as log;
 
-use crate::{admission::Body, audit::Head, context::NodeContext, tasks};
+use crate::{
+    admission::Body,
+    audit::{Head, repetitions::COUNTING_TIME},
+    context::NodeContext,
+    tasks,
+};
 
-/// Runs until the node stops. Anchors after [`MAX_RECORDS`] records or [`INTERVAL`].
+/// Runs until the node stops. Anchors after [`MAX_RECORDS`] records or [`INTERVAL`]. Also records the counts that are due.
 pub(crate) async fn run(context: Arc<NodeContext>) {
     let checking = context.closing.run_until_cancelled(check_log(&context));
     checking.await;
@@ -27,6 +32,9 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
             },
             () = context.closing.cancelled() => return,
         };
+        if at_once {
+            context.audit.record_counts(COUNTING_TIME).await;
+        }
         let head = *heads.borrow_and_update();
         let anchored = newest(&context);
         let known = anchored.map_or(0, |anchor| anchor.sequence);

@@ -238,5 +238,47 @@ async fn a_folder_reveals_and_records_only_what_needs_no_further_decision() {
     ] {
         assert_eq!(reveal(folder).await.err().map(|it| it.code()), Some(code));
     }
+
+    // A copy is confirmed only if it is current, and its secrets could be revealed.
+    let entries = reveal("app/").await.unwrap().range.unwrap().entries;
+    let digests = entries
+        .iter()
+        .map(|it| holdfast_proto::revert::version_digest(&it.key, it.modified, it.at_ms));
+    let digest = digests.fold(0, u64::wrapping_add);
+    let copy = |folder: &'static str, digest, key: &str| v1::FolderCopy {
+        folder: folder.into(),
+        digest,
+        secrets: Vec::from_iter(
+            entries
+                .iter()
+                .position(|it| it.key == key)
+                .map(|index| index as u32),
+        ),
+        ..v1::FolderCopy::default()
+    };
+    let copies = vec![
+        copy("app/", digest, "app/a"),
+        copy("app/", !digest, "app/a"),
+        copy("app/", digest, "app/denied"),
+        copy("app/", digest, "app/guarded"),
+        copy("other/", 0, ""),
+    ];
+    let confirmed = bob
+        .confirm_folders(v1::ConfirmFoldersRequest { copies })
+        .await
+        .unwrap()
+        .into_inner();
+    let unchanged: Vec<_> = confirmed
+        .confirmations
+        .iter()
+        .map(|it| it.unchanged)
+        .collect();
+    assert_eq!(unchanged, [true, false, false, false, false]);
+    let history = bob
+        .folder_history(v1::FolderHistoryRequest {
+            folder: "other/".into(),
+        })
+        .await;
+    assert_eq!(history.unwrap_err().code(), tonic::Code::PermissionDenied);
     nodes.shutdown().await;
 }

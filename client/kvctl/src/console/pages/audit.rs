@@ -56,10 +56,14 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
             Err(error) => problems.push(format!("The records of a node are missing: {error}")),
         }
     }
-    let mut rows = Vec::new();
-    while rows.len() < PAGE_ROWS
+    let (mut rows, mut is_within_record) = (Vec::new(), false);
+    while (rows.len() < PAGE_ROWS || is_within_record)
         && let Some(record) = take_newest(&mut windows)
     {
+        // The keys of one record share its number, so a page cannot end between them.
+        is_within_record = windows
+            .iter()
+            .any(|window| window.node == record.member && window.end() > record.sequence);
         let columns = columns(&names, &record);
         if is_match(request, &columns) {
             rows.push(row(columns));
