@@ -14,13 +14,15 @@
 //!
 //! Modules: `listener` accepts connections, within `limits`; `access` identifies and authorizes callers; `service`
 //! dispatches calls; `forward` sends them to servers, within `timeout`; `offline` answers from `mirrors` if
-//! `reachability` says that no server responds; `watch` serves watches. `gateway` offers the same reads to the agent's other API.
+//! `reachability` says that no server responds; `watch` serves watches. `gateway` offers the same reads to the agent's other API,
+//! and avoids repeated reveals by `confirmation`.
 //!
 //! Leases, locks and elections are available to operators only (`all = true`): all leases belong to the agent, so
 //! it cannot tell which service owns one.
 
 mod access;
 mod answers;
+mod confirmation;
 mod forward;
 mod gateway;
 mod limits;

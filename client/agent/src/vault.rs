@@ -2,23 +2,28 @@
 //!
 //! | path below `/v1/` | module |
 //! |---|---|
-//! | `secret/` | `kv`: version 2 of the key-value engine. A path is the [`folder`] of the keys directly below it |
-//! | `transit/` | `transit`: [named keys](holdfast_client::transit) |
-//! | `sys/`, `auth/token/` | `system`: what clients ask before they begin |
+//! | `secret/`, or other `kv_mounts` | `kv`: version 2 of the key-value engine. A path is the [`folder`] of the keys directly below it |
+//! | `transit/`, or other `transit_mounts` | `transit`: [named keys](holdfast_client::transit) |
+//! | `auth/` | `auth`: AppRole logins, and what a token does with itself |
+//! | `sys/` | `system`: what clients ask before they begin |
 //!
 //! Invariants:
 //!
 //! 1. **Access, audit and the behaviour without servers are those of the socket**, through its [`Grants`](crate::socket::Grants)
 //!    and its [`Gateway`].
-//! 2. **A body is read only from a caller with a token**, and no web page gets an answer.
+//! 2. **A body is read only from a caller with a token**, except the small one of a login, and no web page gets an answer.
 //! 3. **No error and no log quotes a token or a value.**
 //!
-//! Not here: dynamic secrets, policies, namespaces, login methods, TLS.
+//! Not here: dynamic secrets, policies, namespaces, other login methods, TLS.
 
+mod auth;
 mod conditions;
+mod deletion;
 mod folder;
 mod kv;
 mod listener;
+mod logins;
+mod metadata;
 mod reply;
 mod request;
 mod system;
@@ -62,8 +67,17 @@ struct Api {
     gateway: Gateway,
     selector: Selector,
     keys: Keys,
+    /// By their paths, which end with a `/`.
+    mounts: Vec<(String, Engine)>,
     /// By their hashes, so that the time of a search tells nothing about them.
     tokens: BTreeMap<[u8; 32], Token>,
+}
+
+/// What serves a mount.
+enum Engine {
+    /// With the prefix of its keys.
+    Kv(String),
+    Transit,
 }
 
 impl Vault {
@@ -78,11 +92,20 @@ impl Vault {
         let tokens = settings
             .allow
             .iter()
-            .map(Token::load)
+            .map(|allow| Token::load(allow, &agent.supervisor.state))
             .collect::<Result<_, _>>()?;
         let (mut tasks, supervisor) = (JoinSet::new(), &agent.supervisor);
         let access: Vec<_> = settings.allow.iter().map(TokenSettings::access).collect();
+        let kv = settings
+            .kv_mounts
+            .into_iter()
+            .map(|(name, root)| (name + "/", Engine::Kv(root)));
+        let transit = settings
+            .transit_mounts
+            .into_iter()
+            .map(|name| (name + "/", Engine::Transit));
         let api = Arc::new(Api {
+            mounts: kv.chain(transit).collect(),
             client: agent.client.clone(),
             gateway: Gateway::open(&agent.client, &supervisor.mirrors, &access, &mut tasks),
             selector: Selector {
@@ -113,17 +136,26 @@ impl Api {
         if let Some(reply) = system::without_token(self, &request) {
             return Ok(reply);
         }
-        let token = request
-            .token()
-            .and_then(|token| self.tokens.get(&token::hash(token)));
-        let token = token.ok_or_else(|| {
-            Failure::denied("the token is missing or wrong; read it from its file again")
-        })?;
-        let path = request.path.clone();
-        match path.split_once('/') {
-            Some(("secret", path)) => kv::route(self, token, path, &mut request).await,
-            Some(("transit", path)) => transit::route(self, token, path, &mut request).await,
-            _ => system::with_token(token, &request),
+        if auth::is_login(&request) {
+            return auth::login(self, &mut request).await;
         }
+        let (token, login) = auth::authenticate(self, &request)?;
+        let path = request.path.clone();
+        match self.mount(&path) {
+            Some((mount, Engine::Kv(root))) => {
+                kv::route(self, token, root, &path[mount.len()..], &mut request).await
+            }
+            Some((mount, Engine::Transit)) => {
+                transit::route(self, token, &path[mount.len()..], &mut request).await
+            }
+            None if path.starts_with("auth/") => auth::route(token, login, request).await,
+            None => system::describe_mount(self, &request),
+        }
+    }
+
+    fn mount(&self, path: &str) -> Option<&(String, Engine)> {
+        self.mounts
+            .iter()
+            .find(|(mount, _)| path.starts_with(mount))
     }
 }

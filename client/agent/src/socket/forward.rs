@@ -273,7 +273,7 @@ async fn send_unless_offline(
     send(shared, path, message, how).await
 }
 
-async fn send(
+pub(super) async fn send(
     shared: &Shared,
     path: &PathAndQuery,
     message: Bytes,

@@ -7,7 +7,8 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_client::{Capability, Client, MirrorView, ReadError};
+use holdfast_client::{Capability, Client, MirrorView, ReadError, Secret, secret::SecretType};
+use holdfast_model::layer::Selector;
 use holdfast_proto::{KeyRange, v1};
 use http::uri::PathAndQuery;
 use prost::Message;
@@ -19,7 +20,8 @@ use tokio::{
 use tonic::{Code, Response, Status};
 
 use super::{
-    PreloadedMirrors, Reachability, Shared, access::Route, answers::NewerAnswers, forward, offline,
+    PreloadedMirrors, Reachability, Shared, access::Route, answers::NewerAnswers,
+    confirmation::Confirmations, forward, offline,
 };
 use crate::{settings::AllowEntry, values::MirrorPool};
 
@@ -31,6 +33,7 @@ pub(crate) struct Gateway {
     /// Held while a large secret is revealed. Several would fill a narrow link until every call times out.
     large_reveal: Mutex<()>,
     answers: Arc<NewerAnswers>,
+    confirmations: Confirmations,
 }
 
 /// What to read below a prefix.
@@ -42,8 +45,8 @@ pub(crate) struct Query<'a> {
     pub(crate) keys_only: bool,
     /// Whether keys in deeper folders are needed. Mirrors and nodes of earlier releases always return them.
     pub(crate) is_recursive: bool,
-    /// Also reveal the secrets, in the name of this caller, as far as that needs no further call.
-    pub(crate) reveal_for: Option<&'a str>,
+    /// Also reveal the secrets of these layers, in the name of this caller, as far as that needs no further call.
+    pub(crate) reveal_for: Option<(&'a str, &'a Selector)>,
 }
 
 /// Who answers a read.
@@ -62,7 +65,7 @@ pub(crate) struct Snapshot {
     /// Of a key directly below the prefix. Mirrors and nodes of earlier releases know none.
     pub(crate) last_deletion: Option<v1::Entry>,
     /// By key, see [`Query::reveal_for`].
-    pub(crate) plaintexts: BTreeMap<Bytes, Bytes>,
+    pub(crate) plaintexts: BTreeMap<Bytes, Secret>,
     /// Whether no quorum has confirmed it.
     pub(crate) is_stale: bool,
 }
@@ -93,6 +96,7 @@ impl Gateway {
         let answers = Arc::new(NewerAnswers::default());
         tasks.spawn(Arc::clone(&answers).prune(Arc::clone(&shared)));
         Self {
+            confirmations: Confirmations::start(Arc::clone(&shared), tasks),
             shared,
             lacks_quorum,
             large_reveal: Mutex::default(),
@@ -151,7 +155,7 @@ impl Gateway {
         entry: &v1::Entry,
         is_stale: bool,
         caller: &str,
-    ) -> Result<Bytes, Status> {
+    ) -> Result<Secret, Status> {
         let mut request = v1::RevealRequest {
             key: entry.key.clone(),
             revision: entry.modified,
@@ -195,7 +199,7 @@ impl Gateway {
             }
             response => decode(response?)?,
         };
-        Ok(response.plaintext)
+        Ok(secret(response.plaintext, response.secret_type))
     }
 
     async fn read_pages(&self, query: Query<'_>, source: Source) -> Result<Snapshot, Status> {
@@ -208,11 +212,22 @@ impl Gateway {
             ..Snapshot::default()
         };
         let mut first_page = None;
-        if let (Some(caller), 0, Source::Quorum) = (query.reveal_for, query.revision, source) {
+        if let (Some((caller, selector)), 0, Source::Quorum) =
+            (query.reveal_for, query.revision, source)
+        {
+            let confirmed = self
+                .confirmations
+                .read(&self.shared, query.prefix, caller, selector);
+            if let Some(snapshot) = confirmed.await? {
+                return Ok(snapshot);
+            }
             let folder = self.reveal_folder(prefix.clone(), caller).await?;
-            snapshot
-                .plaintexts
-                .extend(folder.secrets.into_iter().map(|it| (it.key, it.plaintext)));
+            snapshot.plaintexts.extend(
+                folder
+                    .secrets
+                    .into_iter()
+                    .map(|it| (it.key, secret(it.plaintext, it.secret_type))),
+            );
             first_page = folder.range;
         }
         let folder = if query.is_recursive {
@@ -260,26 +275,43 @@ impl Gateway {
         folder: Bytes,
         caller: &str,
     ) -> Result<v1::RevealFolderResponse, Status> {
-        let path = PathAndQuery::from_static("/holdfast.v1.Secrets/RevealFolder");
         let request = v1::RevealFolderRequest {
             folder,
             generated_reason: caller.to_owned(),
         };
-        match forward::forward(
-            &self.shared,
-            &path,
-            Route::Read,
-            request.encode_to_vec().into(),
-            TIMEOUT,
+        let response = self.call("/holdfast.v1.Secrets/RevealFolder", request);
+        Ok(response.await?.unwrap_or_default())
+    }
+
+    /// Needs a quorum. `None` from a node of an earlier release.
+    pub(crate) async fn history(
+        &self,
+        prefix: &str,
+    ) -> Result<Option<v1::FolderHistoryResponse>, Status> {
+        let folder = prefix.to_owned().into();
+        self.call(
+            "/holdfast.v1.Secrets/FolderHistory",
+            v1::FolderHistoryRequest { folder },
         )
         .await
-        {
-            Err(status) if status.code() == Code::Unimplemented => {
-                Ok(v1::RevealFolderResponse::default())
-            }
-            response => decode(response?),
+    }
+
+    /// `None` if the node lacks the method.
+    async fn call<M: Message + Default>(
+        &self,
+        method: &'static str,
+        request: impl Message,
+    ) -> Result<Option<M>, Status> {
+        let (path, message) = (PathAndQuery::from_static(method), request.encode_to_vec());
+        match forward::forward(&self.shared, &path, Route::Read, message.into(), TIMEOUT).await {
+            Err(status) if status.code() == Code::Unimplemented => Ok(None),
+            response => decode(response?).map(Some),
         }
     }
+}
+
+fn secret(plaintext: Bytes, secret_type: i32) -> Secret {
+    Secret::from(Vec::from(plaintext)).with_type(SecretType::from_wire(secret_type))
 }
 
 /// Ends each lack of a quorum. Never returns.
@@ -307,12 +339,12 @@ fn consistency(is_local: bool) -> i32 {
     }
 }
 
-fn decode<M: Message + Default>(response: Response<Bytes>) -> Result<M, Status> {
+pub(super) fn decode<M: Message + Default>(response: Response<Bytes>) -> Result<M, Status> {
     M::decode(response.into_inner())
         .map_err(|_| Status::internal("the server's response is malformed"))
 }
 
 /// Longer than a failover on the slowest supported links.
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 const START_TIME: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

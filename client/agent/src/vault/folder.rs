@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use bytes::Bytes;
-use holdfast_client::{Key, Value, formats};
+use holdfast_client::{
+    Key, Secret, Value, formats,
+    secret::{self, SecretType},
+};
 use holdfast_model::layer::{Layer, Selector, split_name};
 use holdfast_proto::v1;
 use serde_json::{Value as Json, json};
@@ -20,10 +23,10 @@ pub(super) struct Folder {
     pub(super) at_ms: u64,
     /// The revision at which it was read.
     pub(super) revision: u64,
-    /// The key that was deleted last, unless none is left.
+    /// The key that was deleted last.
     pub(super) last_deletion: Option<v1::Entry>,
     /// The secrets that came with it, by key.
-    pub(super) plaintexts: BTreeMap<Bytes, Bytes>,
+    pub(super) plaintexts: BTreeMap<Bytes, Secret>,
     /// Whether no quorum has confirmed it.
     pub(super) is_stale: bool,
 }
@@ -69,15 +72,25 @@ impl Folder {
             }
             field.entries.push(entry);
         }
-        if let Some(deletion) = snapshot.last_deletion.filter(|_| folder.changed > 0) {
-            folder.note_change(&deletion);
-            folder.last_deletion = Some(deletion);
+        if let Some(deletion) = snapshot
+            .last_deletion
+            .as_ref()
+            .filter(|_| folder.changed > 0)
+        {
+            folder.note_change(deletion);
         }
+        folder.last_deletion = snapshot.last_deletion;
         folder
     }
 
     fn note_change(&mut self, entry: &v1::Entry) {
         (self.changed, self.at_ms) = (self.changed, self.at_ms).max((entry.modified, entry.at_ms));
+    }
+
+    /// The revision that deleted the whole path, if it has not been written since.
+    pub(super) fn deleted(&self) -> Option<u64> {
+        let deletion = self.last_deletion.as_ref().filter(|_| self.changed == 0)?;
+        Some(deletion.modified)
     }
 
     /// The keys of all layers.
@@ -105,8 +118,12 @@ impl Field {
 
 /// What Vault says about one version.
 pub(super) fn metadata(revision: u64, at_ms: u64) -> Json {
-    let at = jiff::Timestamp::from_millisecond(at_ms.cast_signed()).unwrap_or_default();
-    json!({ "created_time": at.to_string(), "custom_metadata": null, "deletion_time": "", "destroyed": false, "version": version::of(revision) })
+    json!({ "created_time": time(at_ms), "custom_metadata": null, "deletion_time": "", "destroyed": false, "version": version::of(revision) })
+}
+
+pub(super) fn time(at_ms: u64) -> String {
+    let at = jiff::Timestamp::from_millisecond(at_ms.cast_signed());
+    at.unwrap_or_default().to_string()
 }
 
 /// The name of a field, in which `/` and `@` are not escaped.
@@ -138,23 +155,43 @@ pub(super) fn plain_json(value: &Value) -> Json {
     }
 }
 
-/// Secrets are text, unless the note of their write says that they were other JSON. Bytes that are no text become base64.
-pub(super) fn secret_json(part: &str, entry: &v1::Entry, plaintext: &[u8]) -> Json {
-    let is_listed = |marker| {
-        let parts: Vec<String> = serde_json::from_str(entry.note.split_once(marker)?.1).ok()?;
-        Some(parts.iter().any(|other| other == part))
+/// A secret of the type of a field. Its bytes are those that agents of earlier releases expect.
+pub(super) fn typed_secret(json: &Json) -> Secret {
+    let secret_type = match json {
+        Json::String(text) => return Secret::from(text.clone()).with_type(SecretType::Text),
+        Json::Bool(_) => SecretType::Boolean,
+        _ if json.is_i64() => SecretType::Integer,
+        _ if json.is_f64() => SecretType::Float,
+        _ => SecretType::Json,
     };
-    let may_be_json = is_listed(JSON_FIELDS) == Some(true) || is_listed(TEXT_FIELDS) == Some(false);
-    let json = may_be_json
-        .then(|| serde_json::from_slice(plaintext).ok())
-        .flatten();
+    Secret::from(json.to_string()).with_type(secret_type)
+}
+
+/// A secret without a type is text, unless the note of its write says that it was other JSON. Bytes that are no text become base64.
+pub(super) fn secret_json(part: &str, entry: &v1::Entry, secret: &Secret) -> Json {
+    let plaintext = secret.expose();
+    let json = match secret::to_value(secret) {
+        Some(Value::Bytes(_)) => None,
+        Some(value) => Some(plain_json(&value)),
+        None if is_json_by_note(part, entry) => serde_json::from_slice(plaintext).ok(),
+        None => None,
+    };
     json.unwrap_or_else(|| {
         str::from_utf8(plaintext)
             .map_or_else(|_| BASE64_STANDARD.encode(plaintext).into(), Json::from)
     })
 }
 
-/// The end of a note for [`secret_json`]. It lists the secrets that are no text, or the texts that look like them.
+fn is_json_by_note(part: &str, entry: &v1::Entry) -> bool {
+    let is_listed = |marker| {
+        let parts: Vec<String> = serde_json::from_str(entry.note.split_once(marker)?.1).ok()?;
+        Some(parts.iter().any(|other| other == part))
+    };
+    is_listed(JSON_FIELDS) == Some(true) || is_listed(TEXT_FIELDS) == Some(false)
+}
+
+/// The end of a note, for agents and nodes of earlier releases, which know no types.
+/// It lists the secrets that are no text, or the texts that look like them.
 pub(super) fn note_of_types(json_fields: Vec<String>, similar_texts: Vec<String>) -> String {
     match json_fields.len() {
         0 => String::new(),

@@ -1,12 +1,9 @@
-//! Version 2 of Vault's key-value engine: routes, and everything that only reads.
+//! Version 2 of Vault's key-value engine: routes, and reads of data.
 
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-};
+use std::collections::BTreeSet;
 
-use futures::{StreamExt as _, TryStreamExt as _, future, stream};
-use holdfast_client::{HistoryOptions, Key, KeyRange, Revision};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use holdfast_client::{Key, KeyRange};
 use holdfast_model::{layer::split_name, record::Record, transit};
 use holdfast_proto::v1;
 use http::StatusCode;
@@ -18,7 +15,6 @@ use super::{
     reply::{Failure, Reply},
     request::{Operation, Request},
     token::Token,
-    version,
     write::{self, Change},
 };
 use crate::socket::Query;
@@ -35,19 +31,27 @@ pub(super) struct Call<'a> {
 pub(super) async fn route(
     api: &Api,
     token: &Token,
+    root: &str,
     path: &str,
     request: &mut Request,
 ) -> Result<Reply, Failure> {
     let (kind, path) = path.split_once('/').unwrap_or((path, ""));
+    let names_folder = path.ends_with('/');
     let (path, operation) = (path.trim_matches('/'), request.operation);
-    let is_supported =
-        kind == "metadata" && !matches!(operation, Operation::Write | Operation::Patch);
-    if !is_supported && (kind != "data" || operation == Operation::List) {
+    let is_supported = match kind {
+        "data" => operation != Operation::List,
+        "metadata" => !matches!(operation, Operation::Write | Operation::Patch),
+        "delete" | "undelete" | "destroy" => operation == Operation::Write,
+        _ => false,
+    };
+    if !is_supported {
         return Err(Failure::unsupported());
     }
-    let prefix = holdfast_client::formats::import_prefix(path);
-    let is_name =
-        !path.contains('@') && split_name(path).is_ok() && Key::try_from(prefix.as_str()).is_ok();
+    let prefix = format!("{root}{}", holdfast_client::formats::import_prefix(path));
+    let is_name = !path.is_empty()
+        && !path.contains('@')
+        && split_name(path).is_ok()
+        && Key::try_from(prefix.as_str()).is_ok();
     if !is_name && (operation != Operation::List || !path.is_empty()) {
         return Err(Failure::invalid(
             "the path is empty or too long, or has an @ or an empty part",
@@ -76,7 +80,14 @@ pub(super) async fn route(
                 result => result,
             }
         }
-        (Operation::Read, _) => call.versions().await,
+        (Operation::Read, _) => call.metadata().await,
+        (Operation::Delete, _) | (_, "delete" | "undelete" | "destroy") if names_folder => {
+            Ok(Reply::empty().warn("a path that ends with / names no secret; nothing was changed"))
+        }
+        (_, "delete") => call.delete_versions(request).await,
+        (_, "undelete") => call.undelete(request).await,
+        (_, "destroy") => call.destroy_versions(request).await,
+        (Operation::Delete, "metadata") => call.destroy_path().await,
         (Operation::Delete, _) => write::apply(&call, Change::Delete, None).await,
         (Operation::Write | Operation::Patch, _) => {
             write::apply_body(&call, operation, request.json().await?).await
@@ -128,7 +139,22 @@ impl Call<'_> {
         }
     }
 
-    async fn folder(&self, query: Query<'_>) -> Result<Folder, Failure> {
+    /// For the history of a key.
+    pub(super) fn note(&self) -> String {
+        format!("through the agent, with the {}", self.token.caller)
+    }
+
+    /// Only with a quorum. 0 is the newest revision.
+    pub(super) async fn folder_at(&self, revision: u64) -> Result<Folder, Failure> {
+        let query = Query {
+            revision,
+            ..self.query()
+        };
+        let snapshot = self.api.gateway.read_current(query).await?;
+        Ok(Folder::of(&self.prefix, snapshot, &self.api.selector))
+    }
+
+    pub(super) async fn folder(&self, query: Query<'_>) -> Result<Folder, Failure> {
         let snapshot = self.api.gateway.read(query).await?;
         Ok(Folder::of(&self.prefix, snapshot, &self.api.selector))
     }
@@ -138,12 +164,11 @@ impl Call<'_> {
         if version == 0 {
             return self.read_at(0, 0).await;
         }
-        let (current, times) = self.history().await?;
-        let listed = times
-            .into_keys()
-            .rfind(|revision| version::of(*revision) == version);
-        let revision = listed.or(version::last_revision(version, current.revision));
-        let revision = revision.ok_or_else(Failure::not_found)?;
+        let history = self.history().await?;
+        let revision = history
+            .revision_of(version)
+            .ok_or_else(Failure::not_found)?;
+        let current = history.current;
         // The current version needs no history, which mirrors lack and a compaction ends.
         let at = if revision == current.changed {
             current.revision
@@ -158,7 +183,7 @@ impl Call<'_> {
         let reveals = self.token.grants.reveals(&self.range);
         let query = Query {
             revision,
-            reveal_for: reveals.then_some(&self.token.caller),
+            reveal_for: reveals.then_some((&self.token.caller, &self.api.selector)),
             ..self.query()
         };
         let folder = &self.folder(query).await?;
@@ -170,6 +195,9 @@ impl Call<'_> {
             return Err(Failure::unavailable(
                 "this path is new, and the servers failed before its secrets had arrived here; try again later",
             ));
+        }
+        if revision == 0 && folder.deleted().is_some() {
+            return self.read_deleted().await;
         }
         if folder.visible().next().is_none() || ![0, folder.changed].contains(&changed) {
             return Err(Failure::not_found());
@@ -238,76 +266,6 @@ impl Call<'_> {
             names => Ok(Reply::data(json!({ "keys": names })).stale_if(snapshot.is_stale)),
         }
     }
-
-    /// The latest revisions at which the present fields and the last deleted one were written, with their times.
-    /// Without servers, only the newest.
-    async fn history(&self) -> Result<(Folder, BTreeMap<u64, u64>), Failure> {
-        let query = Query {
-            keys_only: true,
-            ..self.query()
-        };
-        let folder = self.folder(query).await?;
-        let mut entries: Vec<_> = folder.entries().collect();
-        let mut times: BTreeMap<_, _> = entries
-            .iter()
-            .map(|entry| (entry.modified, entry.at_ms))
-            .collect();
-        times.extend((folder.changed > 0).then_some((folder.changed, folder.at_ms)));
-        // Clients poll this, so it takes one more round trip however many fields there are.
-        entries.retain(|entry| entry.version > 1);
-        entries.extend(&folder.last_deletion);
-        entries.sort_by_key(|entry| Reverse(entry.modified));
-        entries.truncate(if folder.is_stale {
-            0
-        } else {
-            MAX_CONCURRENT_CALLS
-        });
-        let older =
-            future::try_join_all(entries.into_iter().map(|entry| self.older_versions(entry)));
-        times.extend(older.await?.concat());
-        Ok((folder, times))
-    }
-
-    async fn versions(&self) -> Result<Reply, Failure> {
-        let (folder, times) = self.history().await?;
-        let latest = times.iter().skip(times.len().saturating_sub(MAX_VERSIONS));
-        let latest: Vec<Json> = latest
-            .map(|(revision, at_ms)| folder::metadata(*revision, *at_ms))
-            .collect();
-        let (Some(oldest), Some(newest)) = (latest.first(), latest.last()) else {
-            return Err(Failure::not_found());
-        };
-        let versions: Map<_, _> = latest
-            .iter()
-            .map(|it| (it["version"].to_string(), it.clone()))
-            .collect();
-        let data = json!({
-            "current_version": version::of(folder.changed), "oldest_version": oldest["version"], "versions": versions,
-            "created_time": oldest["created_time"], "updated_time": newest["created_time"],
-            "cas_required": false, "custom_metadata": null, "delete_version_after": "0s", "max_versions": 0,
-        });
-        Ok(Reply::data(data).stale_if(folder.is_stale))
-    }
-
-    /// The revisions and times of the writes before this one.
-    async fn older_versions(&self, entry: &v1::Entry) -> Result<Vec<(u64, u64)>, Failure> {
-        let options = HistoryOptions {
-            limit: MAX_VERSIONS as u64,
-            before: Revision::new(entry.modified),
-            ..HistoryOptions::default()
-        };
-        let history = self
-            .api
-            .client
-            .history(folder::key_of(entry)?, options)
-            .await?;
-        let written = history.versions.into_iter().filter(|it| !it.deleted);
-        Ok(written
-            .map(|it| (it.entry.modified.get(), it.entry.at.as_millis()))
-            .collect())
-    }
 }
 
-const MAX_CONCURRENT_CALLS: usize = 16;
-/// As many as Vault keeps by default.
-const MAX_VERSIONS: usize = 10;
+pub(super) const MAX_CONCURRENT_CALLS: usize = 16;

@@ -1,12 +1,12 @@
 //! Responses and errors in Vault's format.
 
-use axum::response::{IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse, Response};
 use holdfast_client::{ReadError, WriteError};
 use http::{StatusCode, header};
 use serde_json::{Value as Json, json};
 use tonic::{Code, Status};
 
-/// A status with a body; `null` is none.
+/// A status with a body. With 204, only its warnings are sent, as headers.
 pub(super) struct Reply(pub(super) StatusCode, pub(super) Json);
 
 /// A status with the messages of `errors`.
@@ -27,13 +27,23 @@ impl Reply {
         Self(StatusCode::NO_CONTENT, Json::Null)
     }
 
-    /// Adds a warning if no quorum has confirmed the data.
-    pub(super) fn stale_if(mut self, is_stale: bool) -> Self {
-        if is_stale {
-            self.1["warnings"] =
-                json!(["the cluster has no quorum or does not answer, so this may be outdated"]);
+    /// Says that a request has not had all its effect.
+    pub(super) fn warn(mut self, warning: impl Into<String>) -> Self {
+        match &mut self.1["warnings"] {
+            Json::Array(warnings) => warnings.push(Json::String(warning.into())),
+            none => *none = Json::from([warning.into()]),
         }
         self
+    }
+
+    /// Adds a warning if no quorum has confirmed the data.
+    pub(super) fn stale_if(self, is_stale: bool) -> Self {
+        match is_stale {
+            true => {
+                self.warn("the cluster has no quorum or does not answer, so this may be outdated")
+            }
+            false => self,
+        }
     }
 }
 
@@ -58,8 +68,8 @@ impl Failure {
 
     /// Not 404, which clients would take for a missing secret.
     pub(super) fn unsupported() -> Self {
-        let why = "unsupported operation: Holdfast serves only secret/data, reads and deletions of secret/metadata, and transit/encrypt, decrypt and \
-                   rewrap; it has no dynamic secrets, policies, namespaces or login methods";
+        let why = "unsupported operation: Holdfast serves what applications use of KV version 2, transit and AppRole, and none of Vault's \
+                   administration; for a mount with another name, set kv_mounts or transit_mounts in [vault]";
         Self::new(StatusCode::METHOD_NOT_ALLOWED, why)
     }
 
@@ -74,12 +84,16 @@ impl IntoResponse for Reply {
             (header::CONTENT_TYPE, "application/json"),
             (header::CACHE_CONTROL, "no-store"),
         ];
-        let body = if self.1.is_null() {
-            String::new()
-        } else {
-            self.1.to_string()
-        };
-        (self.0, headers, body).into_response()
+        if self.0 != StatusCode::NO_CONTENT {
+            return (self.0, headers, self.1.to_string()).into_response();
+        }
+        // Clients insist on this status, which has no body.
+        let warnings = self.1["warnings"].as_array().into_iter().flatten();
+        let warnings = warnings.map(|warning| {
+            tracing::warn!(%warning, "a request of a client of Vault has not had all its effect");
+            (header::WARNING, format!("299 kvagent {warning}"))
+        });
+        (self.0, headers, AppendHeaders(warnings)).into_response()
     }
 }
 

@@ -90,14 +90,30 @@ impl Request {
 
     /// The body, whatever its content type: Go's clients send none.
     pub(super) async fn json(&mut self) -> Result<Map<String, Json>, Failure> {
+        self.json_within(MAX_BODY_BYTES, "8 MiB", BODY_TIMEOUT)
+            .await
+    }
+
+    /// The body of a caller without a token.
+    pub(super) async fn small_json(&mut self) -> Result<Map<String, Json>, Failure> {
+        self.json_within(4 * 1024, "4 KiB", SMALL_BODY_TIMEOUT)
+            .await
+    }
+
+    async fn json_within(
+        &mut self,
+        max_bytes: usize,
+        limit: &str,
+        timeout: Duration,
+    ) -> Result<Map<String, Json>, Failure> {
         let too_large = || {
             Failure::new(
                 StatusCode::PAYLOAD_TOO_LARGE,
-                "the request is incomplete, or larger than 8 MiB",
+                format!("the request is incomplete, or larger than {limit}"),
             )
         };
-        let reading = axum::body::to_bytes(std::mem::take(&mut self.body), MAX_BODY_BYTES);
-        let bytes = tokio::time::timeout(BODY_TIMEOUT, reading)
+        let reading = axum::body::to_bytes(std::mem::take(&mut self.body), max_bytes);
+        let bytes = tokio::time::timeout(timeout, reading)
             .await
             .map_err(|_| too_large())?
             .map_err(|_| too_large())?;
@@ -131,3 +147,4 @@ fn is_from_web_page(headers: &HeaderMap) -> bool {
 /// Holds the largest plaintext in base64.
 const MAX_BODY_BYTES: usize = 8 * 1024 * 1024;
 const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+const SMALL_BODY_TIMEOUT: Duration = Duration::from_secs(5);

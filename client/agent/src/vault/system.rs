@@ -4,10 +4,9 @@ use http::StatusCode;
 use serde_json::{Value as Json, json};
 
 use super::{
-    Api,
+    Api, Engine,
     reply::{Failure, Reply},
     request::{Operation, Request},
-    token::Token,
 };
 
 pub(super) fn without_token(api: &Api, request: &Request) -> Option<Reply> {
@@ -32,34 +31,16 @@ pub(super) fn without_token(api: &Api, request: &Request) -> Option<Reply> {
     Some(Reply(StatusCode::OK, body))
 }
 
-pub(super) fn with_token(token: &Token, request: &Request) -> Result<Reply, Failure> {
-    let mounted = request
-        .path
-        .strip_prefix("sys/internal/ui/mounts/")
-        .and_then(|path| path.split('/').next());
-    Ok(match (request.operation, request.path.as_str(), mounted) {
-        (Operation::Read, _, Some("secret")) => {
-            Reply::data(mount("secret/", "kv", json!({ "version": "2" })))
+pub(super) fn describe_mount(api: &Api, request: &Request) -> Result<Reply, Failure> {
+    let path = request.path.strip_prefix("sys/internal/ui/mounts/");
+    let path = path.filter(|_| request.operation == Operation::Read);
+    match path.and_then(|path| api.mount(&format!("{path}/"))) {
+        Some((path, Engine::Kv(_))) => {
+            Ok(Reply::data(mount(path, "kv", json!({ "version": "2" }))))
         }
-        (Operation::Read, _, Some("transit")) => {
-            Reply::data(mount("transit/", "transit", Json::Null))
-        }
-        (Operation::Read, "auth/token/lookup-self", _) => Reply::data(json!({
-            "id": request.token(), "accessor": "", "display_name": token.caller, "expire_time": null, "explicit_max_ttl": 0, "creation_ttl": 0,
-            "meta": null, "num_uses": 0, "orphan": true, "policies": ["default"], "renewable": false, "ttl": 0, "type": "service",
-        })),
-        (Operation::Write, "auth/token/renew-self", _) => {
-            let mut reply = Reply::data(Json::Null);
-            reply.1["auth"] = json!({
-                "client_token": request.token(), "accessor": "", "policies": ["default"], "token_policies": ["default"],
-                "metadata": null, "lease_duration": 0, "renewable": false, "token_type": "service", "orphan": true,
-            });
-            reply
-        }
-        // Spring does this when a service stops. The token stays valid for its next start.
-        (Operation::Write, "auth/token/revoke-self", _) => Reply::empty(),
-        _ => return Err(Failure::unsupported()),
-    })
+        Some((path, Engine::Transit)) => Ok(Reply::data(mount(path, "transit", Json::Null))),
+        None => Err(Failure::unsupported()),
+    }
 }
 
 fn mount(path: &str, kind: &str, options: Json) -> Json {

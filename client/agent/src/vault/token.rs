@@ -10,6 +10,7 @@ use holdfast_client::{guarded_fs, transit::TransitName};
 use holdfast_os::{Access, Owner, Replacement, modes};
 use zeroize::Zeroizing;
 
+use super::logins::Logins;
 use crate::{
     error::{CommandError, Exit},
     settings::TokenSettings,
@@ -21,12 +22,18 @@ pub(super) struct Token {
     /// Describes it in the audit log and the history.
     pub(super) caller: String,
     pub(super) grants: Grants,
+    pub(super) may_destroy: bool,
+    pub(super) role_id: Option<String>,
+    pub(super) logins: Logins,
     pub(super) transit: Vec<TransitName>,
 }
 
 impl Token {
     /// Reads the token from its file, or creates one. Also returns its hash.
-    pub(super) fn load(settings: &TokenSettings) -> Result<([u8; 32], Self), CommandError> {
+    pub(super) fn load(
+        settings: &TokenSettings,
+        state: &Path,
+    ) -> Result<([u8; 32], Self), CommandError> {
         let failed = |why| CommandError::new(Exit::Failed, why);
         let (path, name) = (&settings.token_file, settings.token_file.display());
         let owner = Owner::resolve(settings.owner.as_deref(), None)
@@ -36,7 +43,17 @@ impl Token {
             None => create(path, owner)
                 .map_err(|error| failed(format!("could not create the token {name}: {error}")))?,
         };
+        let revoked = state.join("vault").join(prefix(path) + "revoked");
+        let logins = Logins::load(&text, &revoked).map_err(|error| {
+            failed(format!(
+                "could not read {}: {error}; repair it, or delete it together with {name}",
+                revoked.display()
+            ))
+        })?;
         let token = Self {
+            logins,
+            role_id: settings.role_id.clone(),
+            may_destroy: settings.destroy,
             caller: format!("token {name}"),
             grants: Grants::of([&settings.access()]),
             transit: settings.transit.clone(),

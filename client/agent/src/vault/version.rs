@@ -12,6 +12,11 @@ pub(super) fn last_revision(version: u64, newest: u64) -> Option<u64> {
     Some(newest - newest.checked_sub(version)? % MAX)
 }
 
+/// The command line of Vault sends numbers as text.
+pub(super) fn parse(json: &serde_json::Value) -> Option<u64> {
+    json.as_u64().or_else(|| json.as_str()?.parse().ok())
+}
+
 const MAX: u64 = i32::MAX as u64;
 
 #[cfg(test)]

@@ -1,7 +1,9 @@
 //! Writes, patches and deletions of a path, each as one transaction.
 
 use base64::{Engine as _, prelude::BASE64_STANDARD};
-use holdfast_client::{Key, Operation as Step, Secret, Transaction, Value, limits};
+use holdfast_client::{
+    Key, Operation as Step, Secret, Transaction, Value, limits, secret::SecretType,
+};
 use holdfast_formats::key_part;
 use holdfast_proto::{Backoff, v1};
 use serde_json::{Map, Value as Json};
@@ -22,6 +24,8 @@ pub(super) enum Change<'a> {
     /// RFC 7396.
     Merge(&'a Map<String, Json>),
     Delete,
+    /// Writes the keys of an earlier state, of all layers.
+    Restore(&'a Folder),
 }
 
 /// The writes for one state of a folder.
@@ -58,9 +62,8 @@ pub(super) async fn apply_body(
         .get("options")
         .and_then(|options| options.get("cas"))
         .filter(|cas| !cas.is_null());
-    let number = |cas: &Json| cas.as_u64().or_else(|| cas.as_str()?.parse().ok());
     let cas = cas.map(|cas| {
-        number(cas).ok_or_else(|| Failure::invalid("error parsing check-and-set parameter"))
+        version::parse(cas).ok_or_else(|| Failure::invalid("error parsing check-and-set parameter"))
     });
     let change = if operation == Operation::Patch {
         Change::Merge(data)
@@ -78,12 +81,21 @@ pub(super) async fn apply(
 ) -> Result<Reply, Failure> {
     let (api, mut pause) = (call.api, BACKOFF.pauses());
     for attempt in 0..MAX_ATTEMPTS {
-        let snapshot = api.gateway.read_current(call.query()).await?;
-        let folder = Folder::of(&call.prefix, snapshot, &api.selector);
+        let folder = call.folder_at(0).await?;
         if matches!(change, Change::Merge(_)) && folder.visible().next().is_none() {
             return Err(Failure::not_found());
         }
-        if cas.is_some_and(|cas| cas != version::of(folder.changed)) {
+        // A deleted path also has the version that its metadata shows.
+        let changed = match (cas, folder.deleted()) {
+            (Some(1..), Some(_)) => call
+                .history()
+                .await?
+                .versions
+                .pop()
+                .map_or(0, |last| last.revision),
+            _ => folder.changed,
+        };
+        if cas.is_some_and(|cas| cas != version::of(changed)) {
             return Err(Failure::invalid(
                 "check-and-set parameter did not match the current version",
             ));
@@ -96,7 +108,7 @@ pub(super) async fn apply(
         let plan = Plan::of(call, &folder, change).await?;
         let is_needless = plan.steps.is_empty() && plan.secrets.is_empty();
         let types = folder::note_of_types(plan.json_fields, plan.similar_texts);
-        let note = format!("through the agent, with the {}{types}", call.token.caller);
+        let note = call.note() + &types;
         if note.len() > limits::NOTE_BYTES {
             return Err(Failure::invalid(
                 "too many fields are no strings, and too many strings look like them; write all as strings, or in several patches",
@@ -133,6 +145,7 @@ impl Plan {
             Change::Replace(data) => (data, false),
             Change::Merge(data) => (data, true),
             Change::Delete => (&empty, false),
+            Change::Restore(earlier) => return Self::restore(call, earlier).await,
         };
         for (part, field) in &folder.fields {
             let is_removed = match data.get(&folder::name(part)) {
@@ -166,6 +179,37 @@ impl Plan {
             plan.set(call, &part, field, json).await?;
         }
         Ok(plan)
+    }
+
+    async fn restore(call: &Call<'_>, earlier: &Folder) -> Result<Self, Failure> {
+        let (mut plan, gateway) = (Self::default(), &call.api.gateway);
+        for (part, field) in &earlier.fields {
+            for entry in &field.entries {
+                if let Some(value) = folder::plain(entry) {
+                    plan.steps.push(Step::put(&key_of(entry)?, value));
+                    continue;
+                }
+                let mut secret = gateway.reveal(entry, false, &call.token.caller).await?;
+                let json = folder::secret_json(part, entry, &secret);
+                if secret.secret_type() == SecretType::Untyped && !json.is_string() {
+                    secret = folder::typed_secret(&json);
+                }
+                plan.note_type(part, &json);
+                plan.secrets.push((key_of(entry)?, secret));
+            }
+        }
+        Ok(plan)
+    }
+
+    fn note_type(&mut self, part: &str, json: &Json) {
+        match json
+            .as_str()
+            .map(serde_json::from_str::<serde::de::IgnoredAny>)
+        {
+            None => self.json_fields.push(part.to_owned()),
+            Some(Ok(_)) => self.similar_texts.push(part.to_owned()),
+            Some(Err(_)) => {}
+        }
     }
 
     /// A parameter stays one, with its type. New fields are secrets.
@@ -203,23 +247,12 @@ impl Plan {
                     .push(Step::put(&key, convert(json, &value).ok_or_else(refused)?));
             }
             (_, None) => {
-                let text = match json {
-                    Json::String(text) => {
-                        if serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok() {
-                            self.similar_texts.push(part.to_owned());
-                        }
-                        text
-                    }
-                    json => {
-                        self.json_fields.push(part.to_owned());
-                        json.to_string()
-                    }
+                let secret = match binary(call, present, json.as_str().unwrap_or_default()).await? {
+                    Some(bytes) => Secret::from(bytes).with_type(SecretType::Bytes),
+                    None => folder::typed_secret(&json),
                 };
-                let bytes = binary(call, present, &text).await?;
-                self.secrets.push((
-                    key,
-                    Secret::from(bytes.unwrap_or_else(|| text.into_bytes())),
-                ));
+                self.note_type(part, &json);
+                self.secrets.push((key, secret));
             }
         }
         Ok(())
@@ -247,7 +280,7 @@ async fn binary(
         .gateway
         .reveal(entry, false, &call.token.caller)
         .await?;
-    Ok(decoded.filter(|_| is_binary(&before)))
+    Ok(decoded.filter(|_| is_binary(before.expose())))
 }
 
 /// A value of the same type as `present`. The command line of Vault sends everything as text.

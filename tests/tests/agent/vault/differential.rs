@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use holdfast_tests::harness::{Process, ports, wait};
+use holdfast_tests::harness::{Cluster, Process, ports, program::run, wait};
 use serde_json::{Value as Json, json};
 
 use super::{Caller, Served, prepared};
@@ -28,8 +28,16 @@ LIST secret/metadata/billing/a
 GET secret/metadata/billing/a/?list=true
 LIST secret/metadata/billing/none
 GET secret/metadata/billing/none
+DELETE secret/data/billing/a/
+GET secret/data/billing/a
 DELETE secret/data/billing/a
 GET secret/data/billing/a
+GET secret/metadata/billing/a
+POST secret/undelete/billing/a {}
+POST secret/delete/billing/a/b%20c {"versions":[$V]}
+GET secret/data/billing/a/b%20c
+POST secret/undelete/billing/a/b%20c {"versions":["$V"]}
+GET secret/data/billing/a/b%20c
 DELETE secret/data/billing/none
 DELETE secret/metadata/billing/a/b%20c
 GET secret/data/billing/a/b%20c
@@ -91,11 +99,7 @@ async fn answers(caller: &Caller) -> Vec<Json> {
     all
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: needs vault"]
-async fn the_agent_answers_as_vault_does() {
-    let (cluster, _) = prepared(1).await;
-    let served = Served::on(&cluster, "n1").await;
+async fn start_vault(cluster: &Cluster) -> (Caller, Process) {
     // Vault also takes the next port.
     let [address, _] = ports::free().map(|port| format!("127.0.0.1:{port}"));
     let mut command = Command::new("vault");
@@ -107,7 +111,7 @@ async fn the_agent_answers_as_vault_does() {
         "-dev-listen-address",
         &address,
     ]);
-    let _server = Process::spawn(&mut command, &cluster.folder().join("vault.log")).unwrap();
+    let server = Process::spawn(&mut command, &cluster.folder().join("vault.log")).unwrap();
     let vault = Caller {
         address,
         token: "root".to_owned(),
@@ -119,6 +123,60 @@ async fn the_agent_answers_as_vault_does() {
         answer.ok().filter(|(status, _)| *status == 200)
     };
     wait::until("Vault", TIMEOUT, is_ready).await.unwrap();
+    (vault, server)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: needs vault"]
+async fn the_recipe_of_the_manual_copies_a_mount_with_its_types() {
+    let (cluster, _) = prepared(1).await;
+    let served = Served::on(&cluster, "n1").await;
+    let ((vault, _server), ours) = (start_vault(&cluster).await, served.caller("billing"));
+    let data = json!({ "debug": false, "port": 5432, "pin": "0042", "flag": "true", "ratio": 0.5, "hosts": ["a"], "more": { "a/b": null }, "pem": "a\nb\n" });
+    for path in ["a", "a/b%20c/d", "deleted", "z"] {
+        vault
+            .ok(
+                &format!("PUT secret/data/billing/{path}"),
+                json!({ "data": data }),
+            )
+            .await;
+    }
+    vault
+        .ok("DELETE secret/data/billing/deleted", Json::Null)
+        .await;
+
+    let page = include_str!("../../../../docs/vault.md");
+    let recipe = page
+        .split("```")
+        .find_map(|block| block.strip_prefix("bash\n"))
+        .unwrap();
+    let recipe = recipe
+        .replace("127.0.0.1:8200", &served.address)
+        .replace("/run/kvagent/", "");
+    let mut shell = tokio::process::Command::new("bash");
+    shell
+        .args(["-c", &recipe])
+        .current_dir(served.agent.join(""))
+        .env("HOME", served.agent.join(""))
+        .env("VAULT_ADDR", format!("http://{}", vault.address))
+        .env("VAULT_TOKEN", &vault.token);
+    assert!(
+        run(&mut shell)
+            .await
+            .success()
+            .contains("skipped billing/deleted")
+    );
+    for path in ["a", "a/b%20c/d", "z"] {
+        assert_eq!(ours.fields(&format!("billing/{path}")).await, data);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: needs vault"]
+async fn the_agent_answers_as_vault_does() {
+    let (cluster, _) = prepared(1).await;
+    let served = Served::on(&cluster, "n1").await;
+    let (vault, _server) = start_vault(&cluster).await;
     vault
         .ok("POST sys/mounts/transit", json!({ "type": "transit" }))
         .await;

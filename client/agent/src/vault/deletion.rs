@@ -1,0 +1,168 @@
+//! Deleting, undeleting and destroying versions of a path.
+//!
+//! Invariants:
+//! 1. The path is deleted in one revision before its current secrets are destroyed, so no reader sees a part of it.
+//! 2. Versions share the fields that a patch has left alone. Destroying an older version never harms the latest one.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::{DestroyOptions, Key, Reason, Revision, WriteError};
+use http::StatusCode;
+use serde_json::Value as Json;
+
+use super::{
+    folder::{self, Folder, key_of},
+    kv::Call,
+    reply::{Failure, Reply},
+    request::Request,
+    version,
+    write::{self, Change},
+};
+
+impl Call<'_> {
+    pub(super) async fn delete_versions(&self, request: &mut Request) -> Result<Reply, Failure> {
+        let mut versions = versions(request).await?;
+        let (latest, is_deleted) = self.latest().await?;
+        let latest = version::of(latest.changed);
+        if versions.remove(&latest) && !is_deleted {
+            write::apply(self, Change::Delete, Some(latest)).await?;
+        }
+        let warning =
+            "only the latest version can be deleted; destroy the others to make them unreadable";
+        Ok(reply((!versions.is_empty()).then_some(warning)))
+    }
+
+    pub(super) async fn undelete(&self, request: &mut Request) -> Result<Reply, Failure> {
+        let mut versions = versions(request).await?;
+        let (latest, is_deleted) = self.latest().await?;
+        if versions.remove(&version::of(latest.changed)) && is_deleted {
+            write::apply(self, Change::Restore(&latest), Some(0)).await?;
+        }
+        let warning =
+            "only the latest version can be undeleted; for another, use `vault kv rollback`";
+        Ok(reply((!versions.is_empty()).then_some(warning)))
+    }
+
+    pub(super) async fn destroy_versions(&self, request: &mut Request) -> Result<Reply, Failure> {
+        self.require(self.token.may_destroy, " and destroy = true")?;
+        let mut versions = versions(request).await?;
+        let (history, (latest, is_deleted)) = (self.history().await?, self.latest().await?);
+        let includes_latest = versions.remove(&version::of(latest.changed));
+        let (mut folders, mut warnings) = (Vec::new(), BTreeSet::new());
+        for version in versions {
+            let revision = history.revision_of(version).unwrap_or(0);
+            match self.folder_at(revision).await {
+                Ok(folder) if version::of(folder.changed) == version => folders.push(folder),
+                Ok(_) | Err(Failure(StatusCode::NOT_FOUND, _)) => _ = warnings.insert(UNKNOWN),
+                Err(failure) => return Err(failure),
+            }
+        }
+        if includes_latest && !is_deleted {
+            write::apply(self, Change::Delete, Some(version::of(latest.changed))).await?;
+        }
+        let folders = folders.iter().chain(includes_latest.then_some(&latest));
+        let mut secrets = BTreeSet::new();
+        for entry in folders.flat_map(Folder::entries) {
+            if folder::plain(entry).is_some() {
+                warnings.insert(PARAMETERS);
+            } else if !includes_latest
+                && latest
+                    .entries()
+                    .any(|it| (&it.key, it.modified) == (&entry.key, entry.modified))
+            {
+                warnings.insert(SHARED);
+            } else {
+                secrets.insert((key_of(entry)?, entry.modified));
+            }
+        }
+        for (key, revision) in secrets {
+            self.destroy(key, Revision::new(revision)).await?;
+        }
+        Ok(reply(warnings))
+    }
+
+    /// Deletes the path. If the token may, also destroys every secret that the path ever had.
+    pub(super) async fn destroy_path(&self) -> Result<Reply, Failure> {
+        let deleted = write::apply(self, Change::Delete, None).await?;
+        if !self.token.may_destroy {
+            return Ok(deleted.warn(NOT_DESTROYED));
+        }
+        let (latest, _) = self.latest().await?;
+        let history = self.api.gateway.history(&self.prefix).await?;
+        let history = history.ok_or_else(|| {
+            Failure::invalid(
+                "the path is deleted, but not destroyed; update every node, and repeat the request",
+            )
+        })?;
+        for key in history.secrets {
+            self.destroy(Key::new(key).map_err(Failure::invalid)?, None)
+                .await?;
+        }
+        let has_parameters = latest.entries().any(|entry| folder::plain(entry).is_some());
+        Ok(if has_parameters {
+            deleted.warn(PARAMETERS)
+        } else {
+            deleted
+        })
+    }
+
+    /// The last state with fields that the history has, and whether it was deleted.
+    async fn latest(&self) -> Result<(Folder, bool), Failure> {
+        let current = self.folder_at(0).await?;
+        let Some(deleted) = current.deleted() else {
+            return Ok((current, false));
+        };
+        match self.folder_at(deleted - 1).await {
+            Err(Failure(StatusCode::NOT_FOUND, _)) => Ok((current, true)),
+            before => Ok((before?, true)),
+        }
+    }
+
+    async fn destroy(&self, key: Key, revision: Option<Revision>) -> Result<(), Failure> {
+        let options = DestroyOptions {
+            revision,
+            note: self.note(),
+        };
+        match self.api.client.secrets().destroy(key, options).await {
+            // A repeated request completes an interrupted one.
+            Ok(_)
+            | Err(WriteError::Refused {
+                reason: Reason::KeyMissing,
+                ..
+            }) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
+
+async fn versions(request: &mut Request) -> Result<BTreeSet<u64>, Failure> {
+    let listed = match request.json().await?.remove("versions") {
+        Some(Json::Array(listed)) => listed,
+        Some(Json::String(text)) => text.split(',').map(Json::from).collect(),
+        other => Vec::from_iter(other),
+    };
+    let number = |json| version::parse(json).filter(|version| *version > 0);
+    let versions: Option<BTreeSet<_>> = listed.iter().map(number).collect();
+    let versions = versions.filter(|it| (1..=MAX_VERSIONS).contains(&it.len()));
+    versions.ok_or_else(|| {
+        Failure::invalid(format!(
+            "no version number provided: list 1 to {MAX_VERSIONS} in versions"
+        ))
+    })
+}
+
+/// As in Vault, only warnings make a body.
+fn reply(warnings: impl IntoIterator<Item = &'static str>) -> Reply {
+    let mut warnings = warnings.into_iter().peekable();
+    match warnings.peek() {
+        Some(_) => warnings.fold(Reply::data(Json::Null), Reply::warn),
+        None => Reply::empty(),
+    }
+}
+
+const MAX_VERSIONS: usize = 100;
+const NOT_DESTROYED: &str = "the path is deleted, but its versions stay readable; to destroy them, add destroy = true to [[vault.allow]]";
+const PARAMETERS: &str = "only secrets are destroyed; parameters stay in the history";
+const SHARED: &str = "secrets that the latest version still has were not destroyed; replace them, and repeat the request";
+const UNKNOWN: &str =
+    "a version is unknown or too old, and was not destroyed; see `kvctl secret history`";

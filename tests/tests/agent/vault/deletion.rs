@@ -1,0 +1,110 @@
+//! Deleted, undeleted and destroyed versions of a path.
+
+use serde_json::{Value as Json, json};
+
+use super::{Caller, PASSWORD, Served, prepared, until_upgraded};
+
+const METADATA: &str = "GET secret/metadata/billing/db";
+
+async fn patch(caller: &Caller, data: Json) -> Json {
+    caller
+        .ok("PATCH secret/data/billing/db", json!({ "data": data }))
+        .await["version"]
+        .take()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_deleted_path_has_metadata_and_returns_with_its_types_and_overrides() {
+    let (cluster, operator) = prepared(1).await;
+    until_upgraded(&cluster).await;
+    operator
+        .ok("put billing/db/pool@node:n1 5 --type integer")
+        .await;
+    let served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let mut data = json!({ "debug": false, "hosts": ["a"], "port": 1, "pin": "1", "ratio": 1.0, "none": null, "id": u64::MAX });
+    (data["password"], data["pool"]) = (PASSWORD.into(), 5.into());
+    let version = caller
+        .ok("PUT secret/data/billing/db", json!({ "data": data }))
+        .await["version"]
+        .take();
+    for line in [
+        "DELETE secret/data/billing/db/",
+        "DELETE secret/metadata/billing/db/",
+    ] {
+        caller.ok(line, Json::Null).await;
+        assert_eq!(caller.fields("billing/db").await, data);
+    }
+
+    let versions = json!({ "versions": [version] });
+    caller
+        .ok("POST secret/delete/billing/db", versions.clone())
+        .await;
+    let about = caller.ok(METADATA, Json::Null).await;
+    let (status, read) = caller.call("GET secret/data/billing/db", Json::Null).await;
+    assert_eq!((status, &about["current_version"]), (404, &version));
+    assert_eq!(
+        about["versions"][version.to_string()],
+        read["data"]["metadata"]
+    );
+    assert!(read["data"]["metadata"]["deletion_time"].as_str() > Some(""));
+    caller.ok("POST secret/undelete/billing/db", versions).await;
+    assert_eq!(caller.fields("billing/db").await, data);
+    assert_eq!(operator.ok("get billing/db/pool").await.trim(), "20");
+
+    // Without `destroy`, this keeps the history.
+    caller
+        .ok("DELETE secret/metadata/billing/db", Json::Null)
+        .await;
+    crate::until("the warning", || {
+        served.agent.log().contains("destroy = true")
+    })
+    .await;
+    operator
+        .ok(&format!("rollback --prefix billing/db/ --to {version}"))
+        .await;
+    assert_eq!(caller.fields("billing/db").await, data);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn destroying_needs_its_setting_and_spares_what_the_latest_version_has() {
+    let (cluster, operator) = prepared(1).await;
+    operator
+        .ok("secret generate billing/db/replica/password")
+        .await;
+    let allow = "[[vault.allow]]\ntoken_file = 'owner.token'\nprefixes = ['billing/']\nreveal = true\nwrite = true\ndestroy = true";
+    let served = Served::with(&cluster, "n1", allow).await;
+    let (owner, destroy) = (served.caller("owner"), "POST secret/destroy/billing/db");
+    let leaked = patch(&owner, json!({ "key": "leaked" })).await;
+    let replaced = patch(&owner, json!({ "key": "new" })).await;
+    let versions = json!({ "versions": [leaked] });
+    served
+        .caller("billing")
+        .fails(destroy, versions.clone(), 403, "destroy = true")
+        .await;
+    for _ in ["first", "repeated"] {
+        let (_, answer) = owner.call(destroy, versions.clone()).await;
+        assert!(
+            answer["warnings"].to_string().contains("still has"),
+            "{answer}"
+        );
+    }
+    let about = owner.ok(METADATA, Json::Null).await;
+    assert_eq!(about["versions"][leaked.to_string()]["destroyed"], true);
+    assert_eq!(about["versions"][replaced.to_string()]["destroyed"], false);
+    assert_eq!(owner.fields("billing/db").await["password"], PASSWORD);
+
+    let latest = patch(&owner, json!({ "key": null })).await;
+    owner.ok(destroy, json!({ "versions": [latest] })).await;
+    owner
+        .fails("GET secret/data/billing/db", Json::Null, 404, "[]")
+        .await;
+    let former_field = format!("secret get billing/db/key --revision {replaced}");
+    assert_eq!(operator.ok(&former_field).await.trim(), "new");
+    owner
+        .ok("DELETE secret/metadata/billing/db", Json::Null)
+        .await;
+    operator.run(&former_field).await.fails(1, &["destroyed"]);
+    owner.fails(METADATA, Json::Null, 404, "[]").await;
+    assert!(owner.fields("billing/db/replica").await["password"].is_string());
+}
