@@ -89,6 +89,15 @@ impl Clocks {
 }
 
 impl NodeContext {
+    /// The time for what is checked against this node's certificate. Before the clocks are compared, cluster time is that of the
+    /// last command, which may be far off, as after a restore.
+    pub fn signing_ms(&self) -> u64 {
+        match self.clocks.is_compared() {
+            true => self.replica.now_ms(),
+            false => self.clocks.wall_ms(),
+        }
+    }
+
     /// The present time, or for six hours after a jump ahead the [time before it](State::settled_time).
     pub fn settled_ms(&self) -> u64 {
         let now_ms = self.replica.now_ms();

@@ -158,11 +158,7 @@ impl backup_server::Backup for BackupService {
 pub(crate) async fn create(context: &Arc<NodeContext>) -> Result<v1::CreateBackupResponse, Status> {
     context.founded()?;
     let (begun, making) = (Instant::now(), context.clone());
-    let made = tokio::spawn(async move {
-        backup::of(&making)
-            .make(&making.replica, &making.keys, false)
-            .await
-    });
+    let made = tokio::spawn(async move { backup::of(&making).make(&making, false).await });
     let made = made
         .await
         .map_err(|error| Reason::Internal.status(format!("the backup was interrupted: {error}")))?;
@@ -180,9 +176,7 @@ pub(crate) async fn create_unlisted(context: Arc<NodeContext>) -> Result<(File, 
     let failed = |error: &dyn std::fmt::Display| {
         Status::unavailable(format!("could not make a backup: {error}"))
     };
-    let made = backup::of(&context)
-        .make(&context.replica, &context.keys, false)
-        .await;
+    let made = backup::of(&context).make(&context, false).await;
     let path = made.map_err(|error| failed(&error.public_message()))?;
     let (backups, now_ms) = (backup::of(&context).clone(), context.replica.now_ms());
     on_blocking_thread(move || {

@@ -10,10 +10,11 @@ use std::{
 };
 
 use holdfast_kernel::{
+    context::NodeContext,
     dir::{NodeDir, files},
     keyring::Keys,
 };
-use holdfast_raft::{Replica, run_in_background};
+use holdfast_raft::run_in_background;
 use holdfast_seal::stream::Unlock;
 use parking_lot::Mutex;
 use tokio::sync::MutexGuard;
@@ -112,13 +113,12 @@ impl Backups {
     /// Makes a backup and returns its path.
     pub(crate) async fn make(
         self: &Arc<Self>,
-        replica: &Replica,
-        keys: &Keys,
+        context: &NodeContext,
         scheduled: bool,
     ) -> Result<PathBuf, BackupError> {
         let _exclusive = self.exclusive().await;
         let begun = Instant::now();
-        let made = self.make_alone(replica, keys, scheduled).await;
+        let made = self.make_alone(context, scheduled).await;
         let result = if made.is_ok() { "made" } else { "failed" };
         metrics::counter!("holdfast_backups_total", "result" => result).increment(1);
         metrics::histogram!("holdfast_backup_seconds").record(begun.elapsed());
@@ -127,13 +127,12 @@ impl Backups {
 
     async fn make_alone(
         self: &Arc<Self>,
-        replica: &Replica,
-        keys: &Keys,
+        context: &NodeContext,
         scheduled: bool,
     ) -> Result<PathBuf, BackupError> {
-        let job = replica.backup().await?;
-        let keyring = keys.opened(job.state()).ok();
-        let (backups, at_ms) = (self.clone(), replica.now_ms());
+        let job = context.replica.backup().await?;
+        let keyring = context.keys.opened(job.state()).ok();
+        let (backups, at_ms) = (self.clone(), context.signing_ms());
         let made = run_in_background("backup", move || {
             backups.folder.prepare()?;
             let (unpublished, file) = backups.folder.begin(at_ms, job.index())?;

@@ -148,7 +148,7 @@ impl Schedule {
         };
         let (context, backups, keep) = (&self.context, self.backups.clone(), self.keep);
         let made_with = context.read(encryption_keys);
-        let path = backups.make(&context.replica, &context.keys, true).await?;
+        let path = backups.make(context, true).await?;
         let (now_ms, settled_ms) = (latest_now_ms(context), context.settled_ms());
         let pruned = blocking(move || {
             if let Some(path) = replaced {
