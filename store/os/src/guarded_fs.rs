@@ -16,7 +16,7 @@ mod walk;
 
 use std::{
     fs::{self, File, Metadata, OpenOptions},
-    io::{self, Read as _, Write as _},
+    io::{self, Read as _, Seek as _, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -191,13 +191,22 @@ pub fn read_to_string(path: impl AsRef<Path>) -> io::Result<String> {
     io::read_to_string(open(path)?)
 }
 
-/// Like [`fs::write`].
+/// Like [`fs::write`], so the file keeps its owner, ACL and links. It grows before it is overwritten, so a disk without room
+/// for that leaves the old content.
 pub fn write(path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> io::Result<()> {
-    open_to_write(
-        path,
-        File::options().write(true).create(true).truncate(true),
-    )?
-    .write_all(content.as_ref())
+    let mut file = open_to_write(path, File::options().write(true).create(true))?;
+    let (content, old) = (content.as_ref(), file.metadata()?);
+    if !old.is_file() {
+        return file.write_all(content);
+    }
+    let (head, tail) = content.split_at(content.len().min(old.len() as usize));
+    file.seek(io::SeekFrom::End(0))?;
+    if let Err(error) = file.write_all(tail) {
+        return file.set_len(old.len()).and(Err(error));
+    }
+    file.rewind()?;
+    file.write_all(head)?;
+    file.set_len(content.len() as u64)
 }
 
 /// Like [`fs::rename`].

@@ -23,6 +23,32 @@ async fn a_file_or_pipe_gets_the_whole_value() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_export_without_room_keeps_the_previous_one() {
+    let cluster = Cluster::of(1).await.unwrap();
+    let (context, file) = (cluster.context_file(), cluster.folder().join("app.env"));
+    let script =
+        r#"trap '' XFSZ; ulimit -f 1; exec "$0" --context "$1" export app --format env --out "$2""#;
+    let large = "x".repeat(2_000);
+    for (value, code, kept) in [
+        ("one", 0, "one"),
+        ("three", 0, "three"),
+        (&large, 1, "three"),
+        ("a", 0, "a"),
+    ] {
+        kvctl(&context, &["put", "app/A", value]).await.success();
+        let mut export = Command::new("sh");
+        export
+            .args(["-c", script])
+            .args([&binaries::kvctl(), &context, &file]);
+        assert_eq!(program::run(&mut export).await.code, Some(code));
+        assert_eq!(
+            std::fs::read_to_string(&file).unwrap(),
+            format!("A={kept}\n")
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn put_keeps_the_type_of_a_key() {
     let cluster = Cluster::of(1).await.unwrap();
     let context = cluster.context_file();
