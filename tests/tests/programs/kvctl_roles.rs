@@ -88,6 +88,13 @@ async fn setting_a_role_warns_of_removed_rules_and_open_prefixes() {
     );
     assert!(said.contains("write app/"), "{said}");
     assert!(!said.contains("db/port"), "{said}");
+    let change = "role change dev --deny read:/db/ --deny read:db/+/pin --allow write:rollouts/db";
+    let said = admin.run(change).await.stderr;
+    assert!(
+        said.contains("denies no key") && said.contains("no wildcards"),
+        "{said}"
+    );
+    assert!(!said.contains("rollouts"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

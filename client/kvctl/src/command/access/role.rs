@@ -1,7 +1,10 @@
 //! `role`: named sets of access rules.
 
 use clap::Subcommand;
-use holdfast_client::{AccessRole, Client, KeyRange, RangeOptions, ReadError, Rule, RuleError};
+use holdfast_client::{
+    AccessRole, Client, Entry, KeyRange, RangeOptions, ReadError, Rule, RuleError,
+};
+use holdfast_model::rollout::Rollout;
 use serde_json::{Value as Json, json};
 
 use crate::{
@@ -133,37 +136,50 @@ async fn set(
     changed(session, name, message)
 }
 
-/// Warns of rules that apply to other keys than they appear to.
 async fn warn_of_surprises(session: &Session, client: &Client, rules: &[Rule]) {
     for rule in rules {
-        let prefix = String::from_utf8_lossy(rule.prefix());
-        if prefix.contains('*') {
-            session.output.warn(format!(
-                "`{rule}` applies only to keys with a * in their name; rules have no wildcards, and a prefix such as app/ \
-                 covers all keys below it"
-            ));
-        } else if prefix.ends_with(char::is_alphanumeric) && !is_single_key(client, &prefix).await {
-            session.output.warn(format!(
-                "`{rule}` applies to every key that begins with {prefix}, also below {prefix}-other/; for one folder, \
-                 write {prefix}/"
-            ));
+        if let Some(surprise) = surprise(client, rule).await {
+            session.output.warn(format!("`{rule}` {surprise}"));
         }
     }
 }
 
-/// Whether the prefix is known to be the name of a key, and the beginning of no other.
-async fn is_single_key(client: &Client, prefix: &str) -> bool {
+/// How a rule applies to other keys than it appears to.
+async fn surprise(client: &Client, rule: &Rule) -> Option<String> {
+    let prefix = String::from_utf8_lossy(rule.prefix());
+    if prefix.contains('*') || prefix.split('/').any(|part| part == "+") {
+        let text = "applies only to keys that begin with exactly these characters; rules have no wildcards, and a prefix \
+                    such as app/ covers all keys below it";
+        return Some(text.to_owned());
+    }
+    if rule.is_deny() && prefix.starts_with([' ', '/']) && first_keys(client, rule).await.is_empty()
+    {
+        return Some(format!(
+            "denies no key that you can see; check whether your keys begin with {:?}",
+            &prefix[..1]
+        ));
+    }
+    // The record of a rollout is named after its prefix, without the last slash.
+    if !prefix.ends_with(char::is_alphanumeric) || prefix.starts_with(Rollout::PREFIX) {
+        return None;
+    }
+    let is_single_key = matches!(&first_keys(client, rule).await[..], [only] if only.key.as_bytes() == prefix.as_bytes());
+    (!is_single_key).then(|| {
+        format!("applies to every key that begins with {prefix}, also below {prefix}-other/; for one folder, write {prefix}/")
+    })
+}
+
+/// Up to two keys to which a rule applies. None if the caller cannot list them.
+async fn first_keys(client: &Client, rule: &Rule) -> Vec<Entry> {
     let options = RangeOptions {
         keys_only: true,
         limit: 2,
         ..RangeOptions::default()
     };
     let page = client
-        .range(KeyRange::prefix(prefix.to_owned()), options)
+        .range(KeyRange::prefix(rule.prefix().clone()), options)
         .await;
-    page.is_ok_and(
-        |page| matches!(&page.entries[..], [only] if only.key.as_bytes() == prefix.as_bytes()),
-    )
+    page.map(|page| page.entries).unwrap_or_default()
 }
 
 async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<(), CommandError> {
