@@ -59,8 +59,30 @@ pub fn fits(plaintext: &[u8], secret_type: SecretType) -> bool {
         }
         SecretType::Boolean => word.parse::<bool>().is_ok(),
         SecretType::Json => is_json(),
+        SecretType::List if word.starts_with(['[', '\u{feff}']) => {
+            Secret::from(text).json::<Vec<String>>().is_ok()
+        }
         _ => true,
     }
+}
+
+/// The type of a plaintext that has none and replaces a secret of the type `present`. A document with a typing error keeps the
+/// type, so that it is refused.
+pub fn inherited_type(plaintext: &[u8], present: SecretType) -> SecretType {
+    let word = str::from_utf8(plaintext).unwrap_or_default().trim();
+    let keeps = match present {
+        SecretType::Json | SecretType::List if word.starts_with(['[', '{', '\u{feff}']) => true,
+        // The password `12e3` must not become `12000.0`.
+        SecretType::Float
+            if !word
+                .parse::<f64>()
+                .is_ok_and(|number| format!("{number:?}") == word) =>
+        {
+            false
+        }
+        _ => fits(plaintext, present),
+    };
+    if keeps { present } else { SecretType::Untyped }
 }
 
 /// The type of a secret with a value of this kind.
@@ -93,7 +115,8 @@ pub fn placeholder() -> Value {
 fn list_text(items: &[String]) -> String {
     let text = items.join("\n");
     let resembles_json = text.starts_with(['[', '{']) || is_json(&text);
-    match items.len() < 2 || resembles_json || !text.lines().eq(items) {
+    let is_exact = text.lines().eq(items) && fits(text.as_bytes(), SecretType::List);
+    match items.len() < 2 || resembles_json || !is_exact {
         true => serde_json::Value::from(items).to_string(),
         false => text,
     }

@@ -78,7 +78,12 @@ fn parse_text(text: String, kind: ValueKind) -> Result<Value, CommandError> {
         }
         ValueKind::List => Value::List(text.lines().map(str::to_owned).collect()),
         ValueKind::Text | ValueKind::Bytes => Value::Text(text),
-        ValueKind::Sealed => return Err(invalid(kind, "use `kvctl secret put`")),
+        ValueKind::Sealed => {
+            return Err(invalid(
+                kind,
+                "use `kvctl secret put`, with --propose for a proposal",
+            ));
+        }
     })
 }
 

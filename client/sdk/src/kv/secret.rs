@@ -134,7 +134,7 @@ impl SecretsClient {
             });
         }
         if secret.secret_type() != SecretType::Untyped {
-            self.check_stores_types().await?;
+            self.check_version("the type of a secret").await?;
         }
         let write = self.client.begin_write();
         let request = v1::SecretPutRequest {
@@ -166,8 +166,8 @@ impl SecretsClient {
         })
     }
 
-    /// An older node would ignore the type.
-    async fn check_stores_types(&self) -> Result<(), WriteError> {
+    /// An older node would ignore a type, and refuse a secret in a transaction without useful advice.
+    pub(super) async fn check_version(&self, what: &str) -> Result<(), WriteError> {
         let status = self.client.call(self.client.read_call(), |attempt| {
             let request = attempt.request(v1::StatusRequest { local: true });
             async move { attempt.cluster().status(request).await }
@@ -177,7 +177,7 @@ impl SecretsClient {
         }
         Err(WriteError::Invalid {
             message: format!(
-                "the type of a secret needs cluster version {SECRET_TYPES}; update every node first"
+                "{what} needs cluster version {SECRET_TYPES}; update every node first"
             ),
         })
     }

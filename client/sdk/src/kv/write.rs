@@ -148,10 +148,15 @@ impl Client {
         transaction: Transaction,
         note: impl Into<String>,
     ) -> Result<Transacted, WriteError> {
+        let transaction = transaction.into_wire();
+        if has_secrets(&transaction) {
+            let what = "a secret in a transaction, proposal or rollout";
+            self.secrets().check_version(what).await?;
+        }
         let write = self.begin_write();
         let request = v1::TransactRequest {
             request: Some(write.id().into()),
-            transaction: Some(transaction.into_wire()),
+            transaction: Some(transaction),
             note: note.into(),
             ignore_schemas: self.ignores_schemas,
         };
@@ -183,6 +188,15 @@ impl Client {
         );
         Ok(response.await?.message.problems)
     }
+}
+
+fn has_secrets(transaction: &v1::Transaction) -> bool {
+    let mut steps = transaction.then.iter().chain(&transaction.otherwise);
+    steps.any(|step| match &step.operation {
+        Some(v1::operation::Operation::Put(put)) => put.secret.is_some(),
+        Some(v1::operation::Operation::Transaction(inner)) => has_secrets(inner),
+        _ => false,
+    })
 }
 
 /// Rejects values that readers could not use.

@@ -80,18 +80,18 @@ pub(super) fn seal(keys: &Keys, state: &State, change: &mut Change) -> Result<u6
     for put in puts {
         let key = convert::key(put.key.clone())?;
         let plaintext = take_plaintext(put)?;
-        let fits = |secret_type: &SecretType| secret::fits(plaintext.expose(), *secret_type);
-        let secret_type = match put.secret_type.take().map(SecretType::from_wire) {
-            Some(given) if fits(&given) => given,
-            Some(given) => {
-                return Err(invalid(format!(
-                    "the secret for {key} is no valid {given}; nothing was written, correct it or select another type"
-                )));
+        let secret_type = match put.secret_type.take() {
+            Some(given) => SecretType::from_wire(given),
+            None => {
+                let present = present_type(keys, state, &key).unwrap_or_default();
+                secret::inherited_type(plaintext.expose(), present)
             }
-            None => present_type(keys, state, &key)
-                .filter(fits)
-                .unwrap_or_default(),
         };
+        if !secret::fits(plaintext.expose(), secret_type) {
+            return Err(invalid(format!(
+                "the secret for {key} is no valid {secret_type}; nothing was written, correct it or select another type"
+            )));
+        }
         let sealed = envelopes::seal(keys, state, &key, &plaintext.with_type(secret_type))?;
         version = sealed.seal.as_ref().map_or(0, |seal| seal.version);
         (put.value, put.seal) = (sealed.value, sealed.seal);

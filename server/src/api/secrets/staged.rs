@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{Reason, State, VersionId};
 use holdfast_kernel::{
-    admission::{Change, Failure, Write},
+    admission::{Actor, Change, Failure, Write, records::staged},
     context::NodeContext,
 };
 use holdfast_model::{proposal, rollout, secret};
@@ -22,6 +22,9 @@ pub(super) async fn destroy_copies(
     let mut destroyed = 0;
     loop {
         context.barrier(deadline).await?;
+        if revert_rollout(context, write, key, *revision, deadline).await? {
+            continue;
+        }
         let Some(copy) = context.read(|state| next_copy(state, key, Revision::new(*revision)))
         else {
             return Ok(destroyed);
@@ -38,6 +41,39 @@ pub(super) async fn destroy_copies(
             Err(failure) => return Err(failure),
         }
     }
+}
+
+/// Instances must not keep the new parameters of a rollout without its secret. Returns whether a revert was attempted.
+async fn revert_rollout(
+    context: &Arc<NodeContext>,
+    destruction: &Write,
+    key: &Key,
+    revision: u64,
+    deadline: Instant,
+) -> Result<bool, Failure> {
+    let name = String::from_utf8_lossy(rollout::unstaged(key.as_bytes()).unwrap_or(key.as_bytes()));
+    let revert = context.read(|state| {
+        let copy = rollout::staged_key(&name);
+        let staged_at = state.get(copy.as_bytes())?.meta.revision;
+        state.wrap(copy.as_bytes(), staged_at).filter(|_| {
+            revision == 0 || (revision == staged_at.get() && key.as_bytes() == copy.as_bytes())
+        })?;
+        let (rollout, record) =
+            staged::active(state).find(|(it, _)| it.keys.contains_key(&*name))?;
+        rollout
+            .revert(
+                record.meta.revision,
+                &format!("the new secret of {name} was destroyed"),
+            )
+            .ok()
+    });
+    let Some(revert) = revert else {
+        return Ok(false);
+    };
+    context.admit(destruction, deadline).await?;
+    // Not even a full store prevents a destruction.
+    let revert = Write::new(Actor::Node(context.author()), revert);
+    Ok(context.write(revert, deadline).await.is_ok())
 }
 
 /// One version may come from any earlier proposal or rollout that has ended, also by way of a rollback.

@@ -12,6 +12,7 @@ use super::{TIMEOUT, User, file, start};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_transaction_writes_typed_secrets_and_parameters_or_nothing() {
     let (cluster, admin) = start(1).await;
+    wait::until_upgraded(&cluster).await.unwrap();
     let client = admin.client().await;
     let transaction = json!({
         "if": [{"key": "app/host", "exists": true}],
@@ -43,9 +44,17 @@ async fn a_transaction_writes_typed_secrets_and_parameters_or_nothing() {
     assert!(refusal.contains("no valid integer") && !refusal.contains("hunter"));
     assert_eq!(admin.ok("-o raw get app/host").await, "db1");
 
+    admin
+        .refused(
+            r#"secret put app/tokens --insecure-argv ["a",]"#,
+            "no valid list",
+        )
+        .await;
     for (arguments, expected) in [
         ("12", Some(Value::Integer(12))),
         ("012", None),
+        ("1.5 --type float", Some(Value::Float(1.5))),
+        ("12e3", None),
         ("false --type boolean", Some(Value::Boolean(false))),
     ] {
         admin
@@ -76,6 +85,7 @@ async fn a_transaction_writes_typed_secrets_and_parameters_or_nothing() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proposed_secret_is_protected_by_the_rules_of_its_key() {
     let (cluster, admin) = start(1).await;
+    wait::until_upgraded(&cluster).await.unwrap();
     let editor = "--allow read:app/ --allow read,write:changes/app/ --allow write:approvals/app/";
     let ann = User::with(
         &cluster,
@@ -154,6 +164,7 @@ async fn a_rollout_changes_secrets_together_with_parameters() {
     }
 
     let (cluster, admin) = start(1).await;
+    wait::until_upgraded(&cluster).await.unwrap();
     let client = admin.client().await;
     let settings = |number: u8| {
         let text = format!("host = '{number}'\ntokens = ['hunter{number}', 'b']");
@@ -188,6 +199,23 @@ async fn a_rollout_changes_secrets_together_with_parameters() {
     let staged = admin.json("secret get app/tokens@role:rollout").await;
     admin.ok("rollout revert app/").await;
     until_uses("hunter1").await;
+
+    // A destruction takes the parameters back in the same revision as the secret.
+    admin
+        .ok(&format!(
+            "rollout start app/ --wait 1h --file {}",
+            settings(4)
+        ))
+        .await;
+    admin
+        .ok("secret destroy app/tokens@role:rollout --yes")
+        .await;
+    let deleted_at = async |field: &str| {
+        let key = format!("app/{field}@role:rollout");
+        let history = client.history(key.as_str(), Default::default()).await;
+        history.unwrap().versions[0].entry.modified
+    };
+    assert_eq!(deleted_at("host").await, deleted_at("tokens").await);
 
     let ann = User::with(
         &cluster,
