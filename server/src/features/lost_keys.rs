@@ -76,12 +76,16 @@ fn finding(state: &State, id: &KeyId, lost: &LostKey) -> Finding {
         "the cluster has lost {id}; only clients such as {} can decrypt its data",
         lost.holder
     );
-    let solution = match check_return(state, id, lost) {
-        Ok(()) => format!("kvctl fleet return-keys {}", id.prefix()),
-        Err(why) => {
+    let returning = format!("kvctl fleet return-keys {}", id.prefix());
+    let solution = match (check_return(state, id, lost), id) {
+        (Ok(()), _) => returning,
+        (Err(_), KeyId::Certificate(name, _)) => {
+            format!("kvctl certificate issue {name} --purpose encryption # then {returning}")
+        }
+        (Err(why), KeyId::Named(..)) => {
             description += &format!(", and {why}");
             format!(
-                "kvctl fleet discard-keys {} # only when no data needs it any more",
+                "kvctl fleet discard-keys {} # only after its data was rewrapped",
                 id.record()
             )
         }

@@ -178,14 +178,15 @@ fn all(state: &State) -> impl Iterator<Item = (TransitName, Result<KeyVersions, 
 
 /// A plain value in the place of a version is none.
 pub(crate) fn read(state: &State, name: &TransitName) -> Result<KeyVersions, Violation> {
-    let (range, active) = (name.range(), name.active_key());
+    let range = name.range();
+    let is_version = |key| matches!(TransitName::of_key(key), Some((_, Some(_))));
     let is_secret = |key: &[u8]| {
         state
             .get(key)
             .is_some_and(|entry| entry.value.kind() == ValueKind::Sealed)
     };
     let keys = records::stored(state, &range)
-        .filter(|stored| *stored.key == active || is_secret(stored.key.as_bytes()));
+        .filter(|stored| !is_version(stored.key) || is_secret(stored.key.as_bytes()));
     KeyVersions::read(name.clone(), keys)
 }
 

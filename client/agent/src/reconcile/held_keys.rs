@@ -50,7 +50,7 @@ impl Reconciler {
         self.held_keys.iter().flat_map(HeldKeys::absent).collect()
     }
 
-    /// After an upgrade, or with a new identity, only the installed files have the versions.
+    /// After an upgrade, or with a new identity or state folder, only the installed files have the versions.
     async fn open_held_keys(&self, name: &CertificateName) -> HeldKeys {
         let mut keys = self
             .mirrors
@@ -59,10 +59,16 @@ impl Reconciler {
         if keys.is_new()
             && let Some(folder) = install::current_folder(&self.settings)
         {
-            let versions = self.installed_versions().iter();
-            let installed =
-                versions.filter_map(|fingerprint| read_installed(&folder, name, fingerprint));
-            keys.remember(installed.collect()).await;
+            let files = folder
+                .join("keys")
+                .read_dir()
+                .into_iter()
+                .flatten()
+                .flatten();
+            let installed: Vec<_> = files
+                .filter_map(|file| read_installed(&file.path(), name))
+                .collect();
+            keys.remember(installed).await;
         }
         keys
     }
@@ -98,11 +104,12 @@ fn versions(name: &CertificateName, values: &Values) -> Vec<HeldKey> {
     items.filter_map(held).collect()
 }
 
-/// `None` unless the file still has that version.
-fn read_installed(folder: &Path, name: &CertificateName, fingerprint: &str) -> Option<HeldKey> {
-    let pem = Secret::from(guarded_fs::read(folder.join(format!("keys/{fingerprint}.pem"))).ok()?);
+/// `None` unless the file has the version that it is named after.
+fn read_installed(file: &Path, name: &CertificateName) -> Option<HeldKey> {
+    let pem = Secret::from(guarded_fs::read(file).ok()?);
     let pair = KeyedCertificate::from_pem(pem.expose(), pem.expose()).ok()?;
-    let id = KeyId::Certificate(name.clone(), fingerprint.to_owned());
-    (pair.chain().info().fingerprint == fingerprint)
+    let fingerprint = &pair.chain().info().fingerprint;
+    let id = KeyId::Certificate(name.clone(), fingerprint.clone());
+    file.ends_with(format!("{fingerprint}.pem"))
         .then(|| HeldKey::new(&id, None, pair.chain().to_pem().into(), pair.key().to_pem()))
 }

@@ -6,6 +6,7 @@
 //! Invariants:
 //! 1. **Absent does not mean retired.** A version is dropped only if the cluster's history has had it, or a node says so.
 //! 2. **A secret is sent only after an administrator has asked for it**; see [`holdfast_model::lost_key`].
+//! 3. **A file that cannot be loaded is never replaced.**
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,12 +21,13 @@ use holdfast_proto::v1::{self, KeyFate};
 use tokio::time::Instant;
 
 use super::{
-    cache::{CacheLocation, SavedState},
+    cache::{Cache, CacheError, CacheLocation, SavedState},
     last_good::LastGood,
     mirror::{MirrorSnapshot, RevealedSecret},
 };
 use crate::{
     Client, Entry, HistoryOptions, Key, MirrorView, MirroredSecret, ReadError, Secret, Value,
+    guarded_fs,
 };
 
 /// The versions of one named key or certificate.
@@ -38,6 +40,8 @@ pub struct HeldKeys {
     /// Those whose loss the cluster has recorded. They are offered until it closes the record.
     lost: BTreeSet<KeyId>,
     review_at: Instant,
+    /// The files that were set aside and do not open.
+    unreadable: Vec<PathBuf>,
 }
 
 /// For readers, which never wait.
@@ -100,23 +104,56 @@ impl HeldKeys {
                     folder,
                     key: cache_key,
                 };
-                LastGood::open_at(client, &location, &format!("{name}\0held keys")).await
+                // A restore as a new cluster changes the name. The client's own key keeps other clusters apart.
+                let cluster = match location.key {
+                    Some(_) => client.cluster_name(),
+                    None => "*",
+                };
+                let name = format!("{name}\0held keys");
+                LastGood::load(client, location.open_for(client, cluster, &name).await).await
             }
             None => LastGood::in_memory(client),
         };
-        let mut keys = BTreeMap::new();
-        if let Some(state) = file.unreviewed() {
-            let held = |entry: &Arc<Entry>| HeldKey(state.secret(entry)?.revealed).with_id();
-            keys.extend(state.view("").iter().filter_map(held));
-        }
-        Self {
+        let keys = file.unreviewed().map(keys_in).unwrap_or_default();
+        let mut this = Self {
             client: client.with_timeout(TIMEOUT),
             file,
             keys: Arc::new(ArcSwap::from_pointee(keys)),
             absent: BTreeSet::new(),
             lost: BTreeSet::new(),
             review_at: Instant::now(),
+            unreadable: Vec::new(),
+        };
+        if let Err(error) = this.salvage().await {
+            tracing::warn!(%error, "encryption keys are kept in memory only");
+            this.file = LastGood::in_memory(client);
         }
+        this
+    }
+
+    /// Sets aside a file that could not be loaded, and takes in the earlier ones that open now.
+    async fn salvage(&mut self) -> Result<(), CacheError> {
+        let Some(cache) = self.file.cache.clone() else {
+            return Ok(());
+        };
+        if self.is_new() {
+            cache.blocking(Cache::set_aside).await?;
+        }
+        for (path, state) in cache.blocking(|cache| Ok(cache.load_set_aside())).await? {
+            let Some(state) = state else {
+                tracing::warn!("{} {UNREADABLE}", path.display());
+                self.unreadable.push(path);
+                continue;
+            };
+            let mut keys = keys_in(&SavedState::of_cached(&state));
+            keys.extend(BTreeMap::clone(&self.keys.load()));
+            self.store(keys).await;
+            if self.file.is_saved {
+                // If this fails, the next start repeats it.
+                drop(guarded_fs::entry(&path).and_then(std::fs::remove_file));
+            }
+        }
+        Ok(())
     }
 
     /// The same for the mirror of a prefix, before that is opened: after an upgrade, only its cache has the versions.
@@ -203,6 +240,12 @@ impl HeldKeys {
         has_dropped
     }
 
+    /// Names a file that may have a lost version, but does not open.
+    pub(crate) fn problem(&self) -> Option<String> {
+        let path = self.unreadable.iter().find(|path| path.exists())?;
+        Some(format!("{} {UNREADABLE}", path.display()))
+    }
+
     pub(crate) fn shared(&self) -> SharedKeys {
         Arc::clone(&self.keys)
     }
@@ -269,5 +312,12 @@ impl HeldKeys {
     }
 }
 
+fn keys_in(state: &SavedState) -> BTreeMap<KeyId, HeldKey> {
+    let held = |entry: &Arc<Entry>| HeldKey(state.secret(entry)?.revealed).with_id();
+    state.view("").iter().filter_map(held).collect()
+}
+
+const UNREADABLE: &str = "may have the last copy of an encryption key, but is damaged or needs an earlier private key; start with \
+                          the earlier context, or delete the file if no key was lost";
 const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
 const TIMEOUT: Duration = Duration::from_secs(5);

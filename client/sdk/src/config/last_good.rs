@@ -14,17 +14,17 @@ use std::{path::PathBuf, sync::Arc};
 use tokio::time::Instant;
 
 pub use self::trial::Trial;
-use super::cache::{Cache, CacheLocation, REVIEW_INTERVAL, Review, SavedState};
+use super::cache::{Cache, CacheError, CacheLocation, REVIEW_INTERVAL, Review, SavedState};
 use crate::{Client, Mirror};
 
 /// The last good state of one configuration, set or command.
 pub struct LastGood {
     client: Client,
-    cache: Option<Arc<Cache>>,
+    pub(super) cache: Option<Arc<Cache>>,
     state: Option<SavedState>,
     /// Of the newest file.
     serial: u64,
-    is_saved: bool,
+    pub(super) is_saved: bool,
     /// Whether the state has lost a secret since it was kept.
     is_reduced: bool,
     review_at: Instant,
@@ -53,8 +53,13 @@ impl LastGood {
     }
 
     pub(crate) async fn open_at(client: &Client, location: &CacheLocation, name: &str) -> Self {
+        let cache = location.open(client, &format!("{name}\0last good")).await;
+        Self::load(client, cache).await
+    }
+
+    pub(super) async fn load(client: &Client, cache: Result<Cache, CacheError>) -> Self {
         let mut this = Self::in_memory(client);
-        match location.open(client, &format!("{name}\0last good")).await {
+        match cache {
             Ok(cache) => {
                 let cache = Arc::new(cache);
                 let cached = cache.load_with_endpoints(client).await;

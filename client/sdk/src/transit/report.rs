@@ -46,7 +46,10 @@ pub(super) async fn run(
         };
         let problem = mirror.problem().or(cache.and_then(|cache| cache.problem));
         let is_saving = saved < held && problem.is_none();
-        report.detail = problem.unwrap_or_default();
+        let unreadable = keys
+            .problem()
+            .filter(|_| mirror.revision() >= RESTORED_REVISION);
+        report.detail = problem.or(unreadable).unwrap_or_default();
         report.age = Some(mirror.age()).filter(|age| *age != Duration::MAX);
         report.offline = mirror.origin() == Origin::Disk;
         let item = |(version, day): (&u32, &jiff::civil::Date)| ReportItem {
@@ -85,6 +88,8 @@ pub(super) fn versions(name: &TransitName, state: &MirrorSnapshot) -> Vec<HeldKe
     state.view.iter().filter_map(version).collect()
 }
 
+/// A cluster below this revision was never restored or recovered.
+const RESTORED_REVISION: u64 = 1 << 32;
 const SAVE_INTERVAL: Duration = Duration::from_millis(100);
 /// Unchanged reports are not sent again.
 const INTERVAL: Duration = Duration::from_secs(2);

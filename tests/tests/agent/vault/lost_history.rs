@@ -192,7 +192,7 @@ async fn versions_of_a_path_fit_into_32_bits_after_recoveries() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn a_copied_state_folder_decrypts_with_a_version_that_a_restore_has_lost() {
+async fn a_lost_version_outlasts_a_start_with_another_private_key() {
     let (mut cluster, operator) = prepared(1).await;
     let older = back_up(&cluster, "older").await;
     let mut served = Served::on(&cluster, "n1").await;
@@ -208,23 +208,35 @@ async fn a_copied_state_folder_decrypts_with_a_version_that_a_restore_has_lost()
     operator.ok("transit rotate billing-data").await;
     let lost = until_encrypted_by(&caller, 2).await;
     served.agent.kill();
-    let folders = [served.agent.join("state"), cluster.dir(0).join("context")];
-    let copies = ["state-copy", "context-copy"].map(|name| served.agent.join(name));
-    for (folder, copy) in folders.iter().zip(&copies) {
-        let copied = Command::new("cp").arg("-a").args([folder, copy]).status();
-        assert!(copied.unwrap().success());
-    }
+    let (context, copy) = (
+        cluster.dir(0).join("context"),
+        served.agent.join("context-copy"),
+    );
+    let copied = Command::new("cp")
+        .arg("-a")
+        .args([&context, &copy])
+        .status();
+    assert!(copied.unwrap().success());
 
+    // This replaces the context, and with it the key of the agent's caches.
     restore(&mut cluster, &older).await;
     served.start().await;
+    let is_reported = || async {
+        operator
+            .run("fleet -o json")
+            .await
+            .stdout
+            .contains(".aside-")
+            .then_some(())
+    };
+    wait::until("the report of the file", TIMEOUT, is_reported)
+        .await
+        .unwrap();
     until_encrypted_by(&caller, 1).await;
 
     served.agent.kill();
-    cluster.kill_all();
-    for (folder, copy) in folders.iter().zip(&copies) {
-        fs::remove_dir_all(folder).unwrap();
-        fs::rename(copy, folder).unwrap();
-    }
+    fs::remove_dir_all(&context).unwrap();
+    fs::rename(copy, context).unwrap();
     served.start().await;
     assert_eq!(caller.decrypt(&lost).await, "iban");
 }

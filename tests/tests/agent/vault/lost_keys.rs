@@ -77,7 +77,14 @@ async fn a_lost_version_decrypts_returns_and_can_then_be_retired() {
     let (mut cluster, operator) = prepared(1).await;
     let context = holder_context(&operator).await;
     let older = back_up(&cluster, "older").await;
-    operator.ok("transit rotate billing-data --now").await;
+    // The number that a rotation after the restore would take.
+    let secrets = cluster.client().await.unwrap().secrets();
+    secrets.put(LOST, vec![7_u8; 32]).await.unwrap();
+    let transit = cluster.client().await.unwrap().transit();
+    transit
+        .activate(&"billing-data".parse().unwrap(), "")
+        .await
+        .unwrap();
     let mut served = holder(&cluster, context).await;
     let caller = served.caller("billing");
     let lost = caller.encrypt("iban").await;
@@ -97,26 +104,25 @@ async fn a_lost_version_decrypts_returns_and_can_then_be_retired() {
         .await;
     assert!(denied.stderr.contains("delete"), "{}", denied.stderr);
 
+    let similar = operator
+        .json("fleet discard-keys holdfast/transit/billing --yes")
+        .await;
+    assert_eq!(similar["keys"], json!([]));
+
     operator.follow_advice(&finding).await.success();
     until_none_is_lost(&operator).await;
     let other = Served::on(&cluster, "n2").await;
     assert_eq!(other.caller("billing").decrypt(&lost).await, "iban");
     let is_rotated = || async {
         let key = operator.json("transit show billing-data").await;
-        assert_ne!(key["active"], 2);
-        (key["active"] == 101).then_some(())
+        assert_ne!(key["active"], 101);
+        (key["active"] == 102).then_some(())
     };
     wait::until("a new version", TIMEOUT, is_rotated)
         .await
         .unwrap();
     let secrets = cluster.client().await.unwrap().secrets();
-    secrets
-        .destroy(
-            "holdfast/transit/billing-data/versions/2",
-            Default::default(),
-        )
-        .await
-        .unwrap();
+    secrets.destroy(LOST, Default::default()).await.unwrap();
     until_refused(&caller, &lost).await;
 }
 
@@ -204,8 +210,7 @@ async fn an_agent_keeps_and_returns_a_lost_certificate_that_only_its_files_have(
     until("the files", || file.exists()).await;
     let newer = agent.read("data/current/certificate.pem");
     agent.kill();
-    // Earlier releases did not write it.
-    fs::remove_dir_all(agent.join("state/cache/keys")).unwrap();
+    fs::remove_dir_all(agent.join("state")).unwrap();
 
     restore(&mut cluster, &older).await;
     agent.start().unwrap();
@@ -235,7 +240,9 @@ async fn a_service_starts_with_and_returns_keys_that_were_created_after_the_back
     let context = Context::load(holder_context(&operator).await).unwrap();
     let older = back_up(&cluster, "older").await;
     operator.ok(ISSUE).await;
-    super::until_upgraded(&cluster).await;
+    holdfast_tests::harness::wait::until_upgraded(&cluster)
+        .await
+        .unwrap();
     operator.ok("transit create rows --derived").await;
     let folder = cluster.folder().join("caches");
     let open = async |client: &Client, cache: &str| {
@@ -293,4 +300,5 @@ async fn a_service_starts_with_and_returns_keys_that_were_created_after_the_back
     assert_eq!(decryptor.open(&data).await.unwrap().expose(), b"iban");
 }
 
+const LOST: &str = "holdfast/transit/billing-data/versions/101";
 const ISSUE: &str = "certificate issue data --purpose encryption --algorithm p256";

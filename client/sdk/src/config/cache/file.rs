@@ -26,6 +26,8 @@ use crate::{
 
 /// Maximum record size: an entry with the largest value, and some margin.
 const RECORD_BYTES: usize = 4 << 20;
+/// Begins the extension of a file that was set aside.
+const ASIDE: &str = "aside-";
 
 /// The file name, a hash that does not reveal the cluster or the prefix.
 pub(super) fn name(cluster: &str, prefix: &str) -> String {
@@ -113,6 +115,38 @@ impl Cache {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.io("deleted", error)),
             _ => Ok(()),
         }
+    }
+
+    /// Renames the file, if there is one, so that no later state replaces it.
+    pub(crate) fn set_aside(&self) -> Result<(), CacheError> {
+        let extension = format!("{ASIDE}{:016x}", rand::random::<u64>());
+        let renamed = guarded_fs::entry(&self.path).and_then(|from| {
+            std::fs::rename(
+                from,
+                guarded_fs::entry(self.path.with_extension(extension))?,
+            )
+        });
+        match renamed {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.io("renamed", error)),
+            _ => Ok(()),
+        }
+    }
+
+    /// The files that were set aside, each with its state if the present key opens it. They have no marks.
+    pub(crate) fn load_set_aside(&self) -> Vec<(PathBuf, Option<CachedState>)> {
+        let start = self.path.with_extension(ASIDE);
+        let folder = self.path.parent().and_then(|it| it.read_dir().ok());
+        let paths = folder.into_iter().flatten().flatten().map(|it| it.path());
+        paths
+            .filter(|path| {
+                path.to_string_lossy()
+                    .starts_with(&*start.to_string_lossy())
+            })
+            .map(|path| {
+                let state = guarded_fs::open(&path).and_then(|file| self.read(file));
+                (path, state.ok())
+            })
+            .collect()
     }
 
     /// Encrypts the files with another key. After an error, the previous key is still in use.

@@ -17,17 +17,27 @@ pub(crate) struct CacheLocation {
 impl CacheLocation {
     /// Opens the cache of a prefix for this process exclusively.
     pub(crate) async fn open(&self, client: &Client, prefix: &str) -> Result<Cache, CacheError> {
+        self.open_for(client, client.cluster_name(), prefix).await
+    }
+
+    /// The same with another name in place of the cluster's.
+    pub(crate) async fn open_for(
+        &self,
+        client: &Client,
+        cluster: &str,
+        prefix: &str,
+    ) -> Result<Cache, CacheError> {
         let key = || match &self.key {
             Some(key) => SymmetricKey::from_slice(key.expose()),
             None => client.cache_key(),
         };
-        if client.cluster_name().is_empty() {
+        if cluster.is_empty() {
             return Err(CacheError::NoCluster);
         }
         let deadline = Instant::now() + LOCK_TIMEOUT;
         loop {
             let key = key().ok_or(CacheError::NoKey)?;
-            match Cache::open(&self.folder, key, client.cluster_name(), prefix) {
+            match Cache::open(&self.folder, key, cluster, prefix) {
                 // A cache that was dropped a moment ago may still hold its lock.
                 Err(CacheError::InUse { .. }) if Instant::now() < deadline => {
                     tokio::time::sleep(POLL_INTERVAL).await;

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use holdfast_client::{Client, Expected, KeyRange, PutOptions, RangeOptions, Revision, WriteError};
+use holdfast_client::{
+    Client, Expected, Key, KeyRange, PutOptions, RangeOptions, Revision, WriteError,
+};
 use holdfast_model::{
     certificate::CertificateName,
     lost_key::{KeyId, LossState, LostKey},
@@ -30,7 +32,7 @@ pub(super) struct ReturnKeys {
 #[derive(Debug, clap::Args)]
 pub(super) struct DiscardKeys {
     /// The subject of a finding key-lost, or a prefix such as certificates/NAME/ or holdfast/transit/NAME/
-    #[arg(value_name = "KEYS")]
+    #[arg(value_name = "KEYS", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     keys: String,
     /// Do not ask
     #[arg(long)]
@@ -72,7 +74,7 @@ impl ReturnKeys {
         }
         match problems.is_empty() {
             true => Ok(()),
-            false => Err(CommandError::failed(problems.join("; "))),
+            false => Err(CommandError::failed(problems.join("\n"))),
         }
     }
 }
@@ -120,7 +122,10 @@ async fn losses(client: &Client, prefix: &str) -> Result<Vec<Loss>, CommandError
     };
     let mut losses = Vec::new();
     for prefix in prefixes {
-        let range = KeyRange::prefix(prefix.to_string());
+        let range = match Key::new(prefix.to_string()) {
+            Ok(key) if KeyId::of_record(&key).is_some() => KeyRange::single(&key),
+            _ => KeyRange::prefix(format!("{}/", prefix.trim_end_matches('/'))),
+        };
         let page = client.range_all(range, RangeOptions::default()).await?;
         losses.extend(page.entries.iter().filter_map(|entry| {
             Some(Loss {
@@ -141,7 +146,7 @@ fn print(session: &Session, losses: &[Loss], outcome: &str) -> Result<(), Comman
             .json(&json!({ "keys": Vec::from_iter(keys) }));
     }
     if losses.is_empty() {
-        session.output.info("no client has reported a lost key");
+        session.output.info("no client has reported a lost key; those that `kvctl fleet` shows as refused or stale cannot report one");
     }
     losses
         .iter()
