@@ -356,15 +356,6 @@ impl From<Failure> for ReadError {
     }
 }
 
-/// Whether the node is too old for the method that was called. Such a node gives no reason.
-#[cfg(feature = "formats")]
-pub(crate) fn lacks_method(error: &WriteError) -> bool {
-    matches!(error, WriteError::Refused { message, .. } if message == NO_SUCH_METHOD)
-}
-
-const NO_SUCH_METHOD: &str =
-    "this node runs a version without this function; update every node first";
-
 impl From<Failure> for WriteError {
     fn from(failure: Failure) -> Self {
         match failure {
@@ -413,7 +404,7 @@ impl From<Failure> for WatchError {
 fn message_of(status: &Status) -> String {
     let message = status.message().trim_end_matches('.');
     if message.is_empty() && status.code() == tonic::Code::Unimplemented {
-        NO_SUCH_METHOD.to_owned()
+        "this node runs a version without this function; update every node first".to_owned()
     } else if message.is_empty() {
         format!("the server responded with {:?}", status.code())
     } else {

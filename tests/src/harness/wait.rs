@@ -37,4 +37,11 @@ pub async fn until_true(
     .await
 }
 
+/// Waits until the leader of a new cluster has raised its version to that of this build.
+pub async fn until_upgraded(cluster: &super::Cluster) -> anyhow::Result<()> {
+    let client = cluster.client().await?;
+    let is_upgraded = || async { (client.cluster().info().await.ok()?.version >= 3).then_some(()) };
+    until("the cluster version", Duration::from_secs(60), is_upgraded).await
+}
+
 const POLL_INTERVAL: Duration = Duration::from_millis(10);

@@ -5,7 +5,10 @@ use std::{
     os::unix::fs::{MetadataExt as _, PermissionsExt as _},
 };
 
-use holdfast_tests::{harness::Agent, operator::Operator};
+use holdfast_tests::{
+    harness::{Agent, wait},
+    operator::Operator,
+};
 
 use crate::{one_node, put, until};
 
@@ -47,6 +50,7 @@ const FILES: [(&str, &str, &str); 6] = [
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn imported_files_come_back_with_their_secrets() {
     let (cluster, client) = one_node().await;
+    wait::until_upgraded(&cluster).await.unwrap();
     let operator = Operator::of(&cluster);
     holdfast_tests::recovery::set_up(&operator.context, &cluster.folder().join("shares"))
         .await
@@ -98,6 +102,7 @@ async fn imported_files_come_back_with_their_secrets() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files_follow_the_stored_dialect_and_no_note() {
     let (cluster, client) = one_node().await;
+    wait::until_upgraded(&cluster).await.unwrap();
     let operator = Operator::of(&cluster);
     holdfast_tests::recovery::set_up(&operator.context, &cluster.folder().join("shares"))
         .await
@@ -122,7 +127,7 @@ async fn files_follow_the_stored_dialect_and_no_note() {
     // What remains is the import of an earlier release, whose file must not change.
     operator.ok("delete f/ini/_dialect@role:_import").await;
     agent.render(&["--once"]).await.success();
-    assert_eq!(agent.read("s/current/a"), "[a]\nb = \"x;y\"\n");
+    assert_eq!(agent.read("s/current/a"), "[a]\nb=\"x;y\"\n");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

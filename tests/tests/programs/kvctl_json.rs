@@ -197,7 +197,10 @@ async fn keys_and_versions_are_printed_as_documented() {
     let back = user
         .checked("rollback", &["rollback", "a", "--to", "1"])
         .await;
-    assert_eq!(fields(&back), ["revision", "changed"]);
+    assert_eq!(
+        fields(&back),
+        ["revision", "changed", "batches", "secrets", "lost"]
+    );
     let deleted = user.checked("delete", &["delete", "a"]).await;
     assert_eq!(fields(&deleted), ["deleted", "revision"]);
     assert_eq!(user.json(&["delete", "a"]).await["revision"], Value::Null);

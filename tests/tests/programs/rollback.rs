@@ -3,11 +3,16 @@
 use std::{fs, time::Duration};
 
 use holdfast_client::{Retention, Revision, secret::SecretType};
-use holdfast_tests::{harness::Cluster, operator::Operator, recovery};
+use holdfast_tests::{
+    harness::{Cluster, wait},
+    operator::Operator,
+    recovery,
+};
 use serde_json::json;
 
 async fn with_secrets() -> (Cluster, Operator) {
     let cluster = Cluster::of(1).await.unwrap();
+    wait::until_upgraded(&cluster).await.unwrap();
     let admin = Operator::of(&cluster);
     recovery::set_up(&admin.context, &cluster.folder().join("shares"))
         .await
@@ -55,6 +60,10 @@ async fn a_file_and_its_secrets_are_one_revision() {
         .await
         .fails(1, &["app/host"]);
     assert_together("one").await;
+    developer
+        .run("change propose app/pin two")
+        .await
+        .fails(2, &["--propose"]);
     let name = developer
         .ok(&format!("change propose --file {second} --secret pin"))
         .await;
@@ -169,6 +178,7 @@ async fn large_changes_are_checked_and_then_written_in_batches() {
     ] {
         admin.ok("delete --prefix app/").await;
         assert_eq!(admin.json(&command).await["batches"], 2);
+        assert_eq!(admin.json(&command).await["changed"], 0);
         assert_eq!(count().await, 600);
         assert_eq!(admin.ok("secret get app/k599").await.trim(), "x");
     }

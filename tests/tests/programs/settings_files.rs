@@ -7,6 +7,7 @@ use std::{fs, path::Path};
 use holdfast_tests::harness::{
     Cluster, binaries,
     program::{ProgramOutput, kvctl, kvctl_json, run},
+    wait,
 };
 
 async fn import(cluster: &Cluster, name: &str, content: &str, options: &[&str]) -> ProgramOutput {
@@ -95,6 +96,7 @@ async fn what_is_in_the_way_or_stays_readable_is_named() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_registry_file_with_a_part_of_the_parameters_changes_only_these() {
     let cluster = Cluster::of(1).await.unwrap();
+    wait::until_upgraded(&cluster).await.unwrap();
     let context = cluster.context_file();
     let file = |body: &str| format!("Windows Registry Editor Version 5.00\r\n\r\n{body}");
     let all = file(

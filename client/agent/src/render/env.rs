@@ -5,7 +5,10 @@
 
 use std::{collections::BTreeMap, io::Write as _};
 
-use holdfast_client::formats::{self, EnvDialect};
+use holdfast_client::{
+    formats::{self, EnvDialect},
+    secret::SecretType,
+};
 use zeroize::Zeroizing;
 
 use super::{
@@ -125,7 +128,11 @@ fn name_of(key: &str, spelling: Names) -> String {
 fn variable(key: String, name: String, value: ReadValue<'_>) -> Result<Variable, RenderError> {
     let value = match value {
         ReadValue::Plaintext(value) => Zeroizing::new(formats::plain_text(value)),
-        ReadValue::Secret(secret) if let Some(mut value) = typed_value(secret) => {
+        // A password that looks like a number keeps its spelling.
+        ReadValue::Secret(secret)
+            if matches!(secret.secret_type(), SecretType::List | SecretType::Bytes)
+                && let Some(mut value) = typed_value(secret) =>
+        {
             let text = Zeroizing::new(formats::plain_text(&value));
             wipe(&mut value);
             text

@@ -6,7 +6,7 @@ use prost::Message as _;
 
 use super::Change;
 use crate::{
-    Client, Key, Operation, Secret, Transacted, Transaction, WriteError, error::lacks_method,
+    Client, Key, Operation, Reason, Secret, Transacted, Transaction, WriteError,
     kv::rollback::BATCHES_TIMEOUT, limits,
 };
 
@@ -106,9 +106,10 @@ impl<'a> Batch<'a> {
                 .transact(self.without_secrets(), secrets, note.to_owned())
                 .await
             {
-                Err(error) if lacks_method(&error) => {
-                    self.write_secrets_singly(client, note).await?
-                }
+                Err(WriteError::Refused {
+                    reason: Reason::Other(code),
+                    ..
+                }) if code == "unimplemented" => self.write_secrets_singly(client, note).await?,
                 result => return result,
             }
         }

@@ -44,7 +44,7 @@ pub enum ImportError {
         of: usize,
     },
     /// A transaction was rejected, or its outcome is unknown.
-    #[error("{done} of {of} keys were imported before this; import again for the rest")]
+    #[error("{done} of {of} keys were imported{}", if *done == 0 { "" } else { " before this; import again for the rest" })]
     Write {
         /// The number of keys imported before.
         done: usize,

@@ -1,13 +1,14 @@
 //! Rollback: restores older values as a new revision.
 //!
-//! Secrets are encrypted again for their new version and never returned. They are never compared either, which would let
-//! a writer test guesses. A key that has become a secret stays one. Records stay as they are, unless the range names them.
+//! Secrets are encrypted again for their new version and never returned. They are compared only for callers who may
+//! reveal them, since others could test guesses.
+//! A key that has become a secret stays one. Records stay as they are, unless the range names them.
 
 use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{AtRevision, Difference, State, VersionId};
-use holdfast_disk::Store;
 use holdfast_proto::{Key, KeyRange, Revision, Value, ValueKind, v1};
+use holdfast_seal::SecretBytes;
 use tonic::Status;
 
 use super::{
@@ -51,7 +52,7 @@ pub async fn rollback(
         // Whoever may not learn which keys are left out gets all of them or none.
         let may_list = caller.permit(state).list(&range).is_ok();
         let skips_lost = request.skip_lost && may_list;
-        let (changed, remarks) = undone(node.replica.store(), state, &range, to, skips_lost)?;
+        let (changed, remarks) = undone(&node, &caller, state, &range, to, skips_lost)?;
         let mut plan = Plan::new();
         for Difference { key, before, after } in changed {
             let put = before.map(|then| again(&node, state, &then, request.replace_secrets));
@@ -76,7 +77,8 @@ pub async fn rollback(
 
 /// The changes that a rollback to revision `to` undoes. May read the disk.
 pub(super) fn undone(
-    store: &Store,
+    context: &NodeContext,
+    caller: &Caller,
     state: &State,
     range: &KeyRange,
     to: Revision,
@@ -85,6 +87,7 @@ pub(super) fn undone(
     let Some(now) = Revision::new(state.revision()) else {
         return Ok(Default::default());
     };
+    let (store, permit) = (context.replica.store(), caller.permit(state));
     let known = state.known_differences(range, to);
     let known = known.map_err(|error| status::not_readable(&error))?;
     let is_included = |key: &Key| !history::is_record(store, state, range, key, [to, now]);
@@ -115,7 +118,15 @@ pub(super) fn undone(
         .filter(|it| is_included(&it.key))
     {
         let key = &difference.key;
+        let may_compare = || permit.reveal(key.as_bytes(), "").is_ok();
         match &difference.before {
+            Some(then)
+                if then.meta.kind == Some(ValueKind::Sealed)
+                    && may_compare()
+                    && is_current(context, state, then) =>
+            {
+                continue;
+            }
             Some(then) if then.meta.kind == Some(ValueKind::Sealed) => {
                 let is_destroyed = state.wrap(key.as_bytes(), then.meta.revision).is_none();
                 if is_destroyed && may_skip(key) {
@@ -137,6 +148,31 @@ pub(super) fn undone(
     Ok((changed, remarks))
 }
 
+/// Whether an older secret has the present plaintext and type, as after an earlier rollback.
+fn is_current(context: &NodeContext, state: &State, then: &AtRevision) -> bool {
+    let Ok(Some(now)) = envelopes::open_current(&context.keys, state, &then.key) else {
+        return false;
+    };
+    let Ok(Value::Sealed(payload)) = history::value_of(context.replica.store(), then) else {
+        return false;
+    };
+    open(context, state, then, &payload)
+        .is_ok_and(|then| then.expose() == now.expose() && then.secret_type() == now.secret_type())
+}
+
+fn open(
+    context: &NodeContext,
+    state: &State,
+    then: &AtRevision,
+    payload: &[u8],
+) -> Result<SecretBytes, Status> {
+    let id = VersionId {
+        key: then.key.clone(),
+        revision: then.meta.revision,
+    };
+    envelopes::open(&context.keys, state, &id, then.meta.version, payload)
+}
+
 fn pruned(to: Revision) -> Status {
     Reason::Compacted.status(format!(
         "a version of revision {to} was compacted; nothing was changed; choose a later revision from `kvctl history`, or \
@@ -152,13 +188,7 @@ fn again(
     replaces_secrets: bool,
 ) -> Result<v1::PutOperation, Status> {
     let plaintext = match history::value_of(context.replica.store(), then)? {
-        Value::Sealed(payload) => {
-            let id = VersionId {
-                key: then.key.clone(),
-                revision: then.meta.revision,
-            };
-            envelopes::open(&context.keys, state, &id, then.meta.version, &payload)?
-        }
+        Value::Sealed(payload) => open(context, state, then, &payload)?,
         value if !replaces_secrets && is_secret(state, &then.key) => as_secret(state, &value),
         value => return Ok(plain_put(&then.key, value)),
     };

@@ -1,12 +1,16 @@
 //! An export is for the program whose file was imported.
 
-use holdfast_tests::{harness::Cluster, operator::Operator};
+use holdfast_tests::{
+    harness::{Cluster, wait},
+    operator::Operator,
+};
 
 use super::import;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_export_has_the_dialect_and_the_root_of_the_import() {
     let cluster = Cluster::of(1).await.unwrap();
+    wait::until_upgraded(&cluster).await.unwrap();
     let operator = Operator::of(&cluster);
     let file = "[a]\nb = 1\nc = x;y\nd = \"q\"\n";
     let guessed = import(&cluster, "a.conf", file, &[]).await;

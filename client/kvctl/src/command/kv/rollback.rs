@@ -5,7 +5,7 @@ use holdfast_client::{
     kv::{Batches, RollbackOptions, RollbackRemarks},
     limits,
 };
-use holdfast_model::record::Record;
+use holdfast_model::{cluster_version, record::Record};
 use serde_json::json;
 
 use super::diff;
@@ -78,6 +78,18 @@ impl Rollback {
         if self.dry_run {
             return show_changes(session, &for_dry_run(&client).await, range, &self).await;
         }
+        if !self.replace_secret
+            && has_older_nodes(&client).await
+            && let Ok(diff) = client.diff(range.clone(), to, None).await
+        {
+            for one in diff.differences {
+                if one.before.is_some_and(|then| !then.is_secret())
+                    && one.after.is_some_and(|now| now.is_secret())
+                {
+                    return Err(would_be_plaintext(&one.key));
+                }
+            }
+        }
         let mut options = RollbackOptions::default();
         (options.note, options.replace_secrets) = (note, self.replace_secret);
         (options.skip_lost, options.in_batches) = (self.prefix, self.prefix);
@@ -117,7 +129,7 @@ impl Rollback {
         name(
             &remarks.secrets,
             "the rollback takes back these secrets",
-            "check that their older state is still valid",
+            "each gets its older value, or is deleted if it had none",
         );
         let (what, advice) = match self.replace_secret {
             true => (
@@ -158,6 +170,19 @@ impl Rollback {
         }
         Ok(())
     }
+}
+
+/// Whether a member may run a release that restores plaintext in place of a secret.
+pub(crate) async fn has_older_nodes(client: &Client) -> bool {
+    let info = client.cluster().info().await;
+    info.is_ok_and(|info| info.version < cluster_version::SECRET_TYPES)
+}
+
+pub(crate) fn would_be_plaintext(key: &Key) -> CommandError {
+    CommandError::failed(format!(
+        "{key} is a secret, and an older node would restore its plaintext; nothing was changed. Update every node first, \
+         or add --replace-secret"
+    ))
 }
 
 /// Says that a change took several revisions, and fails if some are missing.

@@ -6,7 +6,7 @@ use holdfast_client::{RestoreOptions, RestoredKey, Revision, guarded_fs};
 use serde_json::json;
 
 use crate::{
-    command::kv::rollback::report_batches,
+    command::kv::rollback::{has_older_nodes, report_batches, would_be_plaintext},
     convert::{
         prefix::Prefix,
         text::count,
@@ -60,7 +60,25 @@ impl Restore {
         (options.sync, options.dry_run) = (self.sync, self.dry_run);
         (options.replace_secrets, options.in_batches) = (self.replace_secret, true);
         options.note = self.note.unwrap_or_default();
-        let backups = session.connect_to_write(self.force).await?.backups();
+        let client = session.connect_to_write(self.force).await?;
+        let backups = client.backups();
+        if !self.replace_secret && !self.dry_run && has_older_nodes(&client).await {
+            let mut trial = options.clone();
+            trial.dry_run = true;
+            let planned = backups
+                .restore(file.clone(), self.prefix.range(), trial)
+                .await?;
+            for one in planned
+                .keys
+                .iter()
+                .filter(|one| one.existed && !one.is_secret)
+            {
+                if matches!(client.get(one.key.clone()).await, Ok(Some(now)) if now.entry.is_secret())
+                {
+                    return Err(would_be_plaintext(&one.key));
+                }
+            }
+        }
         let done = backups.restore(file, self.prefix.range(), options).await?;
         report_batches(&session.output, &done.batches)?;
         for objection in &done.objections {

@@ -77,6 +77,11 @@ impl Propose {
                         let raw = RawValue::Argument(text.clone());
                         Some(match self.kind.or(present) {
                             None => put::parse_as_expected(raw, key, &client).await?,
+                            Some(ValueKind::Sealed) => {
+                                return Err(CommandError::usage(format!(
+                                    "{key} is a secret; use `kvctl secret put {key} --propose`"
+                                )));
+                            }
                             kind => value::parse(raw, kind)?,
                         })
                     }

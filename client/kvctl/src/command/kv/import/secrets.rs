@@ -37,7 +37,7 @@ impl Secrets {
             blank: Vec::new(),
         };
         let prefix = import_prefix(prefix);
-        let (mut plain, mut lists, mut fractions) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut plain, mut lists, mut numbers) = (Vec::new(), Vec::new(), Vec::new());
         for parameter in std::mem::take(&mut document.entries) {
             let (key, value) = (&parameter.key, &parameter.value);
             let mut matches = |name: &str| {
@@ -62,8 +62,8 @@ impl Secrets {
                 plain.push(parameter);
                 continue;
             }
-            if matches!(value, Value::Float(_)) {
-                fractions.push(key.clone());
+            if matches!(value, Value::Integer(_) | Value::Float(_)) {
+                numbers.push(key.clone());
             }
             let key = Key::try_from(format!("{prefix}{key}").as_str());
             secrets
@@ -80,10 +80,10 @@ impl Secrets {
                 globset::escape(first)
             )));
         }
-        if !fractions.is_empty() {
+        if !numbers.is_empty() {
             output.warn(format_args!(
                 "these secrets are numbers, which lose their spelling (1.10 is 1.1): {}; put them in quotes if they are text",
-                fractions.join(", ")
+                numbers.join(", ")
             ));
         }
         match is_used.iter().position(|used| !used) {
