@@ -255,7 +255,7 @@ async fn large_secrets_arrive_over_a_narrow_link_and_hold_up_no_small_read() {
         }
     };
     let large = async {
-        until("the caches", || files(&served, "mark") == 4).await;
+        until("the caches", || files(&served, "mark") == 3).await;
         caller
             .call("GET secret/data/billing/large", Json::Null)
             .await
@@ -276,7 +276,7 @@ async fn a_node_of_another_cluster_counts_as_down() {
     let mut served = served(&cluster).await;
     let caller = served.caller("billing");
     let ciphertext = caller.encrypt("iban").await;
-    until("the caches", || files(&served, "mark") == 4).await;
+    until("the caches", || files(&served, "mark") == 3).await;
     cluster.kill_all();
     let folder = cluster.folder().join("reinstalled");
     let (dir, address, http) = (

@@ -57,7 +57,7 @@ async fn restricted(cluster: &Cluster, operator: &Operator, role: &str) -> Serve
     fs::remove_dir_all(served.agent.join("state")).unwrap();
     served.agent.set(&identity.context, &settings).unwrap();
     served.start().await;
-    until("the caches", || files(&served, "mark") == 4).await;
+    until("the caches", || files(&served, "mark") == 3).await;
     served
 }
 
@@ -128,7 +128,7 @@ async fn an_expired_agent_stops_serving_its_caches_and_says_why() {
     let mut served = Served::on(&cluster, "n1").await;
     let caller = served.caller("billing");
     let body = json!({ "ciphertext": caller.encrypt("iban").await });
-    until("the caches", || files(&served, "mark") == 4).await;
+    until("the caches", || files(&served, "mark") == 3).await;
 
     // The key stays, so the caches still open. It is too late for a renewal.
     let read = |file| fs::read_to_string(cluster.dir(0).join(file)).unwrap();
