@@ -19,6 +19,10 @@ impl Reconciler {
             self.is_missing_undeleted = false;
             return;
         }
+        // The deletion may be older than a version that the cluster has lost.
+        if !values.lost_keys.is_empty() {
+            return;
+        }
         if !values.is_confirmed || self.is_missing_undeleted || !install::has_versions(&settings) {
             return;
         }

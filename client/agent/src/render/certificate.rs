@@ -80,6 +80,11 @@ pub(crate) enum CertificateProblem {
          needs a server and the rule read,reveal:certificates/{0}/"
     )]
     Incomplete(CertificateName),
+    #[error(
+        "{0} is not for encryption any more, but its files have a key that the cluster has lost, so they stay; see the \
+         finding key-lost in `kvctl check`"
+    )]
+    HasLostKeys(CertificateName),
     #[error("the secret {key} is not available: {why}")]
     Unavailable { key: String, why: String },
     #[error("{key}: {source}")]
@@ -139,6 +144,9 @@ impl CertificateContent {
             }
         };
         let versions = Versions::read(name, values, installed);
+        if versions.is_none() && !values.lost_keys.is_empty() {
+            return Err(CertificateProblem::HasLostKeys(name.clone()));
+        }
         let mut content = Self::keyed(name, pem, private_key, versions.is_none().then_some(now))?;
         if let Some(versions) = versions {
             let others = versions

@@ -300,5 +300,41 @@ async fn a_service_starts_with_and_returns_keys_that_were_created_after_the_back
     assert_eq!(decryptor.open(&data).await.unwrap().expose(), b"iban");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn neither_an_old_deletion_nor_another_purpose_uninstalls_a_lost_key() {
+    let (mut cluster, operator) = prepared(1).await;
+    operator.ok(ISSUE).await;
+    operator.ok("certificate destroy data --yes").await;
+    let older = back_up(&cluster, "older").await;
+    operator.ok(ISSUE).await;
+    let settings = "[[certificate]]\nname = 'data'\nfolder = 'data'";
+    let mut agent = Agent::on_node(&cluster, "agent", "n1", settings).unwrap();
+    let keys = agent.join("data/current/keys");
+    agent.start().unwrap();
+    until("the files", || keys.exists()).await;
+    agent.kill();
+
+    restore(&mut cluster, &older).await;
+    agent.start().unwrap();
+    let finding = until_lost(&operator).await;
+    operator
+        .ok("certificate issue data --dns localhost --algorithm p256")
+        .await;
+    let refuses = || async {
+        operator
+            .run("fleet -o json")
+            .await
+            .stdout
+            .contains("so they stay")
+            .then_some(())
+    };
+    wait::until("the refusal", TIMEOUT, refuses).await.unwrap();
+    assert!(keys.exists());
+
+    operator.follow_advice(&finding).await.success();
+    operator.ok("fleet return-keys").await;
+}
+
 const LOST: &str = "holdfast/transit/billing-data/versions/101";
 const ISSUE: &str = "certificate issue data --purpose encryption --algorithm p256";
