@@ -191,15 +191,6 @@ async fn prepare(cluster: Cluster) -> (Cluster, Operator) {
     (cluster, operator)
 }
 
-/// Waits for the cluster version that stores types, and combines audit records.
-async fn until_upgraded(cluster: &Cluster) {
-    let client = cluster.client().await.unwrap();
-    let is_upgraded = || async { (client.cluster().info().await.ok()?.version >= 3).then_some(()) };
-    wait::until("the cluster version", TIMEOUT, is_upgraded)
-        .await
-        .unwrap();
-}
-
 const PASSWORD: &str = "correct horse";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

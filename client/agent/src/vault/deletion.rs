@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! 1. The path is deleted in one revision before its current secrets are destroyed, so no reader sees a part of it.
-//! 2. Versions share the fields that a patch has left alone. Destroying an older version never harms the latest one.
+//! 2. Versions share the fields that a patch has left alone. Destroying one harms no other that is listed.
 
 use std::collections::BTreeSet;
 
@@ -45,35 +45,38 @@ impl Call<'_> {
 
     pub(super) async fn destroy_versions(&self, request: &mut Request) -> Result<Reply, Failure> {
         self.require(self.token.may_destroy, " and destroy = true")?;
-        let mut versions = versions(request).await?;
+        let named = versions(request).await?;
         let (history, (latest, is_deleted)) = (self.history().await?, self.latest().await?);
-        let includes_latest = versions.remove(&version::of(latest.changed));
-        let (mut folders, mut warnings) = (Vec::new(), BTreeSet::new());
-        for version in versions {
-            let revision = history.revision_of(version).unwrap_or(0);
-            match self.folder_at(revision).await {
+        let latest_version = version::of(latest.changed);
+        let intact = history.versions.iter().filter(|it| !it.destroyed);
+        let intact: BTreeSet<_> = intact.map(|it| version::of(it.revision)).collect();
+        let (mut folders, mut warnings) = (vec![latest], BTreeSet::new());
+        for &version in named.union(&intact) {
+            if version == latest_version {
+                continue;
+            }
+            match self
+                .folder_at(history.revision_of(version).unwrap_or(0))
+                .await
+            {
                 Ok(folder) if version::of(folder.changed) == version => folders.push(folder),
-                Ok(_) | Err(Failure(StatusCode::NOT_FOUND, _)) => _ = warnings.insert(UNKNOWN),
+                Ok(_) | Err(Failure(StatusCode::NOT_FOUND, _)) => {
+                    warnings.extend(named.contains(&version).then_some(UNKNOWN))
+                }
                 Err(failure) => return Err(failure),
             }
         }
-        if includes_latest && !is_deleted {
-            write::apply(self, Change::Delete, Some(version::of(latest.changed))).await?;
-        }
-        let folders = folders.iter().chain(includes_latest.then_some(&latest));
+        let (doomed, mut kept): (Vec<_>, Vec<_>) = folders
+            .into_iter()
+            .partition(|it| named.contains(&version::of(it.changed)));
+        // A deleted latest version may have been destroyed before.
+        kept.retain(|it| !is_deleted || intact.contains(&version::of(it.changed)));
         let mut secrets = BTreeSet::new();
-        for entry in folders.flat_map(Folder::entries) {
-            if folder::plain(entry).is_some() {
-                warnings.insert(PARAMETERS);
-            } else if !includes_latest
-                && latest
-                    .entries()
-                    .any(|it| (&it.key, it.modified) == (&entry.key, entry.modified))
-            {
-                warnings.insert(SHARED);
-            } else {
-                secrets.insert((key_of(entry)?, entry.modified));
-            }
+        for folder in &doomed {
+            secrets.extend(own_secrets(folder, &kept, &mut warnings)?);
+        }
+        if named.contains(&latest_version) && !is_deleted {
+            write::apply(self, Change::Delete, Some(latest_version)).await?;
         }
         for (key, revision) in secrets {
             self.destroy(key, Revision::new(revision)).await?;
@@ -130,9 +133,45 @@ impl Call<'_> {
                 reason: Reason::KeyMissing,
                 ..
             }) => Ok(()),
-            Err(error) => Err(error.into()),
+            Err(error) => {
+                let Failure(status, mut why) = error.into();
+                why.insert(0, INCOMPLETE.to_owned());
+                Err(Failure(status, why))
+            }
         }
     }
+}
+
+/// The secrets of a version that none of `kept` has. Fails if destroying them would leave the version readable.
+fn own_secrets(
+    folder: &Folder,
+    kept: &[Folder],
+    warnings: &mut BTreeSet<&str>,
+) -> Result<Vec<(Key, u64)>, Failure> {
+    let (mut own, mut sharing) = (Vec::new(), BTreeSet::new());
+    for entry in folder.entries() {
+        let others = kept.iter().filter(|other| {
+            other
+                .entries()
+                .any(|it| (&it.key, it.modified) == (&entry.key, entry.modified))
+        });
+        let others: Vec<_> = others.map(|it| version::of(it.changed)).collect();
+        if folder::plain(entry).is_some() {
+            warnings.insert(PARAMETERS);
+        } else if others.is_empty() {
+            own.push((key_of(entry)?, entry.modified));
+        } else {
+            warnings.insert(SHARED);
+            sharing.extend(others);
+        }
+    }
+    if own.is_empty() && !sharing.is_empty() {
+        return Err(Failure::invalid(format!(
+            "version {} shares all its secrets with the versions {sharing:?}; nothing was changed, destroy them together",
+            version::of(folder.changed)
+        )));
+    }
+    Ok(own)
 }
 
 async fn versions(request: &mut Request) -> Result<BTreeSet<u64>, Failure> {
@@ -162,7 +201,8 @@ fn reply(warnings: impl IntoIterator<Item = &'static str>) -> Reply {
 
 const MAX_VERSIONS: usize = 100;
 const NOT_DESTROYED: &str = "the path is deleted, but its versions stay readable; to destroy them, add destroy = true to [[vault.allow]]";
+const INCOMPLETE: &str = "the path may be deleted and partly destroyed, but one secret has the following error; solve it, and repeat the request";
 const PARAMETERS: &str = "only secrets are destroyed; parameters stay in the history";
-const SHARED: &str = "secrets that the latest version still has were not destroyed; replace them, and repeat the request";
+const SHARED: &str = "secrets that another version still has were not destroyed; to end them, also destroy that version";
 const UNKNOWN: &str =
     "a version is unknown or too old, and was not destroyed; see `kvctl secret history`";

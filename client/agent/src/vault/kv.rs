@@ -81,6 +81,7 @@ pub(super) async fn route(
             }
         }
         (Operation::Read, _) => call.metadata().await,
+        (Operation::Delete, "data") if names_folder => Err(Failure::not_found()),
         (Operation::Delete, _) | (_, "delete" | "undelete" | "destroy") if names_folder => {
             Ok(Reply::empty().warn("a path that ends with / names no secret; nothing was changed"))
         }

@@ -1,7 +1,8 @@
 //! The tokens that logins with one credential have received.
 //!
-//! A token is a random id with a MAC whose key follows from the credential. So a login needs no server, disk or memory,
-//! outlasts a restart, and ends with its credential. Only revocations are stored.
+//! A token is a random id with a MAC whose key follows from the credential and a salt. So a login needs no server,
+//! disk or memory, outlasts a restart, and ends with its credential. The salt is in the file of the revocations, so losing
+//! that file ends all logins.
 
 use std::{
     collections::BTreeSet,
@@ -25,8 +26,8 @@ pub(super) type LoginId = [u8; 16];
 /// Its file has the header and then the ids.
 struct Revoked {
     ids: Mutex<BTreeSet<LoginId>>,
-    /// Identifies the credential.
-    header: [u8; 32],
+    /// A hash of the credential, and the salt.
+    header: Vec<u8>,
     /// Locked while it is written.
     file: Mutex<PathBuf>,
 }
@@ -35,21 +36,31 @@ impl Logins {
     /// Ignores the revocations of an earlier credential in `file`.
     pub(super) fn load(credential: &str, file: &Path) -> io::Result<Self> {
         let derive = |context| blake3::derive_key(context, credential.trim_ascii().as_bytes());
-        let header = derive("holdfast 1 vault revocations");
+        let hash = derive("holdfast 1 vault revocations");
         let bytes = if file.exists() {
             fs::read(file)?
         } else {
             Vec::new()
         };
-        let (ids, _) = bytes.strip_prefix(&header).unwrap_or_default().as_chunks();
-        Ok(Self {
-            key: Zeroizing::new(derive("holdfast 1 vault logins")),
-            revoked: Arc::new(Revoked {
-                ids: Mutex::new(ids.iter().copied().collect()),
-                header,
-                file: Mutex::new(file.to_owned()),
-            }),
-        })
+        let stored = bytes
+            .strip_prefix(&hash)
+            .and_then(<[u8]>::split_first_chunk);
+        let mut new_salt = [0; 32];
+        getrandom::fill(&mut new_salt).map_err(io::Error::other)?;
+        let (salt, ids) = stored.unwrap_or((&new_salt, &[]));
+        let revoked = Arc::new(Revoked {
+            ids: Mutex::new(ids.as_chunks().0.iter().copied().collect()),
+            header: [hash, *salt].concat(),
+            file: Mutex::new(file.to_owned()),
+        });
+        if stored.is_none()
+            && let Err(error) = revoked.save()
+        {
+            tracing::warn!(%error, file = %file.display(), "cannot write a file, so logins will end when the agent stops");
+        }
+        let key =
+            Zeroizing::new(blake3::keyed_hash(&derive("holdfast 1 vault logins"), salt).into());
+        Ok(Self { key, revoked })
     }
 
     pub(super) fn issue(&self) -> Result<String, getrandom::Error> {
@@ -72,13 +83,18 @@ impl Logins {
     pub(super) async fn revoke(&self, id: LoginId) -> io::Result<()> {
         let revoked = Arc::clone(&self.revoked);
         revoked.ids.lock().insert(id);
-        let saving = tokio::task::spawn_blocking(move || {
-            let (file, mut bytes) = (revoked.file.lock(), revoked.header.to_vec());
-            bytes.extend(revoked.ids.lock().iter().flatten());
-            modes::create_private_folder(&file.with_file_name(""))?;
-            replace_file(guarded_fs::entry(&*file)?, &bytes, 0o600)
-        });
-        saving.await?
+        tokio::task::spawn_blocking(move || revoked.save()).await?
+    }
+}
+
+impl Revoked {
+    fn save(&self) -> io::Result<()> {
+        let (file, mut bytes) = (self.file.lock(), self.header.clone());
+        bytes.extend(self.ids.lock().iter().flatten());
+        let folder = file.parent().unwrap_or(&file);
+        modes::create_public_parents(folder)?;
+        modes::create_private_folder(folder)?;
+        replace_file(guarded_fs::entry(&*file)?, &bytes, 0o600)
     }
 }
 

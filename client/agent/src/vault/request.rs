@@ -44,7 +44,8 @@ impl Request {
         };
         // Ignoring them would give a client something else than it has asked for.
         if has("x-vault-namespace") || has("x-vault-wrap-ttl") {
-            return Err(Failure::unsupported());
+            let why = "unsupported header: there are no namespaces or wrapped responses; remove X-Vault-Namespace and X-Vault-Wrap-TTL";
+            return Err(Failure::new(StatusCode::METHOD_NOT_ALLOWED, why));
         }
         let path = parts
             .uri

@@ -46,7 +46,7 @@ impl Token {
         let revoked = state.join("vault").join(prefix(path) + "revoked");
         let logins = Logins::load(&text, &revoked).map_err(|error| {
             failed(format!(
-                "could not read {}: {error}; repair it, or delete it together with {name}",
+                "could not read {}: {error}; repair it, or delete it to end the logins with {name}",
                 revoked.display()
             ))
         })?;

@@ -1,8 +1,9 @@
 //! Deleted, undeleted and destroyed versions of a path.
 
+use holdfast_tests::harness::wait;
 use serde_json::{Value as Json, json};
 
-use super::{Caller, PASSWORD, Served, prepared, until_upgraded};
+use super::{Caller, PASSWORD, Served, prepared};
 
 const METADATA: &str = "GET secret/metadata/billing/db";
 
@@ -16,7 +17,7 @@ async fn patch(caller: &Caller, data: Json) -> Json {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_path_has_metadata_and_returns_with_its_types_and_overrides() {
     let (cluster, operator) = prepared(1).await;
-    until_upgraded(&cluster).await;
+    wait::until_upgraded(&cluster).await.unwrap();
     operator
         .ok("put billing/db/pool@node:n1 5 --type integer")
         .await;
@@ -28,11 +29,9 @@ async fn a_deleted_path_has_metadata_and_returns_with_its_types_and_overrides() 
         .ok("PUT secret/data/billing/db", json!({ "data": data }))
         .await["version"]
         .take();
-    for line in [
-        "DELETE secret/data/billing/db/",
-        "DELETE secret/metadata/billing/db/",
-    ] {
-        caller.ok(line, Json::Null).await;
+    for (kind, status) in [("data", 404), ("metadata", 204)] {
+        let line = format!("DELETE secret/{kind}/billing/db/");
+        assert_eq!(caller.call(&line, Json::Null).await.0, status);
         assert_eq!(caller.fields("billing/db").await, data);
     }
 
@@ -67,7 +66,7 @@ async fn a_deleted_path_has_metadata_and_returns_with_its_types_and_overrides() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn destroying_needs_its_setting_and_spares_what_the_latest_version_has() {
+async fn destroying_needs_its_setting_and_spares_what_other_versions_have() {
     let (cluster, operator) = prepared(1).await;
     operator
         .ok("secret generate billing/db/replica/password")
@@ -95,7 +94,15 @@ async fn destroying_needs_its_setting_and_spares_what_the_latest_version_has() {
     assert_eq!(owner.fields("billing/db").await["password"], PASSWORD);
 
     let latest = patch(&owner, json!({ "key": null })).await;
-    owner.ok(destroy, json!({ "versions": [latest] })).await;
+    owner
+        .fails(destroy, json!({ "versions": [latest] }), 400, "shares all")
+        .await;
+    let mistake = patch(&owner, json!({ "user": "oops" })).await;
+    owner.ok(destroy, json!({ "versions": [mistake] })).await;
+    assert_eq!(
+        owner.fields(&format!("billing/db?version={latest}")).await["password"],
+        PASSWORD
+    );
     owner
         .fails("GET secret/data/billing/db", Json::Null, 404, "[]")
         .await;

@@ -132,7 +132,7 @@ async fn the_recipe_of_the_manual_copies_a_mount_with_its_types() {
     let (cluster, _) = prepared(1).await;
     let served = Served::on(&cluster, "n1").await;
     let ((vault, _server), ours) = (start_vault(&cluster).await, served.caller("billing"));
-    let data = json!({ "debug": false, "port": 5432, "pin": "0042", "flag": "true", "ratio": 0.5, "hosts": ["a"], "more": { "a/b": null }, "pem": "a\nb\n" });
+    let data = json!({ "debug": false, "port": 5432, "pin": "0042", "flag": "true", "ratio": 0.5, "hosts": ["a"], "id": i64::MAX, "data": { "a/b": null }, "pem": "a\nb\n" });
     for path in ["a", "a/b%20c/d", "deleted", "z"] {
         vault
             .ok(

@@ -57,6 +57,12 @@ async fn a_login_lasts_until_it_is_revoked_or_its_credential_is_replaced() {
             assert!(caller.ok(lookup, Json::Null).await["ttl"].as_u64() > Some(3_600));
         }
     }
+    fs::remove_dir_all(served.agent.join("state/vault")).unwrap();
+    served.start().await;
+    revoked
+        .fails(lookup, Json::Null, 403, "invalid token")
+        .await;
+    let kept = log_in().await;
     fs::remove_file(served.agent.join("viewer.token")).unwrap();
     served.start().await;
     kept.fails(lookup, Json::Null, 403, "invalid token").await;

@@ -6,13 +6,13 @@ use futures::future::join_all;
 use holdfast_tests::harness::wait;
 use serde_json::{Value as Json, json};
 
-use super::{Served, prepared, until_upgraded};
+use super::{Served, prepared};
 use crate::TIMEOUT;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_path_is_one_audit_record_and_its_repetitions_another() {
     let (cluster, operator) = prepared(1).await;
-    until_upgraded(&cluster).await;
+    wait::until_upgraded(&cluster).await.unwrap();
     let served = Served::on(&cluster, "n1").await;
     let caller = served.caller("billing");
     let data = json!({ "a": 1, "b": "2", "c": true });

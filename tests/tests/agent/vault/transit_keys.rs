@@ -81,7 +81,9 @@ async fn a_key_is_described_makes_data_keys_and_warns_of_options_without_effect(
 async fn a_derived_key_binds_its_context_and_stays_derived() {
     let (cluster, operator) = prepared(1).await;
     operator.ok("transit retire billing-data all --yes").await;
-    super::until_upgraded(&cluster).await;
+    holdfast_tests::harness::wait::until_upgraded(&cluster)
+        .await
+        .unwrap();
     operator.ok("transit create billing-data --derived").await;
     let refused = operator
         .run("delete holdfast/transit/billing-data/active")
