@@ -167,7 +167,9 @@ async fn the_recipe_of_the_manual_copies_a_mount_with_its_types() {
             .contains("skipped billing/deleted")
     );
     for path in ["a", "a/b%20c/d", "z"] {
-        assert_eq!(ours.fields(&format!("billing/{path}")).await, data);
+        // Vault has rounded the large number.
+        let path = format!("billing/{path}");
+        assert_eq!(ours.fields(&path).await, vault.fields(&path).await);
     }
 }
 
