@@ -17,8 +17,9 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
     let mut ticks = super::ticks(POLL_INTERVAL);
     let raising = async {
         while context.read(State::cluster_version) < COMMANDS_VERSION {
-            ticks.tick().await;
             if !context.leadership().is_self_ready || context.founded().is_err() {
+                // The first writes of a new cluster are to have its newest features.
+                tokio::time::sleep(START_INTERVAL).await;
                 continue;
             }
             // Members of several releases may have a version in common that is not the newest.
@@ -28,10 +29,12 @@ pub(crate) async fn run(context: Arc<NodeContext>) {
                     tracing::debug!(why = status.message(), "the cluster version stays");
                 }
             }
+            ticks.tick().await;
         }
     };
     context.closing.run_until_cancelled(raising).await;
 }
 
+const START_INTERVAL: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const TIMEOUT: Duration = Duration::from_secs(5);
