@@ -148,7 +148,10 @@ async fn large_changes_are_checked_and_then_written_in_batches() {
     let count = async || admin.json("list app/ --limit 1").await["count"].take();
     let empty = admin.json("put other 1").await["revision"].take();
     let lines: String = (0..600).map(|number| format!("k{number:03}=x\n")).collect();
-    let import = format!("import {} --secret k599", file(&cluster, &lines));
+    let import = format!(
+        "import {} --secret k[1-5]* --secret k0[5-9]*",
+        file(&cluster, &lines)
+    );
     admin
         .ok("role set dev --allow read,write,delete:app/ --deny write:app/k599")
         .await;

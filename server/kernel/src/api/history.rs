@@ -111,11 +111,11 @@ pub async fn diff(
     // Revision 0 is the empty keyspace, so there is no earlier revision to compare with.
     let to = Revision::new(to).ok_or_else(|| invalid("the store is empty; there is no diff"))?;
     let store = context.replica.store().clone();
-    let (node, caller) = (context.clone(), caller.clone());
+    let node = context.clone();
     let (differences, remarks) = on_blocking_thread(move || {
         if request.for_rollback {
             let (changed, remarks) =
-                super::rollback::undone(&node, &caller, &state, &range, from, true)?;
+                super::rollback::undone(&node, None, &state, &range, from, true)?;
             return Ok((differences(&store, changed)?, Some(remarks)));
         }
         let changed = state.diff(&range, from, to);

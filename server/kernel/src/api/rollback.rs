@@ -1,7 +1,7 @@
 //! Rollback: restores older values as a new revision.
 //!
-//! Secrets are encrypted again for their new version and never returned. They are compared only for callers who may
-//! reveal them, since others could test guesses.
+//! Secrets are encrypted again for their new version and never returned. They are compared only to resume batches, and only
+//! for callers who may reveal them, since others could test guesses.
 //! A key that has become a secret stays one. Records stay as they are, unless the range names them.
 
 use std::{sync::Arc, time::Instant};
@@ -16,7 +16,7 @@ use super::{
     range_write::{Plan, RangeWrite, as_secret, is_secret, plain_put},
 };
 use crate::{
-    access::Caller,
+    access::{Caller, Permit},
     admission::records,
     api::convert,
     context::NodeContext,
@@ -52,7 +52,8 @@ pub async fn rollback(
         // Whoever may not learn which keys are left out gets all of them or none.
         let may_list = caller.permit(state).list(&range).is_ok();
         let skips_lost = request.skip_lost && may_list;
-        let (changed, remarks) = undone(&node, &caller, state, &range, to, skips_lost)?;
+        let compares_for = request.in_batches.then_some(&caller);
+        let (changed, remarks) = undone(&node, compares_for, state, &range, to, skips_lost)?;
         let mut plan = Plan::new();
         for Difference { key, before, after } in changed {
             let put = before.map(|then| again(&node, state, &then, request.replace_secrets));
@@ -78,7 +79,7 @@ pub async fn rollback(
 /// The changes that a rollback to revision `to` undoes. May read the disk.
 pub(super) fn undone(
     context: &NodeContext,
-    caller: &Caller,
+    compares_for: Option<&Caller>,
     state: &State,
     range: &KeyRange,
     to: Revision,
@@ -87,7 +88,8 @@ pub(super) fn undone(
     let Some(now) = Revision::new(state.revision()) else {
         return Ok(Default::default());
     };
-    let (store, permit) = (context.replica.store(), caller.permit(state));
+    let store = context.replica.store();
+    let permit = compares_for.map(|caller| caller.permit(state));
     let known = state.known_differences(range, to);
     let known = known.map_err(|error| status::not_readable(&error))?;
     let is_included = |key: &Key| !history::is_record(store, state, range, key, [to, now]);
@@ -118,11 +120,11 @@ pub(super) fn undone(
         .filter(|it| is_included(&it.key))
     {
         let key = &difference.key;
-        let may_compare = || permit.reveal(key.as_bytes(), "").is_ok();
+        let may_compare = |permit: &Permit| permit.reveal(key.as_bytes(), "").is_ok();
         match &difference.before {
             Some(then)
                 if then.meta.kind == Some(ValueKind::Sealed)
-                    && may_compare()
+                    && permit.as_ref().is_some_and(may_compare)
                     && is_current(context, state, then) =>
             {
                 continue;

@@ -78,7 +78,12 @@ pub(super) fn diff(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
 
 pub(super) fn rollback(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::RollbackRequest = decode(message)?;
-    grants.write(&named(request.range)?)
+    let range = named(request.range)?;
+    // Batches skip unchanged secrets with the agent's rights, which would let the caller test a guess.
+    if request.in_batches {
+        grants.reveal(&range)?;
+    }
+    grants.write(&range)
 }
 
 /// The first message of a watch.

@@ -71,6 +71,18 @@ fn transaction(key: &str, nested: bool) -> v1::TransactRequest {
     }
 }
 
+#[test]
+fn a_rollback_in_batches_needs_the_right_to_reveal() {
+    for in_batches in [false, true] {
+        let request = v1::RollbackRequest {
+            range: prefix("ours/w/"),
+            in_batches,
+            ..Default::default()
+        };
+        assert_eq!(check("Kv/Rollback", &request).is_err(), in_batches);
+    }
+}
+
 /// A method, and a message with a key or prefix in the given place.
 type Case = (&'static str, fn(&str) -> Vec<u8>);
 
