@@ -16,6 +16,7 @@
 
 mod address;
 mod candidate;
+mod exclusion;
 mod guard;
 mod health;
 mod launcher;
@@ -27,7 +28,7 @@ mod standing;
 mod tenure;
 mod unit;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fs::File, sync::Arc, time::Duration};
 
 use holdfast_guard::BootTime;
 use tokio::{sync::watch, task::JoinSet};
@@ -36,13 +37,14 @@ use tracing::Instrument as _;
 pub use self::guard::run_if_guard;
 pub(crate) use self::{address::FloatingAddress, readiness::check, unit::systemctl};
 use self::{candidate::Candidate, launcher::Launcher, memory::Memory};
-use crate::{agent::Agent, settings::Settings};
+use crate::{agent::Agent, error::CommandError, settings::Settings};
 
 /// The tasks of all services.
 pub(crate) struct Services {
     tasks: JoinSet<()>,
     stop: watch::Sender<bool>,
     activities: BTreeMap<String, watch::Receiver<Activity>>,
+    _locks: Vec<Option<File>>,
 }
 
 /// What the services do on this node.
@@ -62,11 +64,19 @@ struct Activity {
 
 impl Services {
     /// Takes the services out of the settings, and adopts those that run.
-    pub(crate) async fn start(agent: &Agent, settings: &mut Settings) -> Self {
+    pub(crate) async fn start(
+        agent: &Agent,
+        settings: &mut Settings,
+    ) -> Result<Self, CommandError> {
+        let locks = settings
+            .services
+            .iter()
+            .map(|service| exclusion::lock(&settings.state, &service.name));
         let mut this = Self {
             tasks: JoinSet::new(),
             stop: watch::Sender::new(false),
             activities: BTreeMap::new(),
+            _locks: locks.collect::<Result<_, _>>()?,
         };
         for service in std::mem::take(&mut settings.services) {
             let (name, statuses) = (service.name.to_string(), agent.supervisor.statuses.clone());
@@ -87,7 +97,7 @@ impl Services {
             this.activities.insert(name, candidate.activity.subscribe());
             this.tasks.spawn(candidate.run(adopted).instrument(span));
         }
-        this
+        Ok(this)
     }
 
     pub(crate) fn activities(&self) -> Activities {

@@ -14,10 +14,11 @@ use std::{fs, time::Duration};
 
 use holdfast_client::LeaseId;
 use holdfast_tests::harness::{
-    ClusterOptions,
+    ClusterOptions, binaries,
     failover::{Site, send},
     http, ports,
     process::is_running,
+    program,
 };
 use rustix::process::Signal;
 use serde_json::Value as Json;
@@ -136,6 +137,20 @@ async fn a_move_is_recorded_needs_a_right_and_returns_from_a_broken_target() {
         .map(|start| start.node)
         .collect();
     assert_eq!(nodes, [0, 1, 1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_second_agent_is_refused_and_leaves_the_service_alone() {
+    let mut site = site(1, 1, HEALTH).await;
+    site.start_all().await.unwrap();
+    let mut second = tokio::process::Command::new(binaries::kvagent());
+    second
+        .args(["run", "--config"])
+        .arg(site.agents[0].config());
+    program::run(&mut second)
+        .await
+        .fails(1, &["another kvagent manages"]);
+    assert_eq!(site.starts().unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -34,7 +34,7 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
     let sets = std::mem::take(&mut settings.sets);
     let sets: Vec<_> = sets.into_iter().map(Arc::new).collect();
     // Before the sets, whose hooks depend on where the services run.
-    let services = Services::start(&agent, &mut settings).await;
+    let services = Services::start(&agent, &mut settings).await?;
     let socket = match settings.socket.take() {
         Some(socket) => {
             let mirrors = &agent.supervisor.mirrors;
