@@ -120,7 +120,7 @@ fn secrets_are_stored_opened_listed_and_destroyed() {
         1
     );
     home.kvctl(&["secret", "get", "svc/db"])
-        .fails(1, &["there is no such secret"]);
+        .fails(1, &["there is no secret svc/db"]);
 }
 
 #[test]

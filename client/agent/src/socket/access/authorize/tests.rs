@@ -273,8 +273,39 @@ fn every_method_with_key_access_has_a_test_case() {
     for method in METHODS {
         if matches!(method.requirement, Requirement::KeyAccess(_)) {
             let name = method.name.trim_start_matches("holdfast.v1.");
-            assert!(cases.iter().any(|(case, _)| *case == name), "{name}");
+            // Its keys have fixed places, so it has a test of its own.
+            let has_test = name == "LostKeys/Offer";
+            assert!(
+                has_test || cases.iter().any(|(case, _)| *case == name),
+                "{name}"
+            );
         }
+    }
+}
+
+#[test]
+fn offering_a_lost_key_needs_the_right_to_reveal_it() {
+    for (name, reveal, is_allowed) in [
+        ("ours", true, true),
+        ("ours", false, false),
+        ("other", true, false),
+    ] {
+        let allowed = AllowEntry {
+            user: Some("1001".to_owned()),
+            prefixes: vec!["certificates/ours/".to_owned()],
+            reveal,
+            ..AllowEntry::default()
+        };
+        let caller = AuthenticatedPeer::new(Peer::named(1001, "billing", &[1001]), &[allowed]);
+        let request = v1::OfferKeyRequest {
+            record: format!("certificates/{name}/lost/0a").into(),
+            ..Default::default()
+        };
+        let method = find_method("/holdfast.v1.LostKeys/Offer").unwrap();
+        let checked = method
+            .requirement
+            .check(&caller.grants, &request.encode_to_vec().into());
+        assert_eq!(checked.is_ok(), is_allowed, "{name} {reveal}");
     }
 }
 
