@@ -77,6 +77,18 @@ impl Process {
             // It may have ended meanwhile. Its id is not reused before it was waited for.
             let _ = rustix::process::kill_process(pid, signal);
         }
+        if signal == Signal::STOP {
+            self.wait_for_stop();
+        }
+    }
+
+    /// The other threads keep serving until the first thread gets a processor and handles the signal.
+    fn wait_for_stop(&self) {
+        let folder = PathBuf::from(format!("/proc/{}", self.pid()));
+        let deadline = Instant::now() + Duration::from_secs(5);
+        while matches!(state(&folder), Some('R' | 'S')) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// Sends SIGKILL and waits for its end.
