@@ -44,6 +44,7 @@ use self::{
     request::Request,
     token::Token,
     transit::Keys,
+    version::KnownVersions,
 };
 use crate::{
     agent::Agent,
@@ -67,6 +68,7 @@ struct Api {
     gateway: Gateway,
     selector: Selector,
     keys: Keys,
+    versions: KnownVersions,
     /// By their paths, which end with a `/`.
     mounts: Vec<(String, Engine)>,
     /// By their hashes, so that the time of a search tells nothing about them.
@@ -113,8 +115,10 @@ impl Vault {
                 node: supervisor.place.node_name().map(str::to_owned),
             },
             keys: Keys::open(agent, &settings.allow, &mut tasks),
+            versions: KnownVersions::load(supervisor.state.join("vault/versions")),
             tokens,
         });
+        tasks.spawn(version::maintain(Arc::clone(&api)));
         tasks.spawn(listener::serve(listener, Arc::clone(&api)));
         tracing::info!(%address, "serving clients of Vault");
         Ok(Self {

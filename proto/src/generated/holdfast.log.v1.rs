@@ -851,6 +851,9 @@ pub struct ClusterVersionRow {
     /// the latest ones, oldest first; from version 3 on
     #[prost(message, repeated, tag = "3")]
     pub time_jumps: ::prost::alloc::vec::Vec<TimeJump>,
+    /// the same
+    #[prost(message, repeated, tag = "4")]
+    pub version_skips: ::prost::alloc::vec::Vec<super::super::v1::VersionSkip>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TimeJump {

@@ -272,6 +272,20 @@ pub struct RangeResponse {
     /// With `folder`: of its missing keys, the one that was deleted last, as far as the history knows.
     #[prost(message, optional, tag = "7")]
     pub last_deletion: ::core::option::Option<Entry>,
+    /// with `folder`; oldest first
+    #[prost(message, repeated, tag = "8")]
+    pub version_skips: ::prost::alloc::vec::Vec<VersionSkip>,
+}
+/// Where the versions of folders, as Vault's API shows them, have skipped ahead because history was lost.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VersionSkip {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// that of this revision; later revisions count on from it
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    #[prost(uint64, tag = "3")]
+    pub at_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PutRequest {
@@ -6366,6 +6380,9 @@ pub struct ConfirmFoldersResponse {
     /// in the order of the copies
     #[prost(message, repeated, tag = "3")]
     pub confirmations: ::prost::alloc::vec::Vec<FolderConfirmation>,
+    /// as in RangeResponse
+    #[prost(message, repeated, tag = "4")]
+    pub version_skips: ::prost::alloc::vec::Vec<VersionSkip>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FolderConfirmation {

@@ -253,6 +253,7 @@ impl Page {
                 .filter(|(key, _)| wanted.is_in_folder(key));
             let last = deletions.max_by_key(|(_, meta)| meta.revision);
             self.answer.last_deletion = last.map(|(key, meta)| meta.to_wire(key));
+            self.answer.version_skips = state.folder_versions().skips().to_vec();
         }
         self.answer.count = self.answer.entries.len() as u64;
         if self.answer.more || wanted.count_only {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use holdfast_proto::{Key, Revision, Timestamp};
+use holdfast_proto::{Key, Revision, Timestamp, revert::ACCEPTED_KEY};
 use smallvec::SmallVec;
 
 use crate::{
@@ -80,6 +80,9 @@ pub(crate) fn commit(state: &mut State, stamp: &Stamp, staged: Staged, effects: 
     }
     let mut events = ChangeEvents::with_capacity(staged.writes.len());
     for (key, now) in staged.writes {
+        if now.is_some() && key.as_bytes() == ACCEPTED_KEY.as_bytes() {
+            state.accept_revert(stamp);
+        }
         let before = match &now {
             Some(entry) => state.keys.put(&key, Arc::clone(entry)),
             None => {

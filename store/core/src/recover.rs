@@ -11,7 +11,9 @@ use bytes::Bytes;
 use holdfast_proto::{NodeId, NodeName, Timestamp};
 
 use crate::{
-    COMMANDS_VERSION, RESTORE_REVISION_GAP, State, lock,
+    COMMANDS_VERSION, RESTORE_REVISION_GAP, State,
+    commit::Stamp,
+    lock,
     member::{Member, Role},
     recent::RecentChanges,
     token::Tokens,
@@ -57,18 +59,32 @@ impl State {
         locking.map(|(_, lease)| lease.ttl_ms).max().unwrap_or(0)
     }
 
-    /// Converts to the first state of the generation that begins with `revision`.
+    /// Converts to the first state of the generation that begins with `revision`, at the time `at`.
     #[must_use]
-    pub fn recovered(mut self, survivor: Survivor, revision: u64) -> Self {
+    pub fn recovered(mut self, survivor: Survivor, revision: u64, at: Timestamp) -> Self {
         self.members.next = self.recovered_member_id().0 + 1;
         self.keep_only(survivor);
         self.authorities.forget_adoptions();
-        self.version = COMMANDS_VERSION;
-        self.revision = revision;
+        self.continue_at(revision, at);
         // etcd clients know no generations. They read everything again after a compaction.
         self.etcd_compacted = revision;
-        self.recent = RecentChanges::starting_at(revision + 1);
         self
+    }
+
+    /// Skips the revisions and versions that a lost history may have used. The only member runs this program.
+    pub(crate) fn continue_at(&mut self, revision: u64, at: Timestamp) {
+        self.version = COMMANDS_VERSION;
+        self.folder_versions = self.folder_versions.skipped(self.revision, revision, at);
+        self.revision = revision;
+        self.recent = RecentChanges::starting_at(revision + 1);
+    }
+
+    /// Skips the versions that were used before all nodes returned to an older state.
+    pub(crate) fn accept_revert(&mut self, stamp: &Stamp) {
+        if self.version >= SKIPS_VERSION {
+            let versions = &self.folder_versions;
+            self.folder_versions = versions.skipped(self.revision, stamp.revision.get(), stamp.at);
+        }
     }
 
     /// Removes all other members, and the tokens that were made for their cluster.
@@ -100,6 +116,8 @@ impl State {
 }
 
 const MEMBER_ID_GAP: u64 = 100;
+/// The cluster version from which versions of folders skip ahead.
+const SKIPS_VERSION: u32 = 3;
 /// 100,000 a second. Such revisions stay exact in JSON until the year 4800.
 const REVISIONS_PER_MS: u64 = 100;
 

@@ -6,7 +6,7 @@
 //!
 //! Invariants:
 //! 1. Revisions that the old cluster may have created after the backup are not reused: the new cluster skips
-//!    at least [`RESTORE_REVISION_GAP`] revisions.
+//!    [`RESTORE_REVISION_GAP`] revisions.
 //! 2. Everything up to the new revision is compacted, so that watches of the old cluster start over with a
 //!    snapshot.
 //! 3. The lineage, to which secrets are bound, does not change.
@@ -17,20 +17,12 @@ use bytes::Bytes;
 use holdfast_proto::{NodeId, NodeName, Timestamp};
 
 use crate::{
-    State, authority::Authorities, member::ClusterInfo, recent::RecentChanges, recover::Survivor,
-    session::Sessions,
+    State, authority::Authorities, member::ClusterInfo, recover::Survivor, session::Sessions,
 };
 
 /// Number of skipped revisions. The old cluster may have continued after the backup; at 10,000 writes per
 /// second it needs five days for this many revisions.
-///
-/// The versions of Vault's API are revisions modulo 2³¹ − 1. The second term makes them skip ahead, too.
-pub const RESTORE_REVISION_GAP: u64 = (1 << 32) + 10_000_000;
-
-/// One more revision is skipped for this much of the backup's age, so that a second restore of a backup passes the first.
-const AGE_PER_REVISION_MS: u64 = 100;
-/// Reached after 115 days. A wrong clock must not use up the versions.
-const MAX_AGE_REVISIONS: u64 = 100_000_000;
+pub const RESTORE_REVISION_GAP: u64 = 1 << 32;
 
 /// Identity and first member of a restored cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,14 +66,9 @@ impl State {
         self.authorities = Authorities::default();
         self.sessions = Sessions::default();
         self.access.restore_first_admin();
-        let age_ms = cluster
-            .at
-            .as_millis()
-            .saturating_sub(self.clock.now.as_millis());
-        let gap = RESTORE_REVISION_GAP + (age_ms / AGE_PER_REVISION_MS).min(MAX_AGE_REVISIONS);
-        self.revision = self.revision.checked_add(gap)?;
-        self.compacted = self.revision;
-        self.recent = RecentChanges::starting_at(self.revision + 1);
+        let revision = self.revision.checked_add(RESTORE_REVISION_GAP)?;
+        self.continue_at(revision, cluster.at.max(self.clock.now));
+        self.compacted = revision;
         Some(self)
     }
 }

@@ -75,6 +75,7 @@ impl State {
             version: self.version,
             etcd_compacted: self.etcd_compacted,
             time_jumps: self.time_jumps().iter().map(|it| it.to_wire()).collect(),
+            version_skips: self.folder_versions.skips().to_vec(),
         };
         std::iter::once(Row::Head(self.head()))
             .chain((self.version != 0).then_some(Row::ClusterVersion(version)))
@@ -234,6 +235,7 @@ impl State {
             Row::ClusterVersion(row) => {
                 (self.version, self.etcd_compacted) = (row.version, row.etcd_compacted);
                 self.clock.jumps = row.time_jumps.iter().map(TimeJump::from_wire).collect();
+                self.folder_versions = row.version_skips.into();
             }
             Row::NodeKey(row) => self.keyring.restore_node_key(row)?,
             Row::Recovery(row) => self.keyring.restore_recovery(row)?,

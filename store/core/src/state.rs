@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_proto::{Key, KeyRange, LeaseId, NodeId, RequestId, Timestamp};
+use holdfast_proto::{
+    Key, KeyRange, LeaseId, NodeId, RequestId, Timestamp, folder_versions::FolderVersions,
+};
 
 use crate::{
     access::Access,
@@ -39,6 +41,8 @@ pub struct State {
     pub(crate) etcd_compacted: u64,
     /// The stored cluster version. 0: none.
     pub(crate) version: u32,
+    /// Has skips only from cluster version 3 on.
+    pub(crate) folder_versions: FolderVersions,
     /// The key after which the next sweep of histories continues.
     pub(crate) sweep_from: Bytes,
     pub(crate) keys: Keyspace,
@@ -72,6 +76,7 @@ impl State {
             compacted: 0,
             etcd_compacted: 0,
             version: 0,
+            folder_versions: FolderVersions::default(),
             sweep_from: Bytes::new(),
             keys: Keyspace::default(),
             policies: Policies::default(),
@@ -127,6 +132,11 @@ impl State {
         self.clock.now
     }
 
+    /// The numbers that clients of Vault see for revisions.
+    pub fn folder_versions(&self) -> &FolderVersions {
+        &self.folder_versions
+    }
+
     /// Hash of all replicated rows. O(1).
     pub fn hash(&self) -> StateHash {
         let cluster = self.members.cluster.as_ref();
@@ -152,6 +162,10 @@ impl State {
                 .number(self.etcd_compacted);
             let jumps = self.time_jumps().iter();
             sum.add(jumps.fold(row, |row, jump| jump.add_to_row(row)).finish());
+        }
+        for skip in self.folder_versions.skips() {
+            let row = RowBuffer::new(b'#').number(skip.revision);
+            sum.add(row.number(skip.version).number(skip.at_ms).finish());
         }
         sum.join(self.keys.hash)
             .join(self.policies.hash)

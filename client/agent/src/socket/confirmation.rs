@@ -9,7 +9,9 @@ use holdfast_client::{
     forward::{Forwarding, to_wire},
 };
 use holdfast_model::layer::{Selector, split_name};
-use holdfast_proto::{KeyRange, limits, revert::version_digest, v1};
+use holdfast_proto::{
+    KeyRange, folder_versions::FolderVersions, limits, revert::version_digest, v1,
+};
 use http::uri::PathAndQuery;
 use prost::Message as _;
 use tokio::{
@@ -27,8 +29,8 @@ use crate::values::secret_of;
 /// The queue of the reads that wait for the next call.
 pub(super) struct Confirmations(mpsc::Sender<(v1::FolderCopy, Waiting)>);
 
-/// Receives the revision of the answer, too. It is dropped if the node cannot confirm anything.
-type Waiting = oneshot::Sender<Result<(u64, v1::FolderConfirmation), Status>>;
+/// Receives the revision and the versions of the answer, too. It is dropped if the node cannot confirm anything.
+type Waiting = oneshot::Sender<Result<(u64, FolderVersions, v1::FolderConfirmation), Status>>;
 
 impl Confirmations {
     pub(super) fn start(shared: Arc<Shared>, tasks: &mut JoinSet<()>) -> Self {
@@ -58,9 +60,10 @@ impl Confirmations {
         };
         let (waiting, answer) = oneshot::channel();
         drop(self.0.send((copy, waiting)).await);
-        let (revision, confirmation) = answer.await.ok().transpose()?.unwrap_or_default();
+        let (revision, versions, confirmation) = answer.await.ok().transpose()?.unwrap_or_default();
         Ok(confirmation.unchanged.then_some(Snapshot {
             revision,
+            versions,
             last_deletion: confirmation.last_deletion,
             ..snapshot
         }))
@@ -111,7 +114,7 @@ fn copy(
 
 async fn confirm(shared: Arc<Shared>, batch: Vec<(v1::FolderCopy, Waiting)>) {
     let (copies, waiting): (_, Vec<_>) = batch.into_iter().unzip();
-    let path = PathAndQuery::from_static("/holdfast.v1.Secrets/ConfirmFolders");
+    let path = PathAndQuery::from_static(METHOD);
     let how = Forwarding {
         // Each node counts repetitions by itself, so always asking the same one writes the fewest records.
         to_leader: true,
@@ -125,8 +128,9 @@ async fn confirm(shared: Arc<Shared>, batch: Vec<(v1::FolderCopy, Waiting)>) {
     let response = response.map_err(|error| forward::failed(&shared, error, false, String::new()));
     match response.and_then(decode::<v1::ConfirmFoldersResponse>) {
         Ok(response) => {
+            let versions = FolderVersions::from(response.version_skips);
             for (read, confirmation) in waiting.into_iter().zip(response.confirmations) {
-                drop(read.send(Ok((response.revision, confirmation))));
+                drop(read.send(Ok((response.revision, versions.clone(), confirmation))));
             }
         }
         Err(status) if status.code() == Code::Unavailable => {
@@ -139,6 +143,7 @@ async fn confirm(shared: Arc<Shared>, batch: Vec<(v1::FolderCopy, Waiting)>) {
     }
 }
 
+pub(super) const METHOD: &str = "/holdfast.v1.Secrets/ConfirmFolders";
 const MAX_BATCH: usize = limits::TRANSACTION_OPERATIONS;
 /// How long reads gather behind a call. On a slow link, calls overlap instead.
 const MAX_DELAY: Duration = Duration::from_millis(5);

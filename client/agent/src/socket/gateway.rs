@@ -9,7 +9,7 @@ use std::{
 use bytes::Bytes;
 use holdfast_client::{Capability, Client, MirrorView, ReadError, Secret, secret::SecretType};
 use holdfast_model::layer::Selector;
-use holdfast_proto::{KeyRange, v1};
+use holdfast_proto::{KeyRange, folder_versions::FolderVersions, v1};
 use http::uri::PathAndQuery;
 use prost::Message;
 use tokio::{
@@ -20,8 +20,11 @@ use tokio::{
 use tonic::{Code, Response, Status};
 
 use super::{
-    PreloadedMirrors, Reachability, Shared, access::Route, answers::NewerAnswers,
-    confirmation::Confirmations, forward, offline,
+    PreloadedMirrors, Reachability, Shared,
+    access::Route,
+    answers::NewerAnswers,
+    confirmation::{self, Confirmations},
+    forward, offline,
 };
 use crate::{settings::AllowEntry, values::MirrorPool};
 
@@ -64,6 +67,8 @@ pub(crate) struct Snapshot {
     pub(crate) revision: u64,
     /// Of a key directly below the prefix. Mirrors and nodes of earlier releases know none.
     pub(crate) last_deletion: Option<v1::Entry>,
+    /// Mirrors know no skips.
+    pub(crate) versions: FolderVersions,
     /// By key, see [`Query::reveal_for`].
     pub(crate) plaintexts: BTreeMap<Bytes, Secret>,
     /// Whether no quorum has confirmed it.
@@ -261,6 +266,7 @@ impl Gateway {
             };
             snapshot.entries.extend(page.entries);
             snapshot.revision = page.revision;
+            snapshot.versions = page.version_skips.into();
             snapshot.last_deletion = snapshot.last_deletion.or(page.last_deletion);
             if !page.more {
                 return Ok(snapshot);
@@ -294,6 +300,14 @@ impl Gateway {
             v1::FolderHistoryRequest { folder },
         )
         .await
+    }
+
+    /// Needs a quorum. `None` from a node of an earlier release.
+    pub(crate) async fn versions(&self) -> Result<Option<FolderVersions>, Status> {
+        let nothing = v1::ConfirmFoldersRequest::default();
+        let response: Option<v1::ConfirmFoldersResponse> =
+            self.call(confirmation::METHOD, nothing).await?;
+        Ok(response.map(|response| response.version_skips.into()))
     }
 
     /// `None` if the node lacks the method.

@@ -6,7 +6,8 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::{DestroyOptions, Key, Reason, Revision, WriteError};
+use bytes::Bytes;
+use holdfast_client::{Capability, DestroyOptions, Key, Reason, Revision, WriteError};
 use http::StatusCode;
 use serde_json::Value as Json;
 
@@ -23,7 +24,7 @@ impl Call<'_> {
     pub(super) async fn delete_versions(&self, request: &mut Request) -> Result<Reply, Failure> {
         let mut versions = versions(request).await?;
         let (latest, is_deleted) = self.latest().await?;
-        let latest = version::of(latest.changed);
+        let latest = latest.version();
         if versions.remove(&latest) && !is_deleted {
             write::apply(self, Change::Delete, Some(latest)).await?;
         }
@@ -35,7 +36,7 @@ impl Call<'_> {
     pub(super) async fn undelete(&self, request: &mut Request) -> Result<Reply, Failure> {
         let mut versions = versions(request).await?;
         let (latest, is_deleted) = self.latest().await?;
-        if versions.remove(&version::of(latest.changed)) && is_deleted {
+        if versions.remove(&latest.version()) && is_deleted {
             write::apply(self, Change::Restore(&latest), Some(0)).await?;
         }
         let warning =
@@ -47,9 +48,9 @@ impl Call<'_> {
         self.require(self.token.may_destroy, " and destroy = true")?;
         let named = versions(request).await?;
         let (history, (latest, is_deleted)) = (self.history().await?, self.latest().await?);
-        let latest_version = version::of(latest.changed);
+        let latest_version = latest.version();
         let intact = history.versions.iter().filter(|it| !it.destroyed);
-        let intact: BTreeSet<_> = intact.map(|it| version::of(it.revision)).collect();
+        let intact: BTreeSet<_> = intact.map(|it| latest.versions.of(it.revision)).collect();
         let (mut folders, mut warnings) = (vec![latest], BTreeSet::new());
         for &version in named.union(&intact) {
             if version == latest_version {
@@ -59,7 +60,7 @@ impl Call<'_> {
                 .folder_at(history.revision_of(version).unwrap_or(0))
                 .await
             {
-                Ok(folder) if version::of(folder.changed) == version => folders.push(folder),
+                Ok(folder) if folder.version() == version => folders.push(folder),
                 Ok(_) | Err(Failure(StatusCode::NOT_FOUND, _)) => {
                     warnings.extend(named.contains(&version).then_some(UNKNOWN))
                 }
@@ -68,13 +69,15 @@ impl Call<'_> {
         }
         let (doomed, mut kept): (Vec<_>, Vec<_>) = folders
             .into_iter()
-            .partition(|it| named.contains(&version::of(it.changed)));
+            .partition(|it| named.contains(&it.version()));
         // A deleted latest version may have been destroyed before.
-        kept.retain(|it| !is_deleted || intact.contains(&version::of(it.changed)));
+        kept.retain(|it| !is_deleted || intact.contains(&it.version()));
         let mut secrets = BTreeSet::new();
         for folder in &doomed {
             secrets.extend(own_secrets(folder, &kept, &mut warnings)?);
         }
+        let keys: Vec<_> = secrets.iter().map(|(key, _)| key.to_bytes()).collect();
+        self.require_rights(&keys).await?;
         if named.contains(&latest_version) && !is_deleted {
             write::apply(self, Change::Delete, Some(latest_version)).await?;
         }
@@ -86,18 +89,15 @@ impl Call<'_> {
 
     /// Deletes the path. If the token may, also destroys every secret that the path ever had.
     pub(super) async fn destroy_path(&self) -> Result<Reply, Failure> {
-        let deleted = write::apply(self, Change::Delete, None).await?;
         if !self.token.may_destroy {
+            let deleted = write::apply(self, Change::Delete, None).await?;
             return Ok(deleted.warn(NOT_DESTROYED));
         }
+        self.require_rights(&self.readable_secrets().await?).await?;
+        let deleted = write::apply(self, Change::Delete, None).await?;
         let (latest, _) = self.latest().await?;
-        let history = self.api.gateway.history(&self.prefix).await?;
-        let history = history.ok_or_else(|| {
-            Failure::invalid(
-                "the path is deleted, but not destroyed; update every node, and repeat the request",
-            )
-        })?;
-        for key in history.secrets {
+        // Another client may have added a field before the deletion.
+        for key in self.readable_secrets().await? {
             self.destroy(Key::new(key).map_err(Failure::invalid)?, None)
                 .await?;
         }
@@ -107,6 +107,31 @@ impl Call<'_> {
         } else {
             deleted
         })
+    }
+
+    /// The keys, also deleted ones, with a version that is not destroyed.
+    async fn readable_secrets(&self) -> Result<Vec<Bytes>, Failure> {
+        let history = self.api.gateway.history(&self.prefix).await?;
+        history.map(|history| history.secrets).ok_or_else(|| {
+            Failure::invalid("update every node to destroy a path; nothing was changed")
+        })
+    }
+
+    /// Fails unless the agent may destroy all these secrets, so that a missing right stops no request halfway.
+    async fn require_rights(&self, keys: &[Bytes]) -> Result<(), Failure> {
+        let access = self.api.client.access();
+        let allowed = access.allowed(Capability::Delete, self.range.clone());
+        let allowed = allowed.await?;
+        match keys
+            .iter()
+            .find(|key| !allowed.iter().any(|part| part.contains(key)))
+        {
+            Some(key) => Err(Failure::denied(format_args!(
+                "the agent's identity needs the right to delete {}; nothing was changed",
+                String::from_utf8_lossy(key)
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// The last state with fields that the history has, and whether it was deleted.
@@ -155,7 +180,7 @@ fn own_secrets(
                 .entries()
                 .any(|it| (&it.key, it.modified) == (&entry.key, entry.modified))
         });
-        let others: Vec<_> = others.map(|it| version::of(it.changed)).collect();
+        let others: Vec<_> = others.map(|it| it.version()).collect();
         if folder::plain(entry).is_some() {
             warnings.insert(PARAMETERS);
         } else if others.is_empty() {
@@ -168,7 +193,7 @@ fn own_secrets(
     if own.is_empty() && !sharing.is_empty() {
         return Err(Failure::invalid(format!(
             "version {} shares all its secrets with the versions {sharing:?}; nothing was changed, destroy them together",
-            version::of(folder.changed)
+            folder.version()
         )));
     }
     Ok(own)

@@ -9,17 +9,19 @@ use holdfast_client::{
     secret::{self, SecretType},
 };
 use holdfast_model::layer::{Layer, Selector, split_name};
-use holdfast_proto::v1;
+use holdfast_proto::{folder_versions::FolderVersions, v1};
 use serde_json::{Value as Json, json};
 
-use super::{reply::Failure, version};
+use super::reply::Failure;
 use crate::socket::Snapshot;
 
 /// The fields by their parts of the keys.
 pub(super) struct Folder {
     pub(super) fields: BTreeMap<String, Field>,
     /// The last revision that wrote or deleted a key of any layer, so that it is the same on every node; 0 if no key is left.
+    /// A loss of history counts as a write, so that clients load what is left.
     pub(super) changed: u64,
+    pub(super) versions: FolderVersions,
     pub(super) at_ms: u64,
     /// The revision at which it was read.
     pub(super) revision: u64,
@@ -48,6 +50,7 @@ impl Folder {
         let mut folder = Self {
             fields: BTreeMap::new(),
             changed: 0,
+            versions: snapshot.versions,
             revision: snapshot.revision,
             at_ms: 0,
             last_deletion: None,
@@ -62,7 +65,7 @@ impl Folder {
             else {
                 continue;
             };
-            folder.note_change(&entry);
+            folder.note_change(entry.modified, entry.at_ms);
             let field = folder.fields.entry(name.to_owned()).or_default();
             let candidate = selector
                 .rank(&layer, false)
@@ -72,19 +75,25 @@ impl Folder {
             }
             field.entries.push(entry);
         }
-        if let Some(deletion) = snapshot
-            .last_deletion
-            .as_ref()
-            .filter(|_| folder.changed > 0)
-        {
-            folder.note_change(deletion);
+        if folder.changed > 0 {
+            if let Some(deletion) = &snapshot.last_deletion {
+                folder.note_change(deletion.modified, deletion.at_ms);
+            }
+            if let Some(&skip) = folder.versions.last_skip(folder.revision) {
+                folder.note_change(skip.revision, skip.at_ms);
+            }
         }
         folder.last_deletion = snapshot.last_deletion;
         folder
     }
 
-    fn note_change(&mut self, entry: &v1::Entry) {
-        (self.changed, self.at_ms) = (self.changed, self.at_ms).max((entry.modified, entry.at_ms));
+    fn note_change(&mut self, revision: u64, at_ms: u64) {
+        (self.changed, self.at_ms) = (self.changed, self.at_ms).max((revision, at_ms));
+    }
+
+    /// The version of its last change.
+    pub(super) fn version(&self) -> u64 {
+        self.versions.of(self.changed)
     }
 
     /// The revision that deleted the whole path, if it has not been written since.
@@ -106,7 +115,7 @@ impl Folder {
     }
 
     pub(super) fn metadata(&self) -> Json {
-        metadata(self.changed, self.at_ms)
+        metadata(self.version(), self.at_ms)
     }
 }
 
@@ -117,8 +126,8 @@ impl Field {
 }
 
 /// What Vault says about one version.
-pub(super) fn metadata(revision: u64, at_ms: u64) -> Json {
-    json!({ "created_time": time(at_ms), "custom_metadata": null, "deletion_time": "", "destroyed": false, "version": version::of(revision) })
+pub(super) fn metadata(version: u64, at_ms: u64) -> Json {
+    json!({ "created_time": time(at_ms), "custom_metadata": null, "deletion_time": "", "destroyed": false, "version": version })
 }
 
 pub(super) fn time(at_ms: u64) -> String {

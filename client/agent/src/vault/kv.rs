@@ -17,7 +17,7 @@ use super::{
     token::Token,
     write::{self, Change},
 };
-use crate::socket::Query;
+use crate::socket::{Query, Snapshot};
 
 /// One path for one caller.
 pub(super) struct Call<'a> {
@@ -151,13 +151,16 @@ impl Call<'_> {
             revision,
             ..self.query()
         };
-        let snapshot = self.api.gateway.read_current(query).await?;
-        Ok(Folder::of(&self.prefix, snapshot, &self.api.selector))
+        Ok(self.folder_in(self.api.gateway.read_current(query).await?))
     }
 
     pub(super) async fn folder(&self, query: Query<'_>) -> Result<Folder, Failure> {
-        let snapshot = self.api.gateway.read(query).await?;
-        Ok(Folder::of(&self.prefix, snapshot, &self.api.selector))
+        Ok(self.folder_in(self.api.gateway.read(query).await?))
+    }
+
+    fn folder_in(&self, mut snapshot: Snapshot) -> Folder {
+        self.api.versions.follow(&mut snapshot);
+        Folder::of(&self.prefix, snapshot, &self.api.selector)
     }
 
     /// `version` 0 is the newest.

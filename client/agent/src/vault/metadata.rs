@@ -12,7 +12,6 @@ use super::{
     folder::{self, Folder},
     kv::{Call, MAX_CONCURRENT_CALLS},
     reply::{Failure, Reply},
-    version,
 };
 use crate::socket::Query;
 
@@ -26,8 +25,9 @@ impl History {
     /// The revision that a client means by a version, which need not be listed.
     pub(super) fn revision_of(&self, version: u64) -> Option<u64> {
         let mut listed = self.versions.iter().map(|it| it.revision);
-        let listed = listed.rfind(|revision| version::of(*revision) == version);
-        listed.or(version::last_revision(version, self.current.revision))
+        let numbers = &self.current.versions;
+        let listed = listed.rfind(|revision| numbers.of(*revision) == version);
+        listed.or(numbers.revision_of(version, self.current.revision))
     }
 }
 
@@ -35,7 +35,7 @@ impl Call<'_> {
     pub(super) async fn metadata(&self) -> Result<Reply, Failure> {
         let History { current, versions } = self.history().await?;
         let latest = &versions[versions.len().saturating_sub(MAX_VERSIONS)..];
-        let latest: Vec<Json> = latest.iter().map(describe).collect();
+        let latest: Vec<Json> = latest.iter().map(|it| describe(it, &current)).collect();
         let (Some(oldest), Some(newest)) = (latest.first(), latest.last()) else {
             return Err(Failure::not_found());
         };
@@ -53,11 +53,16 @@ impl Call<'_> {
 
     /// The answer to a read of a deleted path. Clients find the version to undelete in it.
     pub(super) async fn read_deleted(&self) -> Result<Reply, Failure> {
-        let last = self.history().await?.versions.pop();
-        let last = last
+        let History {
+            current,
+            mut versions,
+        } = self.history().await?;
+        let last = versions
+            .pop()
             .filter(|last| last.deleted_at_ms > 0)
             .ok_or_else(Failure::not_found)?;
-        let Reply(_, mut body) = Reply::data(json!({ "data": null, "metadata": describe(&last) }));
+        let Reply(_, mut body) =
+            Reply::data(json!({ "data": null, "metadata": describe(&last, &current) }));
         body["errors"] = json!([]);
         Ok(Reply(StatusCode::NOT_FOUND, body))
     }
@@ -134,8 +139,8 @@ impl Call<'_> {
     }
 }
 
-fn describe(version: &FolderVersion) -> Json {
-    let mut json = folder::metadata(version.revision, version.at_ms);
+fn describe(version: &FolderVersion, of: &Folder) -> Json {
+    let mut json = folder::metadata(of.versions.of(version.revision), version.at_ms);
     json["destroyed"] = version.destroyed.into();
     if version.deleted_at_ms > 0 {
         json["deletion_time"] = folder::time(version.deleted_at_ms).into();

@@ -21,6 +21,7 @@ use super::{
     reply::{Failure, Reply},
     request::{Operation, Request},
     token::Token,
+    version,
 };
 use crate::{agent::Agent, error::chain, settings::TokenSettings};
 
@@ -256,7 +257,7 @@ impl Action {
         };
         let encrypted = encrypted.map_err(failed)?;
         let version = TransitKey::version_of(&encrypted).unwrap_or_default();
-        let asked = item.get("key_version").and_then(number);
+        let asked = item.get("key_version").and_then(version::parse);
         if asked.is_some_and(|asked| ![0, version.into()].contains(&asked)) {
             return Err(Failure::invalid(format!(
                 "only the active version, {version}, encrypts; leave out key_version"
@@ -270,7 +271,7 @@ impl Action {
 
 fn new_data_key(item: &Map<String, Json>) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let bits = item.get("bits").filter(|bits| !bits.is_null());
-    let Some(bits @ (128 | 256 | 512)) = bits.map_or(Some(256), number) else {
+    let Some(bits @ (128 | 256 | 512)) = bits.map_or(Some(256), version::parse) else {
         return Err(Failure::invalid("invalid bit length; use 128, 256 or 512"));
     };
     let mut key = Zeroizing::new(vec![0; bits as usize / 8]);
@@ -279,10 +280,6 @@ fn new_data_key(item: &Map<String, Json>) -> Result<Zeroizing<Vec<u8>>, Failure>
 }
 
 /// Vault's command line sends numbers as text.
-fn number(value: &Json) -> Option<u64> {
-    value.as_u64().or_else(|| value.as_str()?.parse().ok())
-}
-
 fn failed(error: TransitError) -> Failure {
     Failure::new(status(&error), chain(&error))
 }

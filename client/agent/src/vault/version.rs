@@ -1,15 +1,77 @@
-//! The numbers that clients see for revisions.
-//!
-//! Clients in C# and Java hold a version in 32 bits with a sign, and a recovery raises revisions far beyond that.
+//! How the cluster [numbers versions](FolderVersions), also while all servers are down.
 
-/// The revision itself while it fits; after that, the numbers begin again at 1. Only 0 becomes 0.
-pub(super) fn of(revision: u64) -> u64 {
-    revision.checked_sub(1).map_or(0, |before| before % MAX + 1)
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use holdfast_client::guarded_fs;
+use holdfast_os::{modes, replace_file};
+use holdfast_proto::{folder_versions::FolderVersions, v1};
+use prost::Message as _;
+use tokio::sync::watch;
+
+use super::Api;
+use crate::socket::Snapshot;
+
+/// What a quorum has said last.
+pub(super) struct KnownVersions {
+    current: watch::Sender<FolderVersions>,
+    /// Has the skips in a `ConfirmFoldersResponse`.
+    file: PathBuf,
 }
 
-/// The last revision up to `newest` that has this version.
-pub(super) fn last_revision(version: u64, newest: u64) -> Option<u64> {
-    Some(newest - newest.checked_sub(version)? % MAX)
+impl KnownVersions {
+    /// A missing or damaged file is replaced as soon as a server answers.
+    pub(super) fn load(file: PathBuf) -> Self {
+        let bytes = fs::read(&file).unwrap_or_default();
+        let stored = v1::ConfirmFoldersResponse::decode(&bytes[..]).unwrap_or_default();
+        Self {
+            current: watch::Sender::new(stored.version_skips.into()),
+            file,
+        }
+    }
+
+    /// Learns from the answer of a quorum, and completes any other.
+    pub(super) fn follow(&self, snapshot: &mut Snapshot) {
+        match snapshot.is_stale {
+            true => snapshot.versions = self.current.borrow().clone(),
+            false => self.set(&snapshot.versions),
+        }
+    }
+
+    fn set(&self, versions: &FolderVersions) {
+        if *self.current.borrow() != *versions {
+            self.current.send_replace(versions.clone());
+        }
+    }
+}
+
+/// Keeps the file current, also while no client reads. Never returns.
+pub(super) fn maintain(api: Arc<Api>) -> impl Future<Output = ()> {
+    let mut changes = api.versions.current.subscribe();
+    async move {
+        loop {
+            let refresh = async {
+                if let Ok(Some(versions)) = api.gateway.versions().await {
+                    api.versions.set(&versions);
+                }
+                tokio::time::sleep(REFRESH_INTERVAL).await;
+            };
+            tokio::select! {
+                () = refresh => continue,
+                _ = changes.changed() => {}
+            }
+            let (file, versions) = (api.versions.file.clone(), changes.borrow().clone());
+            let saved = tokio::task::spawn_blocking(move || save(&file, &versions)).await;
+            if let Ok(Err(error)) = saved {
+                let file = api.versions.file.display();
+                tracing::warn!(%error, %file, "cannot write a file, so versions may differ after a start without servers");
+            }
+        }
+    }
 }
 
 /// The command line of Vault sends numbers as text.
@@ -17,23 +79,13 @@ pub(super) fn parse(json: &serde_json::Value) -> Option<u64> {
     json.as_u64().or_else(|| json.as_str()?.parse().ok())
 }
 
-const MAX: u64 = i32::MAX as u64;
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_fit_into_31_bits_and_lead_back_to_their_revisions() {
-        assert_eq!([0, 1, MAX, MAX + 1].map(of), [0, 1, MAX, 1]);
-        for revision in [1, MAX, MAX + 1, 179_834_853_187_203] {
-            for later in [0, 1, MAX - 1] {
-                assert_eq!(
-                    last_revision(of(revision), revision + later),
-                    Some(revision)
-                );
-            }
-        }
-        assert_eq!(last_revision(8, 7), None);
-    }
+fn save(file: &Path, versions: &FolderVersions) -> io::Result<()> {
+    let stored = v1::ConfirmFoldersResponse {
+        version_skips: versions.skips().to_vec(),
+        ..v1::ConfirmFoldersResponse::default()
+    };
+    modes::create_private_folder(file.parent().unwrap_or(file))?;
+    replace_file(guarded_fs::entry(file)?, &stored.encode_to_vec(), 0o600)
 }
+
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);

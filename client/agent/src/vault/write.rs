@@ -95,7 +95,7 @@ pub(super) async fn apply(
                 .map_or(0, |last| last.revision),
             _ => folder.changed,
         };
-        if cas.is_some_and(|cas| cas != version::of(changed)) {
+        if cas.is_some_and(|cas| cas != folder.versions.of(changed)) {
             return Err(Failure::invalid(
                 "check-and-set parameter did not match the current version",
             ));
@@ -130,7 +130,10 @@ pub(super) async fn apply(
             _ if !done.succeeded => tokio::time::sleep(pause()).await,
             Change::Delete => return Ok(Reply::empty()),
             _ if is_needless => return Ok(Reply::data(folder.metadata())),
-            _ => return Ok(Reply::data(folder::metadata(done.revision, now_ms))),
+            _ => {
+                let version = folder.versions.of(done.revision);
+                return Ok(Reply::data(folder::metadata(version, now_ms)));
+            }
         }
     }
     Err(Failure::unavailable(

@@ -110,6 +110,7 @@ pub(super) async fn confirm(
         header: context.header_now(),
         revision: state.revision(),
         confirmations,
+        version_skips: state.folder_versions().skips().to_vec(),
     })
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Instant};
 
 use holdfast_core::{State, VersionMeta};
 use holdfast_kernel::{access::Caller, api::history::on_blocking_thread, context::NodeContext};
-use holdfast_proto::{Key, KeyRange, ValueKind, v1};
+use holdfast_proto::{Key, KeyRange, Revision, Timestamp, ValueKind, v1};
 use tonic::Status;
 
 use super::folder::{is_field, range_of};
@@ -44,6 +44,11 @@ fn history(state: &State, range: &KeyRange) -> v1::FolderHistoryResponse {
         if history.iter().any(|meta| can_decrypt(key, meta)) {
             response.secrets.push(key.to_bytes());
         }
+    }
+    // A loss of history may have changed any folder, so it counts as a write to each.
+    for skip in state.folder_versions().skips() {
+        let at = Timestamp::from_millis(skip.at_ms);
+        changes.extend(Revision::new(skip.revision).map(|revision| (revision, at)));
     }
     let mut deleted_at_ms = 0;
     for (revision, at) in changes.into_iter().rev() {

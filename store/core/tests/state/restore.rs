@@ -70,18 +70,14 @@ fn revisions_and_member_ids_are_not_reused() {
 }
 
 #[test]
-fn revisions_also_rise_in_31_bits_with_each_restore_of_a_backup() {
+fn versions_of_folders_skip_ahead_and_survive_a_snapshot() {
     let old = initialized_store().state;
-    let written = old.get(b"a").unwrap().meta.at.as_millis();
-    let [first, second] = [1, 2].map(|days| {
-        let at = holdfast_proto::Timestamp::from_millis(written + days * 86_400_000);
-        let new = old.clone().restored(RestoredCluster {
-            at,
-            ..restored_cluster("c-2")
-        });
-        new.unwrap().revision() % i32::MAX as u64
-    });
-    assert!(first > old.revision() + 1_000_000 && second > first + 100_000);
+    let new = old.clone().restored(restored_cluster("c-2")).unwrap();
+    let versions = new.folder_versions();
+    assert!(versions.of(new.revision()) >= old.revision() + 1_000_000);
+    assert_eq!(versions.of(old.revision()), old.revision());
+    let loaded = State::from_rows(new.rows()).unwrap();
+    assert_eq!(loaded.folder_versions(), versions);
 }
 
 #[test]

@@ -115,3 +115,38 @@ async fn destroying_needs_its_setting_and_spares_what_other_versions_have() {
     owner.fails(METADATA, Json::Null, 404, "[]").await;
     assert!(owner.fields("billing/db/replica").await["password"].is_string());
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_missing_right_stops_a_destruction_before_anything_is_deleted() {
+    let (cluster, operator) = prepared(1).await;
+    operator.ok("secret generate billing/db/token").await;
+    let before = operator.json("get billing/db/pool").await["revision"].take();
+    operator.ok("delete billing/db/token").await;
+    operator
+        .ok("role set app --allow read,write,delete,reveal:billing/ --deny delete:billing/db/token")
+        .await;
+    let context = operator
+        .create("identity issue app --role app")
+        .await
+        .context;
+    let allow = "[[vault.allow]]\ntoken_file = 'owner.token'\nprefixes = ['billing/']\nreveal = true\nwrite = true\ndestroy = true";
+    let mut served = Served::with_settings(&cluster, "n1", allow).await;
+    let settings = format!("[vault]\nlisten = '{}'\n{allow}", served.address);
+    served.agent.set(&context, &settings).unwrap();
+    served.start().await;
+
+    let owner = served.caller("owner");
+    owner
+        .fails(
+            "DELETE secret/metadata/billing/db",
+            Json::Null,
+            403,
+            "nothing was changed",
+        )
+        .await;
+    assert_eq!(owner.fields("billing/db").await["password"], PASSWORD);
+    assert_eq!(
+        operator.json("get billing/db/pool").await["revision"],
+        before
+    );
+}

@@ -1,6 +1,10 @@
 //! Paths and named keys after the cluster has returned to an older state.
 
-use std::{fs, process::Command};
+use std::{
+    fs,
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use holdfast_tests::{
     harness::{Cluster, wait},
@@ -8,7 +12,7 @@ use holdfast_tests::{
 };
 use serde_json::{Value as Json, json};
 
-use super::{Caller, PASSWORD, Served, prepared};
+use super::{Caller, PASSWORD, Served, prepared, rights::files};
 use crate::{TIMEOUT, reverted};
 
 /// Returns the path of a new backup.
@@ -158,36 +162,93 @@ async fn after_a_revert_a_rotation_waits_for_agents_and_leaves_lost_numbers_free
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn versions_of_a_path_fit_into_32_bits_after_recoveries() {
+async fn versions_of_a_path_rise_within_32_bits_with_each_recovery() {
     let (mut cluster, _) = prepared(1).await;
     let mut served = Served::on(&cluster, "n1").await;
     let caller = served.caller("billing");
-    let current = async || {
-        caller
-            .ok("GET secret/metadata/billing/db", Json::Null)
-            .await["current_version"]
-            .take()
-    };
-    let mut versions = vec![(current().await, 20)];
+    let mut versions = vec![(version(&caller).await, 20)];
     for pool in [21, 22] {
         let backup = back_up(&cluster, &pool.to_string()).await;
         restore(&mut cluster, &backup).await;
         served.start().await;
-        let patch = json!({ "data": { "pool": pool }, "options": { "cas": current().await } });
-        versions.push((
-            caller.ok("PATCH secret/data/billing/db", patch).await["version"].take(),
-            pool,
-        ));
+        let current = caller
+            .ok("GET secret/metadata/billing/db", Json::Null)
+            .await;
+        assert_eq!(current["current_version"], version(&caller).await);
+        versions.push((version(&caller).await, pool - 1));
+        let cas = json!({ "cas": current["current_version"] });
+        let patch = json!({ "data": { "pool": pool }, "options": cas });
+        let written = caller.ok("PATCH secret/data/billing/db", patch).await;
+        assert_eq!(written["version"], version(&caller).await);
+        versions.push((version(&caller).await, pool));
     }
-    for (version, pool) in versions {
-        let version = i32::try_from(version.as_u64().unwrap()).unwrap();
-        assert_eq!(
-            caller
-                .fields(&format!("billing/db?version={version}"))
-                .await,
-            json!({ "password": PASSWORD, "pool": pool })
-        );
+    assert!(versions.is_sorted_by(|a, b| a.0 < b.0), "{versions:?}");
+    for (version, pool) in &versions {
+        let path = format!("billing/db?version={version}");
+        let fields = json!({ "password": PASSWORD, "pool": pool });
+        assert_eq!(caller.fields(&path).await, fields);
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn versions_of_a_path_rise_with_a_second_restore_of_a_backup() {
+    let (mut cluster, operator) = prepared(1).await;
+    let backup = back_up(&cluster, "only").await;
+    restore(&mut cluster, &backup).await;
+    let mut served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    let restored = version(&caller).await;
+    operator.ok("put billing/db/pool 21").await;
+    let lost = version(&caller).await;
+    // Versions rise by four a second.
+    let passed = Instant::now() + Duration::from_millis(250) * (lost - restored + 1) as u32;
+    crate::until("the clock", || Instant::now() > passed).await;
+
+    restore(&mut cluster, &backup).await;
+    served.start().await;
+    assert_eq!(caller.fields("billing/db").await["pool"], 20);
+    assert!(version(&caller).await > lost);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn versions_of_a_path_rise_when_a_revert_is_accepted_and_stay_without_servers() {
+    let (mut cluster, operator) = prepared(1).await;
+    wait::until_upgraded(&cluster).await.unwrap();
+    reverted::snapshot(&mut cluster).await;
+    let mut served = Served::on(&cluster, "n1").await;
+    let caller = served.caller("billing");
+    for pool in 21..30 {
+        operator.ok(&format!("put billing/db/pool {pool}")).await;
+    }
+    let lost = version(&caller).await;
+
+    reverted::revert(&mut cluster).await;
+    operator.ok("put billing/db/pool 40").await;
+    operator.ok("fleet accept-revert").await;
+    let rises = || async { Some(version(&caller).await).filter(|now| *now > lost) };
+    wait::until("a higher version", TIMEOUT, rises)
+        .await
+        .unwrap();
+    assert_eq!(caller.fields("billing/db").await["pool"], 40);
+
+    let file = served.agent.join("state/vault/versions");
+    crate::until("the file", || file.exists()).await;
+    let online = version(&caller).await;
+    // Only a new cache is sure to have the accepted state.
+    served.agent.kill();
+    fs::remove_dir_all(served.agent.join("state/cache")).unwrap();
+    served.start().await;
+    crate::until("the caches", || files(&served, "mark") == 3).await;
+    cluster.kill_all();
+    served.start().await;
+    assert_eq!(version(&caller).await, online);
+}
+
+async fn version(caller: &Caller) -> i32 {
+    let read = caller.ok("GET secret/data/billing/db", Json::Null).await;
+    serde_json::from_value(read["metadata"]["version"].clone()).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

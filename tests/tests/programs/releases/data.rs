@@ -153,12 +153,7 @@ async fn inspect(shell: &mut Shell, release: &Release, file: &str) {
         if step.line == "kvctl list" && ["fbba416", "ad48458"].contains(&&*release.0) {
             step.line += " --records";
         }
-        // How many revisions a restore skips depends on the age of the backup.
-        let varying: &[&str] = match file {
-            "restored.jsonl" => &["revision", "store_revision"],
-            _ => &[],
-        };
-        problems.extend(step.repeat(shell, varying).await);
+        problems.extend(step.repeat(shell, &[]).await);
     }
     assert!(
         problems.is_empty(),

@@ -36,6 +36,7 @@ impl v1::kv_server::Kv for Context {
             old => old,
         };
         Ok(Response::new(v1::RangeResponse {
+            version_skips: Vec::new(),
             header,
             last_deletion: None,
             more: all.len() > limit,

@@ -80,7 +80,8 @@ impl NewGeneration {
     }
 
     pub(crate) fn state(&self, old: State) -> State {
-        old.recovered(self.survivor.clone(), self.content.revision)
+        let at = Timestamp::from_millis(self.content.at_ms);
+        old.recovered(self.survivor.clone(), self.content.revision, at)
     }
 
     pub(crate) fn node(&self) -> PeerNode {
