@@ -1,6 +1,6 @@
 //! Keeps the versions of an encryption certificate installed that the cluster has lost.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use holdfast_client::{
     Secret,
@@ -26,7 +26,7 @@ impl Reconciler {
         let name = source.name.clone();
         let settings = values.plain(&name.key(CertificatePart::Settings).to_string());
         let is_encryption = settings.is_ok_and(|it| it.is_some_and(is_for_encryption));
-        if self.held_keys.is_none() && (is_encryption || !self.installed_versions().is_empty()) {
+        if self.held_keys.is_none() && (is_encryption || self.installed_keys().is_some()) {
             self.held_keys = Some(self.open_held_keys(&name).await);
         }
         if let Some(keys) = &mut self.held_keys {
@@ -57,14 +57,9 @@ impl Reconciler {
             .held_keys(&format!("{}\0{name}", self.settings.name))
             .await;
         if keys.is_new()
-            && let Some(folder) = install::current_folder(&self.settings)
+            && let Some(folder) = self.installed_keys()
         {
-            let files = folder
-                .join("keys")
-                .read_dir()
-                .into_iter()
-                .flatten()
-                .flatten();
+            let files = folder.read_dir().into_iter().flatten().flatten();
             let installed: Vec<_> = files
                 .filter_map(|file| read_installed(&file.path(), name))
                 .collect();
@@ -73,10 +68,10 @@ impl Reconciler {
         keys
     }
 
-    fn installed_versions(&self) -> &[String] {
-        let installed = self.record.installed.as_ref();
-        let certificate = installed.and_then(|it| it.certificate.as_ref());
-        certificate.map_or(&[], |it| &it.decrypts)
+    /// The folder of the installed versions. The record does not tell, because it is lost with the state folder.
+    fn installed_keys(&self) -> Option<PathBuf> {
+        let folder = install::current_folder(&self.settings)?.join("keys");
+        folder.is_dir().then_some(folder)
     }
 }
 

@@ -314,6 +314,7 @@ async fn neither_an_old_deletion_nor_another_purpose_uninstalls_a_lost_key() {
     agent.start().unwrap();
     until("the files", || keys.exists()).await;
     agent.kill();
+    fs::remove_dir_all(agent.join("state")).unwrap();
 
     restore(&mut cluster, &older).await;
     agent.start().unwrap();
