@@ -16,6 +16,9 @@ pub const TRANSACTION_OPERATIONS: usize = 512;
 pub const TRANSACTION_DEPTH: usize = 4;
 /// Maximum size of an encoded request, in bytes.
 pub const REQUEST_BYTES: usize = 4 * 1024 * 1024;
+/// Maximum size of the operations in one batch of a larger change. It leaves space for the other fields of the request.
+#[doc(hidden)]
+pub const BATCH_BYTES: usize = REQUEST_BYTES - 64 * 1024;
 /// Maximum size of a gRPC message that a node sends or receives, in bytes. A whole revision must fit.
 pub const MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum size of the state: keys, current values and metadata of older versions, in bytes.

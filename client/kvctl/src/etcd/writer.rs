@@ -128,9 +128,6 @@ impl TransactionSize {
     }
 
     pub(super) fn fits(self) -> bool {
-        self.operations <= limits::TRANSACTION_OPERATIONS && self.bytes <= MAX_BYTES
+        self.operations <= limits::TRANSACTION_OPERATIONS && self.bytes <= limits::BATCH_BYTES
     }
 }
-
-/// Leaves space for the encoding and the note.
-const MAX_BYTES: usize = limits::REQUEST_BYTES - 64 * 1024;

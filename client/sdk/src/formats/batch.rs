@@ -44,7 +44,7 @@ impl<'a> Batch<'a> {
         for (_, bytes, item) in items {
             let is_full =
                 batch.changes.len() + batch.secrets.len() == limits::TRANSACTION_OPERATIONS;
-            if is_full || (batch.bytes > 0 && batch.bytes + bytes > MAX_BYTES) {
+            if is_full || (batch.bytes > 0 && batch.bytes + bytes > limits::BATCH_BYTES) {
                 batches.push(std::mem::take(&mut batch));
             }
             batch.bytes += bytes;
@@ -143,7 +143,5 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Leaves space for the other fields of the request.
-const MAX_BYTES: usize = limits::REQUEST_BYTES - 64 * 1024;
 /// What encryption adds to a secret at most, besides the padding of large ones.
 const SEAL_BYTES: usize = 768;

@@ -185,7 +185,7 @@ fn divide(plan: Plan) -> Vec<(KeyRange, Vec<v1::Operation>)> {
         bytes += size;
         match parts.last_mut() {
             Some((span, then))
-                if then.len() < limits::TRANSACTION_OPERATIONS && bytes <= BATCH_BYTES =>
+                if then.len() < limits::TRANSACTION_OPERATIONS && bytes <= limits::BATCH_BYTES =>
             {
                 let end = [key.as_bytes(), &[0]].concat();
                 *span = KeyRange::between(span.start().clone(), Some(end.into()));
@@ -250,6 +250,3 @@ fn nothing_newer(range: &KeyRange, revision: u64) -> v1::Compare {
         target: Some(v1::compare::Target::Modified(revision + 1)),
     }
 }
-
-/// Leaves space for the other fields of the command.
-const BATCH_BYTES: usize = limits::REQUEST_BYTES - 64 * 1024;
