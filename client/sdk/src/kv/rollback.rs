@@ -1,6 +1,9 @@
 //! Rollbacks: older values as a new revision.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use holdfast_proto::{Key, KeyRange, Revision, v1};
@@ -73,6 +76,8 @@ pub struct Batches {
     pub planned: u64,
     /// Why the next batch failed. Repeat the call to write the rest.
     pub stopped: Option<String>,
+    /// A node failed meanwhile, and another one has continued. The numbers of batches leave out what the first had written.
+    pub resumed: bool,
 }
 
 impl Client {
@@ -112,7 +117,15 @@ impl Client {
                 reason: Reason::TooMany | Reason::Compacted | Reason::Destroyed,
                 ..
             }) if options.skip_lost || options.in_batches => {
-                self.request_rollback(range, to, options).await
+                // A node that continues for a failed one knows only the rest.
+                let planned = self.preview_rollback(range.clone(), to).await;
+                let mut report = self.request_rollback(range, to, options).await?;
+                if let Ok((diff, remarks)) = planned
+                    && report.batches.resumed
+                {
+                    (report.changed, report.remarks) = (diff.differences.len() as u64, remarks);
+                }
+                Ok(report)
             }
             result => result,
         }
@@ -162,7 +175,9 @@ impl Client {
             call.timeout = call.timeout.max(BATCHES_TIMEOUT);
             call.attempt_timeout = call.timeout;
         }
+        let attempts = AtomicUsize::new(0);
         let response = self.call(call, |attempt| {
+            attempts.fetch_add(request.in_batches.into(), Ordering::Relaxed);
             let request = attempt.request(request.clone());
             async move { attempt.kv().rollback(request).await }
         });
@@ -171,7 +186,10 @@ impl Client {
             revision: Revision::new(response.revision),
             changed: response.changed,
             remarks: RollbackRemarks::from_wire(response.remarks.unwrap_or_default()),
-            batches: Batches::from_wire(response.batches.unwrap_or_default()),
+            batches: Batches::from_wire(
+                response.batches.unwrap_or_default(),
+                attempts.into_inner(),
+            ),
         })
     }
 }
@@ -189,8 +207,9 @@ impl RollbackRemarks {
 }
 
 impl Batches {
-    pub(crate) fn from_wire(wire: v1::Batches) -> Self {
+    pub(crate) fn from_wire(wire: v1::Batches, attempts: usize) -> Self {
         Self {
+            resumed: attempts > 1,
             written: wire.written,
             planned: wire.planned,
             stopped: (wire.written < wire.planned).then_some(wire.stopped),

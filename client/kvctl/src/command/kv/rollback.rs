@@ -113,6 +113,7 @@ impl Rollback {
                 let keys = count(done.changed, "key");
                 format!("{keys} restored to revision {to}, as revision {revision}")
             }
+            None if done.batches.resumed => format!("the keys are restored to revision {to}"),
             None if !done.remarks.lost.is_empty() => "nothing was written".to_owned(),
             None => format!("nothing has changed since revision {to}; nothing was written"),
         });
@@ -195,7 +196,11 @@ pub(crate) fn report_batches(output: &Output, batches: &Batches) -> Result<(), C
             "only {written} of {planned} batches were written; repeat the command for the rest. The next batch failed: {why}"
         )));
     }
-    if *written > 1 {
+    if batches.resumed {
+        output.warn(
+            "a node has failed, and another one has completed the change; `kvctl diff` also shows what the first may have written",
+        );
+    } else if *written > 1 {
         output.warn(format_args!(
             "this was too large for one revision, so it took {written} batches; services may have seen the states between them"
         ));

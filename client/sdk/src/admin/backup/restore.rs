@@ -1,5 +1,7 @@
 //! Brings keys of a backup back into the running cluster.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
+
 use bytes::Bytes;
 use holdfast_proto::{Key, KeyRange, Revision, Timestamp, v1};
 
@@ -93,8 +95,10 @@ impl BackupClient {
                 ..v1::RestoreBackupRequest::default()
             });
         let messages: Vec<_> = [first].into_iter().chain(parts).collect();
+        let attempts = AtomicUsize::new(0);
         let response = self
             .call(self.client.write_call(), |attempt| {
+                attempts.fetch_add((!options.dry_run).into(), Ordering::Relaxed);
                 let request = attempt.request(futures::stream::iter(messages.clone()));
                 async move { attempt.backup().restore(request).await }
             })
@@ -110,7 +114,10 @@ impl BackupClient {
         });
         Ok(RestoredKeys {
             revision: Revision::new(response.revision),
-            batches: Batches::from_wire(response.batches.unwrap_or_default()),
+            batches: Batches::from_wire(
+                response.batches.unwrap_or_default(),
+                attempts.into_inner(),
+            ),
             keys: keys.collect(),
             objections: response.objections,
             backup_revision: response.backup_revision,

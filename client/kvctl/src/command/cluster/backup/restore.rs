@@ -112,6 +112,7 @@ impl Restore {
             Some(revision) => {
                 format!("{keys} changed according to {backup}, as revision {revision}")
             }
+            None if done.batches.resumed => format!("the keys below {prefix} agree with {backup}"),
             None if done.keys.is_empty() => {
                 format!("{backup} has no key below {prefix} that differs; nothing was written")
             }
