@@ -72,6 +72,7 @@ pub fn inherited_type(plaintext: &[u8], present: SecretType) -> SecretType {
     let word = str::from_utf8(plaintext).unwrap_or_default().trim();
     let keeps = match present {
         SecretType::Json | SecretType::List if word.starts_with(['[', '{', '\u{feff}']) => true,
+        SecretType::Json if word.ends_with([']', '}']) => true,
         // The password `12e3` must not become `12000.0`.
         SecretType::Float
             if !word

@@ -2,7 +2,7 @@
 
 use std::{fs, time::Duration};
 
-use holdfast_client::{Retention, Revision, secret::SecretType};
+use holdfast_client::{Key, Retention, Revision, kv::RollbackOptions, secret::SecretType};
 use holdfast_tests::{
     harness::{Cluster, wait},
     operator::Operator,
@@ -185,4 +185,65 @@ async fn large_changes_are_checked_and_then_written_in_batches() {
         assert_eq!(count().await, 600);
         assert_eq!(admin.ok("secret get app/k599").await.trim(), "x");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_secret_keeps_the_type_of_the_parameter_or_document_that_it_replaces() {
+    let (cluster, admin) = with_secrets().await;
+    let secrets = cluster.client().await.unwrap().secrets();
+    admin.ok("put app/pin 1234 --type integer").await;
+    admin.ok("put app/word 1234 --type integer").await;
+    admin.ok("put app/hosts [1] --type json").await;
+    for (key, text, expected) in [
+        ("app/pin", "4711", SecretType::Integer),
+        ("app/word", "007", SecretType::Untyped),
+        ("app/hosts", "[2]", SecretType::Json),
+    ] {
+        secrets.put(key, text).await.unwrap();
+        assert_eq!(
+            secrets.reveal(key).await.unwrap().secret.secret_type(),
+            expected
+        );
+    }
+    let refused = secrets.put("app/hosts", "2, 3]").await.unwrap_err();
+    assert!(refused.to_string().contains("no valid json"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_rollback_that_another_node_completes_reports_all_its_keys() {
+    let mut cluster = Cluster::of(3).await.unwrap();
+    let admin = Operator::of(&cluster);
+    recovery::set_up(&admin.context, &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+    let lines: String = (0..5_000)
+        .map(|number| format!("k{number:04}=x\n"))
+        .collect();
+    let import = format!("import {} --secret k0000", file(&cluster, &lines));
+    let then = Revision::new(admin.json(&import).await["revision"].as_u64().unwrap()).unwrap();
+    admin.ok("delete --prefix app/").await;
+
+    let client = cluster.client().await.unwrap();
+    let leader = cluster.leader(&client).await.unwrap();
+    let mut options = RollbackOptions::default();
+    options.in_batches = true;
+    let rollback = client.rollback_with("app/".into(), then, options);
+    let kill = async {
+        let has_begun = || async { client.get("app/k0001").await.ok()? };
+        wait::until("the first batch", Duration::from_secs(60), has_begun)
+            .await
+            .unwrap();
+        cluster.kill(leader);
+    };
+    let report = tokio::join!(rollback, kill).0.unwrap();
+    // If a follower has the request, it reports where the failover has stopped it.
+    assert!(
+        report.changed == 5_000 || report.batches.stopped.is_some(),
+        "{report:?}"
+    );
+    assert_eq!(
+        report.remarks.secrets,
+        [Key::try_from("app/k0000").unwrap()]
+    );
 }

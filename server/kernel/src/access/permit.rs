@@ -103,7 +103,7 @@ impl Permit {
     }
 
     /// Checks destroying a secret.
-    pub(crate) fn destroy(&self, key: &[u8]) -> Result<(), Denied> {
+    pub fn destroy(&self, key: &[u8]) -> Result<(), Denied> {
         self.check(Capability::Delete, Target::Key(secret::final_key(key)))
     }
 

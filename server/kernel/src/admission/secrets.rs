@@ -7,7 +7,7 @@ use std::{sync::Arc, time::Instant};
 
 use holdfast_core::{Reply, State};
 use holdfast_model::{cluster_version::SECRET_TYPES, secret};
-use holdfast_proto::{Key, Value, limits, v1};
+use holdfast_proto::{Key, Value, ValueKind, limits, v1};
 use holdfast_seal::{SecretBytes, SecretType, envelope};
 use tonic::Status;
 
@@ -82,10 +82,7 @@ pub(super) fn seal(keys: &Keys, state: &State, change: &mut Change) -> Result<u6
         let plaintext = take_plaintext(put)?;
         let secret_type = match put.secret_type.take() {
             Some(given) => SecretType::from_wire(given),
-            None => {
-                let present = present_type(keys, state, &key).unwrap_or_default();
-                secret::inherited_type(plaintext.expose(), present)
-            }
+            None => inherited_type(keys, state, &key, plaintext.expose()).unwrap_or_default(),
         };
         if !secret::fits(plaintext.expose(), secret_type) {
             return Err(invalid(format!(
@@ -113,12 +110,16 @@ fn take_plaintext(put: &mut v1::PutOperation) -> Result<SecretBytes, Status> {
     Ok(SecretBytes::new(plaintext.to_vec()))
 }
 
-/// `None` also if the present secret does not open, because a new one must be able to replace it.
-fn present_type(keys: &Keys, state: &State, key: &Key) -> Option<SecretType> {
+/// The type of the secret or parameter that is replaced. `None` also if that does not open, because a new secret must be able to
+/// replace it.
+fn inherited_type(keys: &Keys, state: &State, key: &Key, plaintext: &[u8]) -> Option<SecretType> {
     let key = Key::copied(secret::final_key(key.as_bytes())).ok()?;
-    Some(
-        envelopes::open_current(keys, state, &key)
-            .ok()??
-            .secret_type(),
-    )
+    let kind = state.get(key.as_bytes())?.value.kind();
+    if kind == ValueKind::Sealed {
+        let present = envelopes::open_current(keys, state, &key).ok()??;
+        return Some(secret::inherited_type(plaintext, present.secret_type()));
+    }
+    let inherited = secret::inherited_type(plaintext, secret::type_of(kind));
+    (state.cluster_version() >= SECRET_TYPES && secret::fits(plaintext, inherited))
+        .then_some(inherited)
 }

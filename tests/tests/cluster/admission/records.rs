@@ -145,6 +145,9 @@ async fn schemas_give_types_and_are_checked_in_every_preview() {
             "no schema applies",
         )
         .await;
+    admin
+        .ok(&format!("schema check {big} --prefix app --secret t"))
+        .await;
     let name = admin.ok("change propose app/t 900").await;
     for preview in [
         format!("import {big} --prefix app --dry-run"),

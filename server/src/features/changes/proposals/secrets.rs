@@ -10,7 +10,7 @@ use holdfast_model::{
     proposal::{self, ChangeState, ProposedChange},
     record::{Violation, require},
 };
-use holdfast_proto::{Key, KeyRange};
+use holdfast_proto::Key;
 
 use crate::features::changes::{check_stages_secrets, is_secret, text};
 
@@ -27,9 +27,9 @@ pub(super) fn review(
     for key in secrets.iter().filter(|key| !explained.contains(**key)) {
         match (review.after.get(key.as_bytes()), review.actor) {
             // Its proposal, if it still has one, can then only be rejected.
-            (None, Actor::Client(caller)) => caller
-                .permit(review.before)
-                .delete(&KeyRange::single(key))?,
+            (None, Actor::Client(caller)) => {
+                caller.permit(review.before).destroy(key.as_bytes())?
+            }
             _ => {
                 let why = "a proposed secret cannot be edited; make a new proposal";
                 return Err(broken(key)(Violation(why.to_owned())));

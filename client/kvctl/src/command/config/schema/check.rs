@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
 use holdfast_client::{Key, KeyRange, Place, RangeOptions, Value, formats::import_prefix};
+use holdfast_model::secret::placeholder;
 use serde_json::json;
 
 use crate::{
@@ -25,14 +26,24 @@ pub(crate) struct Check {
 
     #[command(flatten)]
     reading: FileArguments,
+
+    /// Treat the keys of the file that match as secrets, as `kvctl import` does. Only their names are checked. May be repeated
+    #[arg(long, value_name = "PATTERN")]
+    secret: Vec<String>,
 }
 
 impl Check {
     pub(super) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         let client = session.connect().await?;
-        let (content, _) = self
+        let (content, secrets) = self
             .reading
-            .read_and_warn(&client, &self.file, &self.prefix, &[], &session.output)
+            .read_and_warn(
+                &client,
+                &self.file,
+                &self.prefix,
+                &self.secret,
+                &session.output,
+            )
             .await?;
         let prefix = import_prefix(&self.prefix);
         let range = KeyRange::prefix(prefix.clone());
@@ -46,7 +57,14 @@ impl Check {
             let key = Key::try_from(format!("{prefix}{}", parameter.key));
             let key = key.map_err(|error| CommandError::failed(error.to_string()))?;
             keys.push(key.clone());
-            entries.insert(key, parameter.value);
+            // A problem would quote the value.
+            if !matches!(entries.get(&key), Some(Value::Sealed(_))) {
+                entries.insert(key, parameter.value);
+            }
+        }
+        for (key, _) in secrets {
+            keys.push(key.clone());
+            entries.insert(key, placeholder());
         }
         let schemas = Schemas::read(&client, &prefix)
             .await?

@@ -10,7 +10,11 @@ use holdfast_client::{
 };
 
 use super::suspicious;
-use crate::{command::secret::plain_versions, error::CommandError, output::Output};
+use crate::{
+    command::{kv::rollback::has_older_nodes, secret::plain_versions},
+    error::CommandError,
+    output::Output,
+};
 
 /// Parameters that are stored as secrets.
 pub(crate) struct Secrets {
@@ -122,6 +126,19 @@ impl Secrets {
             ));
         }
         Ok(self.keys.iter().cloned().collect())
+    }
+
+    /// Names the secrets that would become text, because a node is too old for types.
+    pub(crate) async fn warn_if_types_are_lost(&self, client: &Client, output: &Output) {
+        let all = self.keys.iter().zip(&self.values);
+        let typed = all.filter(|(_, secret)| secret.secret_type() != SecretType::Text);
+        let typed: Vec<_> = typed.map(|(key, _)| key.to_string()).collect();
+        if !typed.is_empty() && has_older_nodes(client).await {
+            output.warn(format_args!(
+                "these secrets lose their types, because not every node is updated: {}; import the file again after the update",
+                typed.join(", ")
+            ));
+        }
     }
 
     /// The secrets with their keys and types.
