@@ -5,6 +5,7 @@
 //! | [`replace_file`], [`Replacement`] | replace a file, so that a crash leaves the old or the new content |
 //! | [`guarded_fs`] | open paths as root that another user may have redirected |
 //! | [`Directory`] | change the entries of an open directory without following links |
+//! | [`FolderWatcher`] | learn of changes in folders, and which files are still being written |
 //! | [`Owner`], [`Access`], [`modes`] | look up users, and set owners and modes |
 //! | [`ProcessGroup`] | run a program with a time limit, and end its children with it |
 //! | [`WrappedCommand`], [`ForwardedSignals`], [`OrphanReaper`] | run a command that gets the terminal and the signals of this process |

@@ -10,7 +10,7 @@ use std::{
 };
 
 use rustix::{
-    fs::{self, AtFlags, FileType, Mode, OFlags, RawMode, Stat},
+    fs::{self, AtFlags, FileType, Mode, OFlags, RawMode, Stat, XattrFlags},
     io::Errno,
 };
 
@@ -27,6 +27,10 @@ pub struct Directory {
 pub struct Entry {
     /// Its owner and mode.
     pub access: Access,
+    /// Its size in bytes.
+    pub size: u64,
+    /// Whether the same file has other names, too.
+    pub has_hard_links: bool,
     kind: FileType,
 }
 
@@ -170,8 +174,7 @@ impl Directory {
         if !entry.is_file() {
             return Ok(Some((entry, Vec::new())));
         }
-        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::NONBLOCK;
-        let fd = match fs::openat(&self.fd, name, flags, Mode::empty()) {
+        let fd = match fs::openat(&self.fd, name, READ, Mode::empty()) {
             Ok(fd) => fd,
             Err(Errno::NOENT) => return Ok(None),
             Err(errno) => return Err(failed(&path, "open")(errno)),
@@ -195,7 +198,8 @@ impl Directory {
     }
 
     /// The target of a symbolic link; `None` if the entry is not a link or does not exist.
-    pub fn link(&self, name: &str) -> Result<Option<PathBuf>, DirectoryError> {
+    pub fn link(&self, name: impl AsRef<OsStr>) -> Result<Option<PathBuf>, DirectoryError> {
+        let name = name.as_ref();
         match fs::readlinkat(&self.fd, name, Vec::new()) {
             Ok(target) => Ok(Some(OsStr::from_bytes(target.as_bytes()).into())),
             Err(Errno::NOENT | Errno::INVAL) => Ok(None),
@@ -206,6 +210,44 @@ impl Directory {
     /// Creates a symbolic link.
     pub fn create_link(&self, name: &str, target: &str) -> Result<(), DirectoryError> {
         fs::symlinkat(target, &self.fd, name).map_err(failed(&self.path.join(name), "create"))
+    }
+
+    /// Sets the owner of a symbolic link itself.
+    pub fn set_link_owner(&self, name: &str, owner: Owner) -> Result<(), DirectoryError> {
+        let uid = rustix::process::Uid::from_raw(owner.uid);
+        let gid = rustix::process::Gid::from_raw(owner.gid);
+        fs::chownat(
+            &self.fd,
+            name,
+            Some(uid),
+            Some(gid),
+            AtFlags::SYMLINK_NOFOLLOW,
+        )
+        .map_err(failed(&self.path.join(name), "set the owner of"))
+    }
+
+    /// Gives `new` the ACL and the SELinux label of the file that it will replace, if there is one. Its mode stays.
+    pub fn copy_labels(&self, name: &str, new: &File) -> Result<(), DirectoryError> {
+        if !self.stat(name)?.is_some_and(Entry::is_file) {
+            return Ok(());
+        }
+        let copy = || {
+            let old = fs::openat(&self.fd, name, READ, Mode::empty())?;
+            let mode = Mode::from_raw_mode(fs::fstat(new)?.st_mode);
+            let mut value = vec![0; MAX_ATTRIBUTE_BYTES];
+            for attribute in ["system.posix_acl_access", "security.selinux"] {
+                match fs::fgetxattr(&old, attribute, &mut value[..]) {
+                    Ok(size) => fs::fsetxattr(new, attribute, &value[..size], XattrFlags::empty())?,
+                    Err(Errno::NODATA | Errno::NOTSUP) => {}
+                    Err(errno) => return Err(errno),
+                }
+            }
+            fs::fchmod(new, mode)
+        };
+        copy().map_err(failed(
+            &self.path.join(name),
+            "keep the ACL and the label of",
+        ))
     }
 
     /// Renames an entry, replacing an existing one.
@@ -237,6 +279,14 @@ impl Directory {
         let name = name.as_ref();
         match fs::unlinkat(&self.fd, name, AtFlags::empty()) {
             Ok(()) | Err(Errno::NOENT) => Ok(()),
+            Err(errno) => Err(failed(&self.path.join(name), "delete")(errno)),
+        }
+    }
+
+    /// Deletes a directory, unless something is in it.
+    pub fn remove_if_empty(&self, name: &str) -> Result<(), DirectoryError> {
+        match fs::unlinkat(&self.fd, name, AtFlags::REMOVEDIR) {
+            Ok(()) | Err(Errno::NOENT | Errno::NOTEMPTY | Errno::BUSY) => Ok(()),
             Err(errno) => Err(failed(&self.path.join(name), "delete")(errno)),
         }
     }
@@ -299,6 +349,8 @@ impl Entry {
                 owner: Owner { uid, gid },
                 mode: stat.st_mode & 0o7777,
             },
+            size: stat.st_size.cast_unsigned(),
+            has_hard_links: stat.st_nlink > 1,
             kind: FileType::from_raw_mode(stat.st_mode),
         }
     }
@@ -306,6 +358,11 @@ impl Entry {
     /// Whether it is a regular file.
     pub fn is_file(self) -> bool {
         self.kind == FileType::RegularFile
+    }
+
+    /// Whether it is a symbolic link.
+    pub fn is_link(self) -> bool {
+        self.kind == FileType::Symlink
     }
 
     /// Whether it is a directory, and not a link to one.
@@ -346,3 +403,9 @@ const DIRECTORY: OFlags = OFlags::RDONLY
     .union(OFlags::DIRECTORY)
     .union(OFlags::NOFOLLOW)
     .union(OFlags::CLOEXEC);
+/// Never waits for the writer of a pipe.
+const READ: OFlags = OFlags::RDONLY
+    .union(OFlags::NOFOLLOW)
+    .union(OFlags::CLOEXEC)
+    .union(OFlags::NONBLOCK);
+const MAX_ATTRIBUTE_BYTES: usize = 64 * 1024;

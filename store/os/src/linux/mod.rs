@@ -3,6 +3,7 @@
 mod boot_time;
 mod directory;
 mod family;
+mod folder_watcher;
 mod forwarded_signals;
 pub mod interactive;
 pub mod local_socket;
@@ -32,6 +33,7 @@ pub use self::{
     boot_time::BootTime,
     directory::{Directory, DirectoryError, Entry},
     family::{Family, mark_descendants},
+    folder_watcher::FolderWatcher,
     forwarded_signals::{ForwardedSignals, is_stop_request},
     owner::{Access, Owner, UnknownOwner, is_trusted_user},
     process::{Process, Stat},

@@ -10,7 +10,7 @@ use nix::unistd::{Group, User};
 use rustix::process::{getegid, geteuid};
 
 /// A user and a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Owner {
     /// The number of the user.
     pub uid: u32,
@@ -55,6 +55,16 @@ impl Owner {
             owner.gid = number_or(name, find).ok_or(UnknownOwner("group"))?;
         }
         Ok(owner)
+    }
+
+    /// The names of the user and the group, or their numbers if they have none.
+    pub fn names(self) -> (String, String) {
+        let user = User::from_uid(self.uid.into()).ok().flatten();
+        let group = Group::from_gid(self.gid.into()).ok().flatten();
+        (
+            user.map_or_else(|| self.uid.to_string(), |user| user.name),
+            group.map_or_else(|| self.gid.to_string(), |group| group.name),
+        )
     }
 
     /// Gives a file to this user. Its group stays.
