@@ -137,4 +137,8 @@ pub const HEALTH_ITEM: &str = "health";
 pub const PREFIX_ITEM: &str = "prefix";
 /// The result of that item until a check has ended that began with the present values.
 pub const UNCHECKED: &str = "not checked yet";
+/// The result of the item `hook` on a node that does not run the service now.
+pub const STANDBY: &str = "not needed: the service does not run here";
+/// The result of the item `hook` until the hook has ended with the present files.
+pub const NOT_RUN: &str = "not run yet";
 const STAGED: &str = "@role:rollout";

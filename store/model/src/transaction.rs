@@ -158,7 +158,8 @@ impl Condition {
     }
 
     /// Requires that the key has not changed since `revision`; 0: that it still does not exist.
-    pub(crate) fn unchanged(key: &Key, revision: u64) -> Self {
+    #[doc(hidden)]
+    pub fn unchanged(key: &Key, revision: u64) -> Self {
         Self::new(
             KeyRange::single(key),
             Relation::Equal,

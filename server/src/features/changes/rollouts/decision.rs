@@ -3,10 +3,10 @@
 //! A report may be that of a process which has ended since. So before each step and before the end, every instance must report
 //! again or become silent.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::{Report, State};
-use holdfast_model::rollout::{HEALTH_ITEM, Rollout, RolloutState, UNCHECKED};
+use holdfast_model::rollout::{HEALTH_ITEM, NOT_RUN, Rollout, RolloutState, STANDBY, UNCHECKED};
 use holdfast_proto::{KeyRange, limits, v1::FleetState};
 
 /// The next step of the leader.
@@ -31,6 +31,8 @@ pub(super) struct Instances {
     all: BTreeMap<String, Instance>,
     /// The number of new values that the keys of an instance's node or roles override.
     overridden: BTreeMap<String, usize>,
+    /// Those on which a service with failover does not run now.
+    standbys: BTreeSet<String>,
     /// Whether one has not reported since the rollout last wrote under the prefix, and is not silent yet.
     awaits_report: bool,
 }
@@ -57,13 +59,21 @@ impl Instances {
         let asked_at = written
             .filter_map(|key| Some(state.get(key.as_bytes())?.meta.at))
             .max();
-        let mut awaits_report = false;
+        let (mut awaits_report, mut standbys) = (false, BTreeSet::new());
         let (mut instances, mut overridden) = (BTreeMap::new(), BTreeMap::new());
         for (key, stored) in state.fleet().reports(rollout.prefix.as_bytes()) {
             let mut items = stored.report.items().iter();
             let takes_part = items.any(|item| item.name == Rollout::ITEM);
             if key.prefix[..] != *rollout.prefix.as_bytes() || !takes_part {
                 continue;
+            }
+            if stored
+                .report
+                .items()
+                .iter()
+                .any(|item| item.result == STANDBY)
+            {
+                standbys.insert(key.instance.to_string());
             }
             let silent_ms = now_ms.saturating_sub(stored.received_at.as_millis());
             let instance = match silent_ms > SILENT_MS {
@@ -87,6 +97,7 @@ impl Instances {
         Self {
             all: instances,
             overridden,
+            standbys,
             awaits_report,
         }
     }
@@ -118,10 +129,11 @@ impl Instance {
         let is_unchecked = items
             .clone()
             .any(|item| item.name == HEALTH_ITEM && item.result == UNCHECKED);
+        let awaits_hook = items.clone().any(|item| item.result == NOT_RUN);
         // A failed check beside that mark was of earlier values.
         match items.find(|item| item.failed && !(is_unchecked && item.name == HEALTH_ITEM)) {
             Some(item) => Self::Fails(format!("{}: {}", item.name, item.result)),
-            None if is_unchecked => Self::Unchecked,
+            None if is_unchecked || awaits_hook => Self::Unchecked,
             None => Self::Works,
         }
     }
@@ -193,9 +205,10 @@ pub(super) fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Dec
         .running()
         .filter(|name| !next.contains(name))
         .collect();
-    // Those with another problem, or with values of their own, tell less about the new values, so they come last.
+    // Standbys, and those with another problem or with values of their own, tell less about the new values, so they come last.
     others.sort_by_key(|name| {
         (
+            instances.standbys.contains(*name),
             matches!(instances.all.get(*name), Some(Instance::Fails(_))),
             instances.overridden.get(*name),
         )
@@ -264,6 +277,13 @@ mod tests {
             next(&rollout(3, &["a", "b", "c", "d"]), &all, 11_000),
             Decision::Finish
         );
+    }
+
+    #[test]
+    fn a_node_that_runs_the_service_is_selected_before_a_standby() {
+        let mut two = instances(&[("a", Instance::Works), ("b", Instance::Works)]);
+        two.standbys.insert("a".to_owned());
+        assert_eq!(next(&rollout(0, &[]), &two, 10_000), begin(1, &["b"]));
     }
 
     #[test]
