@@ -16,6 +16,7 @@
 //! 7. A state that outlasts a change loses what the cluster [withdraws](withdrawal).
 
 mod file;
+mod local_data;
 mod location;
 mod start;
 mod state;

@@ -1,0 +1,186 @@
+//! An app on one machine: the settings of its agent, which only that machine's root writes.
+
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
+
+use holdfast_os::guarded_fs;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use crate::{AppError, AppName, Definition, Manifest, Scope};
+
+/// Each app has an agent of its own, so that its rights and its sandbox cover nothing else.
+#[derive(Clone, Debug)]
+pub struct Attachment {
+    /// What the agent's set contains.
+    pub app: AppSettings,
+    /// The name of this node.
+    pub node: String,
+    /// The agent's state folder.
+    pub state: PathBuf,
+}
+
+/// The table `[set.app]` in the settings of an agent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AppSettings {
+    /// The app in the cluster.
+    pub name: AppName,
+    /// The folder that stands for `/`.
+    pub root: PathBuf,
+    /// The files and folders that the agent may write.
+    pub paths: Vec<String>,
+    /// Patterns of what it leaves alone.
+    pub exclude: Vec<String>,
+    /// Whether it publishes local changes.
+    pub capture: bool,
+    /// The digest of the definition that was attached.
+    pub definition: String,
+}
+
+impl AppSettings {
+    /// Its paths.
+    pub fn scope(&self) -> Result<Scope, AppError> {
+        Scope::new(&self.root, &self.paths, &self.exclude)
+    }
+}
+
+impl Attachment {
+    /// In the default places below `root`.
+    pub fn new(name: &AppName, definition: &Definition, root: &Path, node: &str) -> Self {
+        Self {
+            app: AppSettings {
+                name: name.clone(),
+                root: root.to_owned(),
+                paths: definition.paths.clone(),
+                exclude: definition.exclude.clone(),
+                capture: definition.capture,
+                definition: definition.digest(),
+            },
+            node: node.to_owned(),
+            state: root.join("var/lib/kvagent/apps").join(name.as_str()),
+        }
+    }
+
+    /// The default place of the settings.
+    pub fn file(name: &AppName, root: &Path) -> PathBuf {
+        root.join(format!("etc/holdfast/apps/{name}.toml"))
+    }
+
+    /// Where the settings in `file` stay after the app was detached. They still open the agent's copies.
+    pub fn detached_file(file: &Path) -> PathBuf {
+        file.with_added_extension("detached")
+    }
+
+    /// `None` if the file does not exist.
+    pub fn read(file: &Path) -> Result<Option<Self>, AppError> {
+        #[derive(Deserialize)]
+        struct Settings {
+            node: String,
+            state: PathBuf,
+            set: [Set; 1],
+        }
+        #[derive(Deserialize)]
+        struct Set {
+            app: AppSettings,
+        }
+        let invalid = |why: String| AppError::Invalid(format!("{} {why}", file.display()));
+        let text = match guarded_fs::read_to_string(file) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            text => {
+                text.map_err(|error| invalid(format!("cannot be read: {error}; run this as root")))?
+            }
+        };
+        let Settings {
+            node,
+            state,
+            set: [Set { app }],
+        } = toml::from_str(&text).map_err(|_| {
+            invalid("was not written by `kvctl app attach`; move it away".to_owned())
+        })?;
+        Ok(Some(Self { app, node, state }))
+    }
+
+    /// The context of the agent.
+    pub fn context(&self) -> PathBuf {
+        self.state.join("identity/context.toml")
+    }
+
+    /// The folder of the certificate's versions.
+    pub fn certificate_folder(&self) -> PathBuf {
+        self.state.join("certificate")
+    }
+
+    /// The manifest that the agent has installed last, from its record.
+    pub fn installed(&self) -> Option<Manifest> {
+        let record = self.state.join(format!("records/{}.json", self.app.name));
+        let mut record: Json = serde_json::from_slice(&guarded_fs::read(record).ok()?).ok()?;
+        serde_json::from_value(record.pointer_mut("/installed/manifest")?.take()).ok()
+    }
+
+    /// The complete settings of the agent. The private key of the certificate belongs to `user`.
+    pub fn settings(
+        &self,
+        definition: &Definition,
+        user: Option<&str>,
+    ) -> Result<String, AppError> {
+        let (name, shell) = (&self.app.name, |command: &String| {
+            json!(["/bin/sh", "-c", command])
+        });
+        let of_unit = |unit| json!(["systemctl", "reload-or-restart", "--", unit]);
+        let reload = definition.reload.as_ref().map(shell);
+        let hook = reload
+            .or(definition.unit.as_ref().map(of_unit))
+            .map(|exec| json!({ "exec": exec }));
+        let health = definition.health.as_ref().map(|health| match health.split_once("://") {
+            Some(("http" | "https", _)) => json!({ "url": health, "server_name": definition.dns.first().filter(|it| !it.contains('*')), "interval": "2s" }),
+            Some(("tcp", address)) => json!({ "tcp": address, "interval": "2s" }),
+            _ => json!({ "exec": shell(health), "interval": "2s" }),
+        });
+        let check = definition
+            .check
+            .as_ref()
+            .map(|check| json!({ "exec": shell(check) }));
+        let mut settings = json!({
+            "context": self.context().to_str(), "state": self.state.to_str(), "node": self.node,
+            "set": [{
+                "name": name, "prefixes": [name.prefix()], "secrets": true, "app": self.app,
+                "check": check, "hook": hook, "health": health,
+            }],
+        });
+        let mut needs = vec![name.to_string()];
+        if !definition.dns.is_empty() {
+            let folder = self.certificate_folder();
+            settings["certificate"] =
+                json!([{ "name": name, "folder": folder.to_str(), "owner": user, "hook": hook }]);
+            needs.push(format!("certificate:{name}"));
+        }
+        if definition.failover {
+            let addresses = Some(&definition.addresses).filter(|all| !all.is_empty());
+            settings["service"] = json!([{
+                "name": name, "unit": definition.unit, "exec": definition.exec.as_ref().map(shell),
+                "needs": needs, "address": addresses, "health": health,
+            }]);
+        }
+        remove_nulls(&mut settings);
+        let text =
+            toml::to_string(&settings).map_err(|error| AppError::Invalid(error.to_string()))?;
+        Ok(format!(
+            "# `kvctl app attach {name}` writes this file, and replaces your changes.\n\n{text}"
+        ))
+    }
+}
+
+/// TOML has none.
+fn remove_nulls(json: &mut Json) {
+    match json {
+        Json::Object(fields) => {
+            fields.retain(|_, value| !value.is_null());
+            fields.values_mut().for_each(remove_nulls);
+        }
+        Json::Array(items) => items.iter_mut().for_each(remove_nulls),
+        _ => {}
+    }
+}

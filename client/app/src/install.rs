@@ -1,0 +1,200 @@
+//! Writes the files of an app to their real paths.
+//!
+//! All new files are written and synced beside their places before the first one is renamed, so a full disk changes no file.
+
+use std::{collections::BTreeMap, io::Write as _};
+
+use holdfast_os::{Access, Directory, DirectoryError, Owner};
+use zeroize::Zeroizing;
+
+use crate::{AppError, Changes, Entry, Kind, Scope, digest, scope::split};
+
+/// Finds the owners of entries on this machine.
+pub struct Owners {
+    known: BTreeMap<(String, String), Owner>,
+    is_lenient: bool,
+}
+
+impl Owners {
+    /// Every user and group must exist.
+    pub fn by_name() -> Self {
+        Self {
+            known: BTreeMap::new(),
+            is_lenient: false,
+        }
+    }
+
+    /// What this process cannot give to its owner becomes its own.
+    pub fn where_possible() -> Self {
+        Self {
+            is_lenient: true,
+            ..Self::by_name()
+        }
+    }
+
+    /// `path` is for the error.
+    pub fn of(&mut self, path: &str, entry: &Entry) -> Result<Owner, AppError> {
+        let names = (entry.user.clone(), entry.group.clone());
+        if let Some(owner) = self.known.get(&names) {
+            return Ok(*owner);
+        }
+        let owner = match Owner::resolve(Some(&names.0), Some(&names.1)) {
+            Ok(owner) if !self.is_lenient || Owner::current().uid == 0 => owner,
+            _ if self.is_lenient => Owner::current(),
+            _ => {
+                let owner = format!("{}:{}", names.0, names.1);
+                return Err(AppError::Invalid(format!(
+                    "{path} belongs to {}, but this machine lacks that user or group; create it, or install the service's package",
+                    owner.escape_debug()
+                )));
+            }
+        };
+        self.known.insert(names, owner);
+        Ok(owner)
+    }
+}
+
+/// Applies changes within a scope. `content` provides files by their digests. `before_loss` gets each file or link just before it
+/// is replaced or deleted, and can prevent that by an error. A folder that still contains something stays.
+pub fn install<'a>(
+    scope: &Scope,
+    changes: &Changes,
+    mut owners: Owners,
+    content: impl Fn(&str) -> Option<&'a [u8]>,
+    mut before_loss: impl FnMut(&str, &Kind, Access, &[u8]) -> Result<(), AppError>,
+) -> Result<(), AppError> {
+    let changes = Vec::from_iter(changes.iter().filter(|(path, _)| scope.contains(path)));
+    let added = changes
+        .iter()
+        .filter_map(|(path, entry)| Some((path.as_str(), entry.as_ref()?)));
+    let mut staged = Vec::new();
+    let mut write = || {
+        for (path, entry) in added.clone() {
+            let access = Access {
+                owner: owners.of(path, entry)?,
+                mode: entry.kind.allowed(entry.mode),
+            };
+            let (folder, name) = open_or_create(scope, path)?;
+            if entry.is_folder() {
+                if folder.stat(name)?.is_some_and(holdfast_os::Entry::is_dir) {
+                    folder.enter(name)?.set_access(access)?;
+                    continue;
+                }
+                announce(&folder, name, path, &mut before_loss)?;
+                folder.remove_file(name)?;
+                folder.make(name, access)?;
+            } else {
+                staged.push(path);
+                stage(&folder, name, &entry.kind, access, &content)?;
+            }
+        }
+        for (path, _) in changes.iter().rev().filter(|(_, entry)| entry.is_none()) {
+            let Ok((folder, name)) = scope.open(path) else {
+                continue;
+            };
+            match announce(&folder, name, path, &mut before_loss)? {
+                true => folder.remove_file(name)?,
+                false => folder.remove_if_empty(name)?,
+            }
+        }
+        for path in &staged {
+            let (folder, name) = scope.open(path)?;
+            if !announce(&folder, name, path, &mut before_loss)? {
+                folder.remove_if_empty(name)?;
+            }
+            folder.rename(new_name(name), name)?;
+            // For Java a rename is a creation, but most programs wait for a modification.
+            folder.touch(name.as_ref())?;
+        }
+        Ok::<_, AppError>(())
+    };
+    if let Err(error) = write() {
+        for (folder, name) in staged.iter().flat_map(|path| scope.open(path)) {
+            drop(folder.remove_file(new_name(name)));
+        }
+        return Err(error);
+    }
+    let parents: BTreeMap<_, _> = changes
+        .iter()
+        .map(|(path, _)| (split(path).0, path))
+        .collect();
+    let mut folders = parents.into_values().flat_map(|path| scope.open(path));
+    Ok(folders.try_for_each(|(folder, _)| folder.sync())?)
+}
+
+/// Only the folders above the paths of the scope may be missing.
+fn open_or_create<'a>(
+    scope: &Scope,
+    path: &'a str,
+) -> Result<(Directory, &'a str), DirectoryError> {
+    if !scope.paths().iter().any(|own| own == path) {
+        return scope.open(path);
+    }
+    let (parent, name) = split(path);
+    let access = Access {
+        owner: Owner::current(),
+        mode: 0o755,
+    };
+    Ok((Directory::create(&scope.on_disk(parent), access)?, name))
+}
+
+fn stage<'a>(
+    folder: &Directory,
+    name: &str,
+    kind: &Kind,
+    access: Access,
+    content: impl Fn(&str) -> Option<&'a [u8]>,
+) -> Result<(), AppError> {
+    let (new, path) = (new_name(name), folder.path().join(name));
+    folder.remove_file(&new)?;
+    match kind {
+        Kind::Link(target) => {
+            folder.create_link(&new, target)?;
+            folder.set_link_owner(&new, access.owner)?;
+        }
+        Kind::File(digest, _) => {
+            let missing = || {
+                format!(
+                    "the content of {} is missing; use `kvctl app rollback`",
+                    path.display()
+                )
+            };
+            let content = content(digest).ok_or_else(|| AppError::Invalid(missing()))?;
+            let mut file = folder.create_file(&new, access)?;
+            folder.copy_labels(name, &file)?;
+            let written = file.write_all(content).and_then(|()| file.sync_all());
+            written.map_err(|source| DirectoryError::Io {
+                path,
+                action: "write",
+                source,
+            })?;
+        }
+        Kind::Folder => {}
+    }
+    Ok(())
+}
+
+/// Passes what is at a path to `before_loss`. Returns `false` for a folder.
+fn announce(
+    folder: &Directory,
+    name: &str,
+    path: &str,
+    before_loss: &mut impl FnMut(&str, &Kind, Access, &[u8]) -> Result<(), AppError>,
+) -> Result<bool, AppError> {
+    let Some((found, content)) = folder.read(name)? else {
+        return Ok(true);
+    };
+    let content = Zeroizing::new(content);
+    if let Some(target) = folder.link(name)? {
+        let kind = Kind::Link(target.to_string_lossy().into_owned());
+        before_loss(path, &kind, found.access, &[])?;
+    } else if found.is_file() {
+        before_loss(path, &Kind::of(&content), found.access, &content)?;
+    }
+    Ok(!found.is_dir())
+}
+
+/// Hidden, short, and with an extension that wildcard includes do not match.
+fn new_name(name: &str) -> String {
+    format!(".{}.kvagent-new", digest(name.as_bytes()))
+}

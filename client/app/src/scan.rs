@@ -1,0 +1,193 @@
+//! Reads the files of an app from the disk.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_client::limits;
+use holdfast_os::{Directory, Owner};
+use zeroize::Zeroizing;
+
+use crate::{
+    AppError, Entry, Kind, Manifest, Owners, Scope, manifest::check_limits, scope::is_plain,
+};
+
+/// What is on the disk.
+#[derive(Default)]
+pub struct Scan {
+    /// Without names of contents.
+    pub manifest: Manifest,
+    /// Of the files that differ from the known ones.
+    pub contents: Contents,
+    /// The paths that an app cannot contain, with what they are. If such a path is known, it counts as unchanged.
+    pub refused: BTreeMap<String, &'static str>,
+    /// The files that also have other names, which may be outside the app.
+    pub hard_links: BTreeSet<String>,
+}
+
+/// Contents by their digests.
+pub type Contents = BTreeMap<String, Zeroizing<Vec<u8>>>;
+
+struct Scanner<'a> {
+    scope: &'a Scope,
+    known: &'a Manifest,
+    scan: Scan,
+    bytes: u64,
+    owners: Owners,
+    names: BTreeMap<Owner, (String, String)>,
+}
+
+/// Follows no link. A path of the scope that does not exist is left out.
+pub fn scan(scope: &Scope, known: &Manifest) -> Result<Scan, AppError> {
+    let mut scanner = Scanner {
+        scope,
+        known,
+        scan: Scan::default(),
+        bytes: 0,
+        owners: Owners::by_name(),
+        names: BTreeMap::new(),
+    };
+    for path in scope.paths() {
+        match scope.open(path) {
+            Ok((folder, name)) => scanner.add(&folder, name, path)?,
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(scanner.scan)
+}
+
+impl Scan {
+    /// Names the refused paths.
+    pub fn refusal(&self) -> Option<String> {
+        let named = self.refused.iter().take(MAX_NAMED);
+        let mut named: Vec<_> = named
+            .map(|(path, what)| format!("{} is {what}", path.escape_debug()))
+            .collect();
+        if self.refused.len() > MAX_NAMED {
+            named.push(format!("and {} more", self.refused.len() - MAX_NAMED));
+        }
+        (!named.is_empty()).then(|| named.join(", "))
+    }
+}
+
+impl Scanner<'_> {
+    fn add(&mut self, folder: &Directory, name: &str, path: &str) -> Result<(), AppError> {
+        let Some(found) = folder.stat(name)?.filter(|_| self.scope.contains(path)) else {
+            return Ok(());
+        };
+        let known = self.known.entries.get(path);
+        let kind = match self.read(folder, name, found, known)? {
+            Some(Ok(kind)) => kind,
+            Some(Err(what)) => {
+                self.scan.refused.insert(path.to_owned(), what);
+                let unchanged = known.map(|entry| (path.to_owned(), entry.clone()));
+                self.scan.manifest.entries.extend(unchanged);
+                return Ok(());
+            }
+            None => return Ok(()),
+        };
+        if found.is_file() && found.has_hard_links {
+            self.scan.hard_links.insert(path.to_owned());
+        }
+        let (user, group) = self.names_of(found.access.owner, known);
+        let entry = Entry {
+            mode: kind.allowed(found.access.mode),
+            kind,
+            user,
+            group,
+            captured_by: None,
+            echoes: None,
+        };
+        self.scan.manifest.entries.insert(path.to_owned(), entry);
+        check_limits(self.scan.manifest.entries.len(), self.bytes)?;
+        match found.is_dir() {
+            true => self.add_folder(&folder.enter(name)?, path),
+            false => Ok(()),
+        }
+    }
+
+    fn add_folder(&mut self, folder: &Directory, path: &str) -> Result<(), AppError> {
+        for name in folder.names()? {
+            let below = format!("{path}/{}", name.to_string_lossy());
+            match name.to_str().filter(|_| is_plain(&below)) {
+                Some(name) => self.add(folder, name, &below)?,
+                None if self.scope.contains(&below) => {
+                    self.scan.refused.insert(below, "not named in plain UTF-8");
+                }
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// `None` if it has just been removed. An inner error says what it is instead of a setting.
+    fn read(
+        &mut self,
+        folder: &Directory,
+        name: &str,
+        found: holdfast_os::Entry,
+        known: Option<&Entry>,
+    ) -> Result<Option<Result<Kind, &'static str>>, AppError> {
+        if found.is_dir() {
+            return Ok(Some(Ok(Kind::Folder)));
+        }
+        if found.is_link() {
+            let target = folder
+                .link(name)?
+                .map(|it| it.into_os_string().into_string());
+            return Ok(target.map(|it| {
+                it.map(Kind::Link)
+                    .or(Err("a link whose target is not UTF-8"))
+            }));
+        }
+        if let Some(what) = refusal(name, found) {
+            return Ok(Some(Err(what)));
+        }
+        let Some((opened, content)) = folder.read(name)? else {
+            return Ok(None);
+        };
+        let content = Zeroizing::new(content);
+        if let Some(what) =
+            refusal(name, opened).or(content.starts_with(SQLITE).then_some(DATABASE))
+        {
+            return Ok(Some(Err(what)));
+        }
+        self.bytes += content.len() as u64;
+        let kind = Kind::of(&content);
+        if let Kind::File(digest, _) = &kind
+            && known.is_none_or(|known| known.kind != kind)
+        {
+            self.scan.contents.insert(digest.clone(), content);
+        }
+        Ok(Some(Ok(kind)))
+    }
+
+    /// Another node may spell the same owner differently.
+    fn names_of(&mut self, owner: Owner, known: Option<&Entry>) -> (String, String) {
+        match known.filter(|known| self.owners.of("", known).is_ok_and(|it| it == owner)) {
+            Some(known) => (known.user.clone(), known.group.clone()),
+            None => self
+                .names
+                .entry(owner)
+                .or_insert_with(|| owner.names())
+                .clone(),
+        }
+    }
+}
+
+fn refusal(name: &str, found: holdfast_os::Entry) -> Option<&'static str> {
+    let extension = name.rsplit_once('.').map_or("", |(_, extension)| extension);
+    match extension.to_ascii_lowercase().as_str() {
+        _ if !found.is_file() => Some("a socket, pipe or device"),
+        "log" => Some("a log"),
+        "pid" => Some("the id of a process"),
+        "sqlite" | "sqlite3" | "db-wal" | "db-shm" | "sqlite-wal" | "sqlite-shm" | "rdb"
+        | "aof" | "tdb" | "ldb" | "mdb" | "mdf" | "ldf" | "ibd" => Some(DATABASE),
+        "gz" | "1" if name.contains(".log.") => Some("a log"),
+        _ if found.size > limits::VALUE_BYTES as u64 => Some("larger than 1 MiB"),
+        _ => None,
+    }
+}
+
+const DATABASE: &str = "a database";
+const SQLITE: &[u8] = b"SQLite format 3\0";
+const MAX_NAMED: usize = 10;

@@ -1,0 +1,286 @@
+//! Reads and writes an app in the cluster.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::{
+    Client, Condition, Entry, Key, KeyRange, Operation, RangeOptions, ReadError, Reason,
+    RevealOptions, Revision, Secret, Transaction, limits,
+};
+use holdfast_model::rollout::staged_key;
+
+use crate::{AppError, AppName, Contents, Definition, Manifest, digest, error::require};
+
+/// One app in a cluster.
+#[derive(Clone)]
+pub struct App {
+    client: Client,
+    name: AppName,
+    /// For the audit log.
+    reason: String,
+}
+
+/// The stored files at one revision.
+#[derive(Clone, Debug, Default)]
+pub struct Files {
+    /// Empty if there is none.
+    pub manifest: Manifest,
+    /// The revision that wrote the manifest; 0: there is none.
+    pub written: u64,
+    /// The revision that was read.
+    pub revision: u64,
+    /// Whether some nodes are trying another manifest.
+    pub is_rolling_out: bool,
+}
+
+impl App {
+    /// `reason` says why secrets are read.
+    pub fn new(client: &Client, name: &AppName, reason: &str) -> Self {
+        Self {
+            client: client.clone(),
+            name: name.clone(),
+            reason: reason.to_owned(),
+        }
+    }
+
+    /// The names of all apps.
+    pub async fn names(client: &Client) -> Result<Vec<AppName>, ReadError> {
+        let keys = list(client, AppName::FOLDER.into()).await?;
+        Ok(keys
+            .iter()
+            .filter_map(|it| AppName::of_definition(&it.key))
+            .collect())
+    }
+
+    /// Its name.
+    pub fn name(&self) -> &AppName {
+        &self.name
+    }
+
+    /// Its connection.
+    pub fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Fails if the app does not exist.
+    pub async fn definition(&self) -> Result<Definition, AppError> {
+        match self.client.get(self.name.definition_key()).await? {
+            Some(found) => Definition::read(found.value()),
+            None => Err(AppError::Invalid(format!(
+                "there is no app {}; `kvctl app list` shows all, and `kvctl app add` creates one",
+                self.name
+            ))),
+        }
+    }
+
+    /// The current files.
+    pub async fn files(&self) -> Result<Files, AppError> {
+        let key = self.name.manifest_key();
+        // The manifest, and that of a rollout.
+        let range = KeyRange::prefix(key.to_bytes());
+        let page = self.client.range_all(range, keys_only()).await?;
+        let staged = self.staged_key();
+        let mut files = Files {
+            revision: page.revision,
+            is_rolling_out: page.entries.iter().any(|entry| entry.key == staged),
+            ..Files::default()
+        };
+        if let Some(entry) = page.entries.iter().find(|entry| entry.key == key) {
+            files.written = entry.modified.get();
+            files.manifest = Manifest::read(&self.reveal(key, files.written).await?)?;
+        }
+        Ok(files)
+    }
+
+    /// The files at an earlier revision. If it began a rollout, they are the new ones.
+    pub async fn files_at(&self, revision: Revision) -> Result<Files, AppError> {
+        let revision = revision.get();
+        let secret = match self.reveal(self.staged_key(), revision).await {
+            Err(ReadError::Refused {
+                reason: Reason::KeyMissing,
+                ..
+            }) => self.reveal(self.name.manifest_key(), revision).await,
+            staged => staged,
+        };
+        Ok(Files {
+            manifest: Manifest::read(&secret?)?,
+            written: revision,
+            revision,
+            is_rolling_out: false,
+        })
+    }
+
+    /// The contents of these files that `is_wanted` selects by path and digest.
+    pub async fn contents(
+        &self,
+        files: &Files,
+        is_wanted: impl Fn(&str, &str) -> bool,
+    ) -> Result<Contents, AppError> {
+        let mut contents = Contents::new();
+        for (path, wanted, size) in files.manifest.files() {
+            if contents.contains_key(wanted) || !is_wanted(path, wanted) {
+                continue;
+            }
+            let content = match files.manifest.contents.get(wanted).filter(|_| size > 0) {
+                Some(name) => {
+                    self.reveal(self.name.content_key(name), files.revision)
+                        .await?
+                }
+                None => Vec::new().into(),
+            };
+            require(digest(content.expose()) == wanted, || {
+                format!("the stored content of {path} is damaged; use `kvctl app rollback`")
+            })?;
+            contents.insert(wanted.to_owned(), content.expose().clone().into());
+        }
+        Ok(contents)
+    }
+
+    /// Stores the contents that a manifest still lacks, and gives it their names. Nothing uses them yet.
+    pub async fn upload(
+        &self,
+        manifest: &mut Manifest,
+        contents: &Contents,
+    ) -> Result<(), AppError> {
+        manifest.check_limits()?;
+        let stored = list(&self.client, self.content_range()).await?;
+        let stored: BTreeSet<_> = stored.into_iter().map(|entry| entry.key).collect();
+        let (mut names, mut new) = (std::mem::take(&mut manifest.contents), Vec::new());
+        names.retain(|_, name| stored.contains(&self.name.content_key(name)));
+        let mut needed = BTreeSet::new();
+        for (path, digest, _) in manifest.files().filter(|(.., size)| *size > 0) {
+            if needed.insert(digest.to_owned()) && !names.contains_key(digest) {
+                let missing = || {
+                    format!(
+                        "the store has lost the content of {path}; use `kvctl app push --force`"
+                    )
+                };
+                let content = contents
+                    .get(digest)
+                    .ok_or_else(|| AppError::Invalid(missing()))?;
+                let name = format!("{:032x}", rand::random::<u128>());
+                new.push((self.name.content_key(&name), Secret::from(content.to_vec())));
+                names.insert(digest.to_owned(), name);
+            }
+        }
+        names.retain(|digest, _| needed.contains(digest));
+        manifest.contents = names;
+        // Nothing is stored for a manifest that will be refused.
+        manifest.to_secret()?;
+        while !new.is_empty() {
+            let mut bytes = 0;
+            let fitting = new.iter().take(UPLOAD_FILES).take_while(|(_, content)| {
+                bytes += content.expose().len();
+                bytes <= limits::VALUE_BYTES
+            });
+            let count = fitting.count().max(1);
+            let (batch, secrets) = (new.drain(..count).collect(), self.client.secrets());
+            secrets
+                .transact(Transaction::new(), batch, String::new())
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Makes an [uploaded](Self::upload) manifest the current one, unless it has changed since `replaced` or `conditions` fail.
+    pub async fn switch(
+        &self,
+        replaced: &Files,
+        manifest: &Manifest,
+        conditions: Transaction,
+        note: String,
+    ) -> Result<u64, AppError> {
+        let key = self.name.manifest_key();
+        let transaction = conditions.when(Condition::unchanged(&key, replaced.written));
+        let secrets = vec![(key, manifest.to_secret()?)];
+        let done = self
+            .client
+            .secrets()
+            .transact(transaction, secrets, note)
+            .await?;
+        done.succeeded
+            .then_some(done.revision)
+            .ok_or(AppError::Conflict)
+    }
+
+    /// Deletes the contents of these manifests that the current one does not need, and those that interrupted uploads have
+    /// left. The history keeps them for rollbacks.
+    pub async fn collect(&self, ended: &[&Manifest]) -> Result<(), AppError> {
+        let keys_of = |manifest: &Manifest| -> BTreeSet<_> {
+            manifest
+                .contents
+                .values()
+                .map(|name| self.name.content_key(name))
+                .collect()
+        };
+        let current = self.files().await?;
+        let (needed, ended) = (
+            keys_of(&current.manifest),
+            Vec::from_iter(ended.iter().map(|it| keys_of(it))),
+        );
+        let mut stored = list(&self.client, self.content_range()).await?;
+        let newest_ms = stored
+            .iter()
+            .map(|entry| entry.at.as_millis())
+            .max()
+            .unwrap_or(0);
+        // A younger one may belong to an upload that is still running.
+        let is_abandoned = |entry: &Entry| entry.at.as_millis() + UPLOAD_TIME_MS < newest_ms;
+        stored.retain(|entry| {
+            !needed.contains(&entry.key)
+                && (is_abandoned(entry) || ended.iter().any(|it| it.contains(&entry.key)))
+        });
+        for batch in stored.chunks(DELETED_FILES) {
+            let unchanged = Transaction::new()
+                .when(Condition::unchanged(
+                    &self.name.manifest_key(),
+                    current.written,
+                ))
+                .when(Condition::absent(&self.staged_key()));
+            let deletions = batch.iter().map(|entry| Operation::delete(&entry.key));
+            self.client
+                .transact(deletions.fold(unchanged, Transaction::then), "")
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn reveal(&self, key: Key, revision: u64) -> Result<Secret, ReadError> {
+        let options = RevealOptions {
+            revision: Revision::new(revision),
+            reason: self.reason.clone(),
+            ..RevealOptions::default()
+        };
+        Ok(self
+            .client
+            .secrets()
+            .reveal_with(key, options)
+            .await?
+            .secret)
+    }
+
+    /// The key of the manifest that a rollout introduces.
+    pub fn staged_key(&self) -> Key {
+        Key::new(staged_key(&self.name.manifest_key().to_string()))
+            .expect("the name of an app is short")
+    }
+
+    fn content_range(&self) -> KeyRange {
+        KeyRange::prefix(self.name.content_key("").to_bytes())
+    }
+}
+
+async fn list(client: &Client, range: KeyRange) -> Result<Vec<Entry>, ReadError> {
+    Ok(client.range_all(range, keys_only()).await?.entries)
+}
+
+fn keys_only() -> RangeOptions {
+    RangeOptions {
+        keys_only: true,
+        ..RangeOptions::default()
+    }
+}
+
+/// Small batches keep a narrow link free for other requests.
+const UPLOAD_FILES: usize = 250;
+const DELETED_FILES: usize = 500;
+const UPLOAD_TIME_MS: u64 = 60 * 60 * 1_000;
