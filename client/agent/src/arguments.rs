@@ -32,6 +32,8 @@ pub(crate) enum Command {
     Exec(Exec),
     /// Check the settings and templates, without connecting to a server unless --online is given
     Check(Check),
+    /// List, restore or remove the copies of files that the agent has replaced, although it had not written them
+    Copies(Copies),
 }
 
 /// Arguments of `kvagent run`.
@@ -144,6 +146,30 @@ pub(crate) struct Check {
     /// Unit of systemd in whose sandbox the agent will run [default: kvagent.service, if it uses this file]
     #[arg(long, value_name = "UNIT")]
     pub(crate) unit: Option<String>,
+}
+
+/// Arguments of `kvagent copies`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Copies {
+    /// Settings file of the agent
+    #[arg(long, value_name = "FILE", default_value = DEFAULT_SETTINGS)]
+    pub(crate) config: PathBuf,
+
+    /// Use the settings of this app's agent instead
+    #[arg(long, value_name = "NAME", conflicts_with = "config")]
+    pub(crate) app: Option<holdfast_app::AppName>,
+
+    /// Put this copy back at its path, and remove it from the list
+    #[arg(long, value_name = "ID")]
+    pub(crate) restore: Option<String>,
+
+    /// Write the copy to this new file instead, and keep it in the list
+    #[arg(long, value_name = "FILE", requires = "restore")]
+    pub(crate) to: Option<PathBuf>,
+
+    /// Delete this copy, or `all`
+    #[arg(long, value_name = "ID", conflicts_with = "restore")]
+    pub(crate) remove: Option<String>,
 }
 
 /// Default path of the settings file.

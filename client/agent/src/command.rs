@@ -1,6 +1,7 @@
 //! The commands. Each has its own file.
 
 mod check;
+mod copies;
 mod exec;
 mod render;
 mod run;
@@ -19,13 +20,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> 
         Command::Run(run) => warn_if_shared(&run.config),
         Command::Render(render) => warn_if_shared(&render.config),
         Command::Check(check) => warn_if_shared(&check.config),
-        Command::Exec(_) | Command::Reload => {}
+        Command::Exec(_) | Command::Copies(_) | Command::Reload => {}
     }
     match arguments.command {
         Command::Run(run) => run::run(&run).await,
         Command::Render(render) => render::run(&render).await,
         Command::Reload => crate::reload::request().await,
         Command::Exec(exec) => exec::run(exec).await,
+        Command::Copies(copies) => copies::run(&copies),
         Command::Check(check) => check::run(&check).await,
     }
 }

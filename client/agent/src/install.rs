@@ -14,9 +14,12 @@
 //! ```
 
 mod access;
+pub(crate) mod app;
+mod copies;
 mod desired;
 mod diff;
 mod drift;
+mod foreign;
 mod record;
 mod single_files;
 mod versions;
@@ -30,13 +33,15 @@ use std::{
 
 use holdfast_os::{Access, Directory, Owner};
 
-use self::{desired::DesiredFile, diff::FileOnDisk, record::InstalledFile};
 pub(crate) use self::{
+    copies::{Copies, CopyError, Original},
     desired::DesiredSet,
     diff::diff,
     drift::find_drift,
+    foreign::keep_foreign_files,
     record::{FailedSet, HookRun, Installed, Record, RecordError, RecordFile, now_ms},
 };
+use self::{desired::DesiredFile, diff::FileOnDisk, record::InstalledFile};
 use crate::settings::{SetSettings, Target};
 
 /// Why a set cannot be installed or read. The installed files are unchanged.
@@ -86,12 +91,12 @@ impl Staged {
 pub(crate) fn next_serial(settings: &SetSettings, last: u64) -> Result<u64, InstallError> {
     let newest = match settings.target() {
         Target::Folder(folder) => versions::newest(folder)?,
-        Target::SingleFiles => 0,
+        Target::SingleFiles | Target::App(_) => 0,
     };
     Ok(last.max(newest) + 1)
 }
 
-/// Writes and syncs a set next to the installed one.
+/// Writes and syncs a set next to the installed one. The files of an [`app`] are installed in one step.
 pub(crate) fn stage(
     settings: &SetSettings,
     serial: u64,
@@ -106,7 +111,9 @@ pub(crate) fn stage(
             })?;
             versions::stage(folder, settings, owner, serial, desired).map(Staged::Version)
         }
-        Target::SingleFiles => single_files::stage(desired).map(Staged::SingleFiles),
+        Target::SingleFiles | Target::App(_) => {
+            single_files::stage(desired).map(Staged::SingleFiles)
+        }
     }
 }
 
@@ -124,7 +131,7 @@ pub(crate) fn remove(settings: &SetSettings) -> Result<bool, InstallError> {
 pub(crate) fn has_versions(settings: &SetSettings) -> bool {
     match settings.target() {
         Target::Folder(folder) => versions::newest(folder).is_ok_and(|newest| newest > 0),
-        Target::SingleFiles => false,
+        Target::SingleFiles | Target::App(_) => false,
     }
 }
 
@@ -149,7 +156,7 @@ pub(crate) fn is_in_use(
 pub(crate) fn current_folder(settings: &SetSettings) -> Option<PathBuf> {
     match settings.target() {
         Target::Folder(folder) => Some(folder.join(CURRENT)),
-        Target::SingleFiles => None,
+        Target::SingleFiles | Target::App(_) => None,
     }
 }
 
@@ -163,7 +170,7 @@ pub(crate) fn is_gone(settings: &SetSettings, installed: &Installed) -> bool {
 fn read_file(settings: &SetSettings, path: &Path) -> Result<Option<FileOnDisk>, InstallError> {
     let found = match settings.target() {
         Target::Folder(folder) => versions::read(folder, path)?,
-        Target::SingleFiles => match single_files::open(path) {
+        Target::SingleFiles | Target::App(_) => match single_files::open(path) {
             Ok((folder, name)) => folder.read(name)?,
             Err(error) if error.is_not_found() => None,
             Err(error) => return Err(error),

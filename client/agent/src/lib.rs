@@ -10,6 +10,7 @@
 //!   template fails, the installed files stay and the status reports the problem.
 //! * **A hook runs after every installed change** and is retried until it succeeds, even after a restart.
 //! * **Changes made on the disk are found and reverted.**
+//! * **Content that the agent has not written is copied** before it is replaced.
 //! * **The agent starts while all servers are down**, from an encrypted cache, and restores missing files. An
 //!   older revision than the installed one is only accepted from a server.
 //! * **A certificate is installed only with its own key.** If a probe finds that the service does not use it, the
@@ -18,7 +19,8 @@
 //! * **Secrets are written to disk only if the set allows it**, with mode 0600 by default. They never appear in
 //!   logs, errors, reports or diffs.
 //!
-//! A certificate of the cluster is a set with a renderer of its own.
+//! A certificate of the cluster is a set with a renderer of its own. An app is a set whose files a manifest names; its local
+//! changes are reported or published instead of reverted.
 //!
 //! Services that use the SDK can connect through the agent's socket: see `socket`. Others use a client of Vault: see `vault`.
 //!

@@ -1,5 +1,7 @@
 //! Keeps sets of files up to date: one task per set, which installs changes and runs the set's hook.
 
+mod app;
+mod capture;
 mod certificate_status;
 mod deletion;
 mod error;

@@ -267,6 +267,10 @@ impl Settings {
                 fails(&set.table(), checked);
             }
         }
+        // The result of an app's check belongs to a hook, also if there is nothing to run.
+        for set in self.sets.iter_mut().filter(|set| set.app.is_some()) {
+            set.hook.get_or_insert_with(HookSettings::nothing);
+        }
         let mut has_all_sets = is_complete;
         for certificate in std::mem::take(&mut self.certificates) {
             match fails(&certificate.table(), certificate.check()) {

@@ -61,16 +61,28 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
         escrow.spawn(Escrow::new(&agent.client, secret, &settings).run());
     }
     tokio::spawn(withdrawing);
+    let health = agent.health(&sets);
     let problems = || {
+        let of_sets = health.sets().into_iter().flat_map(|(_, set)| set.notes);
         let of_vault = vault.iter().flat_map(Vault::problems);
-        of_vault.chain(control.problem()).collect()
+        of_vault.chain(control.problem()).chain(of_sets).collect()
+    };
+    let (captures, mut services) = (sets.iter().any(|set| set.captures()), Some(services));
+    let running = async {
+        control.running().await;
+        // A set publishes the last changes of a service that is handed over.
+        if let Some(services) = services.take_if(|_| captures) {
+            services.stop().await;
+        }
     };
     tokio::select! {
-        () = agent.run_until(sets, control.running()) => {}
+        () = agent.run_until(sets, running) => {}
         never = own_report.run(problems) => match never {},
     }
     escrow.shutdown().await;
-    services.stop().await;
+    if let Some(services) = services {
+        services.stop().await;
+    }
     if let Some(socket) = socket {
         socket.close();
     }

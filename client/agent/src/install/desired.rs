@@ -2,10 +2,10 @@
 
 use std::{path::PathBuf, sync::Arc, time::SystemTime};
 
-use holdfast_os::{Access, UnknownOwner};
+use holdfast_os::{Access, Owner, UnknownOwner};
 use zeroize::Zeroizing;
 
-use super::{Installed, access, diff, record::InstalledFile};
+use super::{Installed, access, app::AppFiles, diff, record::InstalledFile};
 use crate::{
     certificate::CertificateSummary,
     error::chain,
@@ -24,6 +24,8 @@ pub(crate) struct DesiredSet {
     pub(crate) digest: String,
     /// For a set with a certificate.
     pub(crate) certificate: Option<CertificateSummary>,
+    /// For an app. Its `files` then only stand for its paths in reports.
+    pub(crate) app: Option<AppFiles>,
     /// Files that cannot contain a key or a value, with the reason. They stay as they are installed. Also what the
     /// files of a certificate lack.
     pub(crate) held_back: Vec<String>,
@@ -55,6 +57,8 @@ pub(crate) enum BuildError {
     Render { path: PathBuf, source: RenderError },
     #[error("{0}; nothing new is installed")]
     Certificate(#[from] CertificateProblem),
+    #[error(transparent)]
+    App(#[from] holdfast_app::AppError),
     #[error("{} {why}", path.display())]
     Owner { path: PathBuf, why: UnknownOwner },
     #[error(
@@ -95,6 +99,9 @@ impl DesiredSet {
         values: &Arc<Values>,
         installed: Option<&Installed>,
     ) -> Result<Self, BuildError> {
+        if let Some(app) = &settings.app {
+            return Ok(Self::of_app(settings, AppFiles::read(app, values)?, values));
+        }
         check_guard(settings, values, installed.map(|installed| installed.keys))?;
         let (source, present) = (
             settings.certificate.as_ref(),
@@ -183,7 +190,35 @@ impl DesiredSet {
             revision: values.revision,
             keys: values.len(),
             certificate: certificate.map(|certificate| certificate.summary),
+            app: None,
         })
+    }
+
+    pub(crate) fn of_app(settings: &SetSettings, app: AppFiles, values: &Values) -> Self {
+        let (digest, public_digest) = app.digests();
+        let file = |path| DesiredFile {
+            path,
+            access: Access {
+                owner: Owner::current(),
+                mode: 0,
+            },
+            content: Zeroizing::default(),
+            digest: digest.clone(),
+            source_digest: None,
+            public_digest: public_digest.clone(),
+            redacted: None,
+        };
+        let files: Vec<_> = settings.paths().into_iter().map(file).collect();
+        Self {
+            digest: digest_of_all(&files),
+            files,
+            revision: values.revision,
+            keys: values.len(),
+            certificate: None,
+            app: Some(app),
+            held_back: Vec::new(),
+            warnings: Vec::new(),
+        }
     }
 }
 

@@ -17,6 +17,12 @@ pub(crate) fn diff(
     record: &Record,
     desired: &DesiredSet,
 ) -> Result<String, InstallError> {
+    if let Some(app) = &settings.app {
+        return Ok(format!(
+            "(`kvctl app diff {}` shows the differences)\n",
+            app.name
+        ));
+    }
     let mut out = String::new();
     let installed = record.installed.as_ref();
     let recorded = installed.map_or(&[][..], |installed| &installed.files);

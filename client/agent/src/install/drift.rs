@@ -45,6 +45,7 @@ pub(crate) fn find_drift(
                 compare(file, content, &mut found);
             }
         }
+        (Target::App(app), None) => found = super::app::damage(app, installed),
         _ => found.push("it was installed with other settings".to_owned()),
     }
     Ok(found)

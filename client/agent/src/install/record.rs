@@ -9,6 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use holdfast_app::Manifest;
 use holdfast_client::guarded_fs;
 use holdfast_os::{Replacement, modes, write_options};
 use serde::{Deserialize, Serialize};
@@ -60,6 +61,12 @@ pub(crate) struct Installed {
     /// For a set with a certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) certificate: Option<CertificateSummary>,
+    /// For an app: the stored files that were installed. What differs from them on the disk is a local change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) manifest: Option<Manifest>,
+    /// For an app: the files of later installations that have not ended. They are no local changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) interrupted: Vec<Manifest>,
 }
 
 /// A set that did not work.
@@ -189,6 +196,8 @@ impl Installed {
             version: version.map(str::to_owned),
             files: files.collect(),
             certificate: desired.certificate.clone(),
+            manifest: desired.app.as_ref().map(|app| app.manifest.clone()),
+            interrupted: Vec::new(),
         }
     }
 }

@@ -275,6 +275,8 @@ fn guard_rejects_empty_sets_and_vanished_keys() {
     let set = settings(&root.join("set"), "");
     let make = |set: &SetSettings, site: &[(&str, Value)], keys: Option<usize>| {
         let installed = keys.map(|keys| Installed {
+            manifest: None,
+            interrupted: Vec::new(),
             keys,
             ..Installed::new(&desired(set, "x"), 1, None)
         });

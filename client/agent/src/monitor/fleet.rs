@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use holdfast_client::{Client, Place, Report, ReportItem, Rollout, Subject, default_instance};
 use holdfast_model::{
     certificate::DECRYPTS_ITEM,
-    rollout::{HEALTH_ITEM, PREFIX_ITEM, UNCHECKED},
+    rollout::{HEALTH_ITEM, NOT_RUN, PREFIX_ITEM, UNCHECKED},
 };
 use tokio::{sync::watch, task::JoinHandle};
 
@@ -97,6 +97,12 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
         item.result = format!("{address}: {}", item.result);
         report.items.insert(0, item);
     }
+    let notes = status.notes.iter().map(|note| ReportItem {
+        name: holdfast_app::NOTE_ITEM.to_owned(),
+        result: note.clone(),
+        ..ReportItem::default()
+    });
+    report.items.splice(..0, notes);
     // First in the list, because a long list of files is truncated.
     report.items.insert(0, rollout_item());
     if status.has_working_fallback {
@@ -126,7 +132,7 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     let (result, failed) = match &status.hook {
         HookStatus::None => return report,
         _ if status.is_standby => (HookStatus::STANDBY.to_owned(), false),
-        HookStatus::Pending => ("not run yet".to_owned(), false),
+        HookStatus::Pending => (NOT_RUN.to_owned(), false),
         HookStatus::Succeeded => (HookStatus::SUCCEEDED.to_owned(), false),
         HookStatus::Failed {
             attempts,

@@ -39,6 +39,8 @@ pub(crate) struct Progress {
     pub(crate) corrections: u64,
     /// While it has a problem: whether it has a last good state that it may use.
     pub(crate) has_fallback: bool,
+    /// Whether it publishes the changes that its service makes.
+    pub(crate) captures: bool,
     pub(crate) usage: Arc<Usage>,
 }
 
@@ -76,6 +78,8 @@ pub(crate) struct SetStatus {
     pub(crate) drifts: u64,
     /// The last change that was found.
     pub(crate) last_drift: Option<String>,
+    /// What needs a person, although the set is installed.
+    pub(crate) notes: Vec<String>,
     /// `None`: the set has no check.
     pub(crate) health: Option<ServiceHealth>,
     /// Whether it is for services that do not run on this node now. Its hook, probe and health check then do not run.
@@ -149,7 +153,7 @@ impl HookStatus {
     /// How a success is reported to the fleet.
     pub(crate) const SUCCEEDED: &str = "succeeded";
     /// What a standby reports instead.
-    pub(crate) const STANDBY: &str = "not needed: the service does not run here";
+    pub(crate) const STANDBY: &str = holdfast_model::rollout::STANDBY;
 }
 
 impl Statuses {

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use holdfast_client::Key;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 
@@ -28,17 +29,21 @@ pub(crate) struct Facts {
     pub(crate) started_with: Option<String>,
     /// When its latest check began, if that has passed.
     pub(crate) passed_at: Option<Instant>,
+    /// While this node holds the service: the key of the holder, and its fencing token.
+    pub(crate) fence: Option<(Key, u64)>,
     /// Whether it was healthy after its last start, and fails its checks now.
     pub(crate) has_degraded: bool,
 }
 
-/// What a set can do for a service that has failed, and is stopped.
+/// What a set can do for a service that is stopped.
 #[derive(Clone, Debug)]
 pub(crate) enum Remedy {
     /// Install the last good files, if the service has failed with others. With the cause of the failure.
     LastGood(String),
     /// Install the newest files again.
     Newest,
+    /// Publish the last changes that it has made to the files.
+    Publish,
 }
 
 impl Usage {

@@ -80,7 +80,7 @@ fn written(settings: &Settings) -> Vec<(String, PathBuf)> {
     let mut folders = vec![("state".to_owned(), settings.state.clone())];
     for set in &settings.sets {
         for path in set.paths() {
-            let folder = if set.is_in_folder() {
+            let folder = if set.is_in_folder() || (set.app.is_some() && path.is_dir()) {
                 path
             } else {
                 parent(&path)

@@ -141,6 +141,7 @@ impl Reconciler {
         let is_tried = facts.started_with.as_ref() == Some(&self.status.digest)
             || (has_reloaded && facts.has_degraded);
         let has_changed = match remedy {
+            Remedy::Publish => return Box::pin(self.publish_last_changes()).await,
             Remedy::Newest => is_tried && self.return_to_newest(feed).await,
             Remedy::LastGood(why) => {
                 if let Some(failed) = &mut self.record.failed {
@@ -255,6 +256,7 @@ impl Reconciler {
         let layout = self.record.good_layout.clone();
         let layout = layout.filter(|layout| self.settings.can_install(layout));
         let good = self.build(&values, installed, layout).await.ok()?;
+        let good = self.with_captured_files(good, &values);
         let goes_back = !self.is_installed(&good) && good.revision < self.status.revision;
         let only_advances = self
             .settings

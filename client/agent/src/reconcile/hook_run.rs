@@ -29,6 +29,8 @@ pub(super) struct Attempt {
     failure: Option<String>,
     /// Whether the hook itself has failed.
     is_refused: bool,
+    /// Whether the check of an app has failed, so that the service has not seen the files.
+    is_invalid: bool,
     /// Whether the hook succeeded, but the service does not use the certificate, or clients would refuse it.
     is_unused: bool,
     /// The certificate that the service uses.
@@ -65,7 +67,10 @@ impl Reconciler {
             } => format!("the service did not use the new one: {why}"),
             Attempt {
                 is_refused: true, ..
-            } if is_known_bad || self.excused != digest => format!("the hook failed: {why}"),
+            } if is_known_bad || self.excused != digest => match attempt.is_invalid {
+                true => why.clone(),
+                false => format!("the hook failed: {why}"),
+            },
             _ => return Err(ReconcileError::Hook(why)),
         };
         let restarts = self
@@ -73,10 +78,10 @@ impl Reconciler {
             .hook
             .as_ref()
             .is_some_and(|hook| hook.restarts());
-        if self
-            .fall_back(feed, &cause, attempt.is_unused || !restarts)
-            .await
-        {
+        // A service that starts during another attempt would find the files of an app at their real paths.
+        let is_harmless = self.settings.app.is_none() && (attempt.is_unused || !restarts);
+        if self.fall_back(feed, &cause, is_harmless).await {
+            self.skips_reload = attempt.is_invalid && self.was_up_to_date();
             let again = self.run_hook_once(stop).await;
             // The change is not the cause. The service may be stopped, and wait for exactly this change.
             if attempt.is_refused
@@ -120,7 +125,8 @@ impl Reconciler {
         stop: &mut watch::Receiver<bool>,
     ) -> Option<Attempt> {
         let installed = self.record.installed.clone()?;
-        let attempt = self.attempt(&installed, stop).await?;
+        let skips_reload = std::mem::take(&mut self.skips_reload);
+        let attempt = self.attempt(&installed, skips_reload, stop).await?;
         self.record_attempt(installed.serial, &attempt).await;
         Some(attempt)
     }
@@ -155,6 +161,7 @@ impl Reconciler {
     async fn attempt(
         &self,
         installed: &Installed,
+        skips_reload: bool,
         stop: &mut watch::Receiver<bool>,
     ) -> Option<Attempt> {
         let mut attempt = Attempt::default();
@@ -162,7 +169,11 @@ impl Reconciler {
         if self.is_standby() {
             return Some(attempt);
         }
-        if let Some(hook) = &self.settings.hook {
+        if let Err(why) = self.check_app(installed.revision).await {
+            (attempt.failure, attempt.is_refused, attempt.is_invalid) = (Some(why), true, true);
+            return Some(attempt);
+        }
+        if let Some(hook) = self.settings.hook.as_ref().filter(|_| !skips_reload) {
             let folder = install::current_folder(&self.settings);
             let context = self.hook_context(folder, installed.revision);
             let result = hook::run(hook, &context).await;

@@ -48,7 +48,10 @@ impl Reconciler {
         desired: &Arc<DesiredSet>,
     ) -> Result<(), InstallFailure> {
         let (revision, is_repair) = (desired.revision, self.is_installed(desired));
-        self.replace_files(desired).await?;
+        match &desired.app {
+            Some(files) => Box::pin(self.replace_app_files(desired, files)).await?,
+            None => self.replace_files(desired).await?,
+        }
         tracing::info!(set = %self.settings.name, revision, "installed a set");
         for warning in &desired.warnings {
             tracing::warn!(set = %self.settings.name, "{warning}");
@@ -82,6 +85,10 @@ impl Reconciler {
                 let _ = blocking(move || staged.discard()).await;
                 return Err(InstallFailure::Rejected(chain(&error)));
             }
+        }
+        if let Err(why) = self.copy_foreign_files(desired).await {
+            let _ = blocking(move || staged.discard()).await;
+            return Err(why.into());
         }
         let mut pending = Installed::new(desired, serial, staged.version());
         if let Some(installed) = &self.record.installed
@@ -118,6 +125,15 @@ impl Reconciler {
         Ok(saved?)
     }
 
+    async fn copy_foreign_files(&self, desired: &Arc<DesiredSet>) -> Result<(), String> {
+        let (settings, desired) = (Arc::clone(&self.settings), Arc::clone(desired));
+        let (installed, copies) = (self.record.installed.clone(), self.copies.clone());
+        run_blocking(move || {
+            install::keep_foreign_files(&settings, installed.as_ref(), &desired, &copies)
+        })
+        .await
+    }
+
     /// These have passed the check before, and no files are there for it to protect. It may fail now for another reason, such
     /// as a typo in its command.
     async fn restores_lost_files(&self, desired: &DesiredSet) -> bool {
@@ -135,6 +151,14 @@ impl Reconciler {
         let Some(pending) = self.record.pending.take() else {
             return;
         };
+        // The files of an app are then neither the old nor the new ones, so that any revision is installed again.
+        if let (Some(manifest), Some(installed)) = (&pending.manifest, &mut self.record.installed) {
+            installed.digest.clear();
+            installed.interrupted.push(manifest.clone());
+            installed
+                .interrupted
+                .dedup_by(|one, other| one.entries == other.entries);
+        }
         // An unreadable disk is reported by the next installation.
         if install::is_in_use(&self.settings, &pending).unwrap_or(false) {
             self.record.installed = Some(pending);
@@ -203,6 +227,12 @@ impl Reconciler {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, InstallError> + Send + 'static,
 ) -> Result<T, String> {
+    run_blocking(work).await
+}
+
+pub(super) async fn run_blocking<T: Send + 'static, E: std::error::Error + Send + 'static>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, String> {
     match tokio::task::spawn_blocking(work).await {
         Ok(done) => done.map_err(|error| chain(&error)),
         Err(_) => Err(super::WRITE_PANICKED.to_owned()),
@@ -210,7 +240,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 /// The first few differences, and how many more there are.
-fn summarize(differences: &[String]) -> String {
+pub(super) fn summarize(differences: &[String]) -> String {
     let shown = differences.iter().take(MAX_SHOWN).map(String::as_str);
     let shown = shown.collect::<Vec<_>>().join(", ");
     match differences.len().saturating_sub(MAX_SHOWN) {

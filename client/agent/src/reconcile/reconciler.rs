@@ -20,6 +20,7 @@ use holdfast_client::{
 use tokio::sync::watch;
 
 use super::{
+    app::{self, LocalFiles},
     error::ReconcileError,
     rollout::Offer,
     schedule::{self, RejectedSet, Schedule},
@@ -28,7 +29,7 @@ use super::{
 use crate::{
     certificate::ExpiryNotice,
     error::chain,
-    install::{DesiredSet, Installed, Record, RecordFile},
+    install::{Copies, DesiredSet, Installed, Record, RecordFile},
     monitor::{FileStatus, HookStatus, Progress, SetStatus, Statuses},
     settings::{Layout, SetSettings},
     values::{Feed, MirrorPool, Values},
@@ -41,6 +42,11 @@ pub(crate) struct Reconciler {
     pub(super) mirrors: Arc<MirrorPool>,
     record_file: Arc<RecordFile>,
     pub(super) record: Record,
+    pub(super) copies: Copies,
+    /// For an app.
+    pub(super) local: Option<LocalFiles>,
+    /// Whether the service has the installed files already, so that the next hook only checks them.
+    pub(super) skips_reload: bool,
     /// The installed set, if this process has built it; used to restore it.
     pub(super) desired: Option<Arc<DesiredSet>>,
     /// Whether the files on disk must be inspected before the set counts as installed.
@@ -88,6 +94,7 @@ impl Reconciler {
         place: Place,
         mirrors: Arc<MirrorPool>,
         file: RecordFile,
+        copies: Copies,
         statuses: Statuses,
     ) -> Self {
         let status = SetStatus {
@@ -97,6 +104,9 @@ impl Reconciler {
         let mut reconciler = Self {
             record: file.load(),
             record_file: Arc::new(file),
+            copies,
+            local: LocalFiles::of(&settings),
+            skips_reload: false,
             last_good: mirrors.last_good_in_memory(),
             settings,
             place,
@@ -127,6 +137,7 @@ impl Reconciler {
         reconciler.resolve_pending_installation();
         let installed = reconciler.record.installed.as_ref();
         reconciler.status.revision = installed.map_or(0, |installed| installed.revision);
+        reconciler.publish_progress(|progress| progress.captures = reconciler.settings.captures());
         reconciler.publish();
         reconciler
     }
@@ -186,6 +197,9 @@ impl Reconciler {
                     self.inspect_and_repair().await;
                     break;
                 }
+                () = app::scan_due(&mut self.local) => if Box::pin(self.follow_local_changes(feed)).await {
+                    break;
+                },
                 () = schedule::until(hook) => break,
                 () = schedule::until(retry) => break,
                 () = stopped(stop) => return false,
@@ -268,6 +282,7 @@ impl Reconciler {
             }
         };
         self.remove_if_deleted(&values).await;
+        self.note_definition(&values);
         let revision = values.revision;
         if values.is_confirmed {
             self.lower_revision(revision).await;
@@ -348,6 +363,8 @@ impl Reconciler {
             if let Some(installed) = &mut self.record.installed {
                 // Another certificate of a bundle may be the next one that expires.
                 installed.certificate = desired.certificate.clone();
+                // The same files may have been captured meanwhile.
+                installed.manifest = desired.app.as_ref().map(|app| app.manifest.clone());
             }
             self.desired = Some(desired);
             if !self.needs_inspection || self.inspect_and_repair().await {
@@ -442,6 +459,7 @@ impl Reconciler {
         self.status.has_working_fallback = self.status.problem.is_some()
             && (is_proven || self.status.hook == HookStatus::Succeeded);
         self.status.certificate = self.certificate_status();
+        self.status.notes = self.notes();
         self.publish_trial();
         self.statuses
             .publish(self.settings.name.as_str(), self.status.clone());

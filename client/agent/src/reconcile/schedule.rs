@@ -153,6 +153,8 @@ mod tests {
             version: None,
             files: Vec::new(),
             certificate: None,
+            manifest: None,
+            interrupted: Vec::new(),
         };
         let hook_run = HookRun {
             serial: 3,

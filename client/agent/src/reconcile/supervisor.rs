@@ -8,7 +8,7 @@ use tokio::{sync::watch, task::JoinSet};
 use super::{Reconciler, service_health};
 use crate::{
     error::chain,
-    install::{RecordError, RecordFile},
+    install::{Copies, RecordError, RecordFile},
     monitor::{SetStatus, Statuses},
     settings::SetSettings,
     values::MirrorPool,
@@ -76,6 +76,7 @@ impl Supervisor {
             self.place.clone(),
             Arc::clone(&self.mirrors),
             file,
+            Copies::of_set(self.mirrors.client(), &self.state, set.name.as_str()),
             self.statuses.clone(),
         ))
     }

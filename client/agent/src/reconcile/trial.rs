@@ -43,6 +43,9 @@ impl Reconciler {
             self.keep_if_passing().await;
         }
         self.follow_templates(feed).await;
+        if self.status.notes != self.notes() {
+            self.publish();
+        }
         self.publish_trial();
         let was_intact = self.last_good.is_intact();
         let mirrors = feed.mirrors(&self.good_prefixes(feed));
@@ -235,8 +238,11 @@ impl Reconciler {
     pub(super) fn reloads(&self) -> bool {
         let settings = &self.settings;
         let is_verified = settings.check.is_some() || settings.certificate.is_some();
-        let is_taken =
-            |hook: &HookSettings| is_verified || !matches!(hook.action(), Action::Signal(_));
+        let is_taken = |hook: &HookSettings| match hook.action() {
+            Action::Nothing => settings.app.is_none(),
+            Action::Signal(_) => is_verified,
+            _ => true,
+        };
         settings.watched || settings.hook.as_ref().is_some_and(is_taken)
     }
 

@@ -48,6 +48,23 @@ impl Candidate {
         join_all(Vec::from_iter(requests)).await.contains(&Ok(true))
     }
 
+    /// `token` is that of this node as the holder.
+    pub(super) fn note_fence(&self, token: Option<u64>) {
+        let fence = token.map(|token| (self.settings.name.holder_key(), token));
+        for (_, usage) in self.usages() {
+            usage.record(|facts| facts.fence.clone_from(&fence));
+        }
+    }
+
+    /// Lets the successor start with the last changes of the stopped service. What is not published becomes a conflict.
+    pub(super) async fn publish_last_changes(&self) {
+        for (name, usage) in self.usages() {
+            if self.statuses.progress(name).captures {
+                let _ = timeout(PUBLISH_TIMEOUT, usage.request(Remedy::Publish)).await;
+            }
+        }
+    }
+
     /// Whether the service would get other files than those that have worked, and could return to these.
     pub(super) fn has_untried_files(&self) -> bool {
         let mut needs = self.settings.needs.iter();
@@ -128,3 +145,4 @@ impl Session<'_> {
 
 /// A set may be busy with a hook. The next failure asks it again.
 const REMEDY_TIMEOUT: Duration = Duration::from_secs(5);
+const PUBLISH_TIMEOUT: Duration = Duration::from_secs(15);

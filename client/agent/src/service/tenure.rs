@@ -70,6 +70,7 @@ impl<'a> Tenure<'a> {
             failures: watch::Sender::default(),
             has_arrived: watch::Sender::default(),
         };
+        candidate.note_fence(Some(token));
         let running = async move {
             let release = tokio::select! {
                 release = Box::pin(tenure.run(adopted)) => release,
@@ -77,6 +78,10 @@ impl<'a> Tenure<'a> {
             };
             tracing::info!(?release, "the service has ended on this node");
             candidate.activity.send_replace(Activity::default());
+            if !matches!(release, Release::Deadline) {
+                candidate.publish_last_changes().await;
+            }
+            candidate.note_fence(None);
             tenure.report(Step::Released(release));
         };
         let writing = async {

@@ -246,6 +246,7 @@ impl CertificateSettings {
                 .into_iter()
                 .map(|output| FileSettings::of_certificate(output, key_mode))
                 .collect(),
+            app: None,
             health: None,
             start_timeout: None,
             check: self.check,

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use holdfast_app::AppSettings;
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{
@@ -55,7 +56,9 @@ pub(crate) struct SetSettings {
     /// Its files.
     #[serde(default, rename = "file")]
     pub(crate) files: Vec<FileSettings>,
-    /// Program that checks the set before it is installed.
+    /// Instead of files: those of an app, at their real paths. `kvctl app attach` writes it.
+    pub(crate) app: Option<AppSettings>,
+    /// Program that checks the set before it is installed; for an app, before its hook.
     pub(crate) check: Option<CheckSettings>,
     /// Action after an installation.
     pub(crate) hook: Option<HookSettings>,
@@ -86,13 +89,16 @@ pub(crate) enum Target<'a> {
     Folder(&'a Path),
     /// Each file at its own path.
     SingleFiles,
+    /// At the paths that its manifest names.
+    App(&'a AppSettings),
 }
 
 impl SetSettings {
     pub(crate) fn target(&self) -> Target<'_> {
-        match &self.folder {
-            Some(folder) => Target::Folder(folder),
-            None => Target::SingleFiles,
+        match (&self.app, &self.folder) {
+            (Some(app), _) => Target::App(app),
+            (None, Some(folder)) => Target::Folder(folder),
+            (None, None) => Target::SingleFiles,
         }
     }
 
@@ -125,10 +131,19 @@ impl SetSettings {
 
     /// The paths that belong to this set only.
     pub(crate) fn paths(&self) -> Vec<PathBuf> {
-        match &self.folder {
-            Some(folder) => vec![folder.clone()],
-            None => self.files.iter().map(|file| file.path.clone()).collect(),
+        match self.target() {
+            Target::Folder(folder) => vec![folder.to_owned()],
+            Target::SingleFiles => self.files.iter().map(|file| file.path.clone()).collect(),
+            Target::App(app) => {
+                let below_root = |path: &String| app.root.join(path.trim_start_matches('/'));
+                app.paths.iter().map(below_root).collect()
+            }
         }
+    }
+
+    /// Whether local changes of its files are published.
+    pub(crate) fn captures(&self) -> bool {
+        self.app.as_ref().is_some_and(|app| app.capture)
     }
 
     pub(super) fn rebase(&mut self, folder: &Path) {
@@ -140,7 +155,10 @@ impl SetSettings {
 
     /// The result for each of its parts.
     pub(super) fn checks(&self) -> Vec<Result<(), InvalidField>> {
-        let mut checks = vec![self.check_target(), self.check_content()];
+        let mut checks = match &self.app {
+            Some(app) => vec![self.check_app(app)],
+            None => vec![self.check_target(), self.check_content()],
+        };
         for file in &self.files {
             let table = format!("file[{}]", file.path.display());
             let checked = file.check(self.single, &self.prefixes);
@@ -159,6 +177,20 @@ impl SetSettings {
             checks.extend(checked.map(|it| it.map_err(|invalid| invalid.within(table))));
         }
         checks
+    }
+
+    fn check_app(&self, app: &AppSettings) -> Result<(), InvalidField> {
+        app.scope()
+            .map_err(|error| InvalidField::new("app.paths", error.to_string()))?;
+        let has_own_files =
+            self.folder.is_some() || self.single || self.watched || !self.files.is_empty();
+        match has_own_files || !self.secrets || self.prefixes != [app.name.prefix()] {
+            true => Err(InvalidField::new(
+                "app",
+                "the set of an app has its prefix and secrets, and no other files; repeat `kvctl app attach`",
+            )),
+            false => Ok(()),
+        }
     }
 
     fn check_target(&self) -> Result<(), InvalidField> {

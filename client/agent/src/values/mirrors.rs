@@ -72,6 +72,10 @@ impl MirrorPool {
         }
     }
 
+    pub(crate) fn client(&self) -> &Client {
+        &self.client
+    }
+
     /// Returns the mirror of a prefix, including the plaintext of secrets if `reveals`. The first call opens it
     /// from a server or, if none responds quickly, from the cache. Fails if neither works; the next call tries
     /// again. Values that the cluster denies to this agent are not served from the cache.

@@ -1,0 +1,196 @@
+//! Installs the files of an app, and tells local changes from them.
+//!
+//! Invariants:
+//! 1. Content that the store has not provided is [copied](Copies) before it is replaced or deleted.
+//! 2. What an interrupted installation has written, or a lost folder lacks, is no local change.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use holdfast_app::{
+    AppError, AppSettings, Changes, Kind, Manifest, Owners, Scope, digest, install, scan,
+};
+
+use super::{Copies, Installed, Original, desired};
+use crate::values::Values;
+
+/// The stored files that belong on this node.
+#[derive(Clone)]
+pub(crate) struct AppFiles {
+    pub(crate) manifest: Manifest,
+    /// By their digests: the key of each content, and the values that have it.
+    contents: BTreeMap<String, (String, Arc<Values>)>,
+}
+
+/// What an installation does with local changes.
+#[derive(Clone, Copy)]
+pub(crate) enum LocalChanges<'a> {
+    /// They stay unless the store has changed the same file. With the name of this node.
+    Merge(&'a str),
+    Replace,
+}
+
+impl AppFiles {
+    /// Fails unless all of them could be installed.
+    pub(super) fn read(app: &AppSettings, values: &Arc<Values>) -> Result<Self, AppError> {
+        let (name, scope) = (&app.name, app.scope()?);
+        let manifest = values.secret(&name.manifest_key().to_string()).map_err(|error| {
+            AppError::Invalid(format!(
+                "the files stay as they are, because the app was removed or cannot be read: {error}"
+            ))
+        })?;
+        let manifest = Manifest::read(manifest)?.within(&scope);
+        let (mut contents, mut owners) = (BTreeMap::new(), Owners::by_name());
+        for (path, entry) in &manifest.entries {
+            owners.of(path, entry)?;
+        }
+        for (path, wanted, _) in manifest.files().filter(|(.., size)| *size > 0) {
+            let key = manifest
+                .contents
+                .get(wanted)
+                .map(|it| name.content_key(it).to_string());
+            let is_intact = |key: &String| {
+                values
+                    .secret(key)
+                    .is_ok_and(|it| digest(it.expose()) == wanted)
+            };
+            let key = key.filter(is_intact).ok_or_else(|| {
+                AppError::Invalid(format!(
+                    "the store lacks the content of {path}; use `kvctl app rollback {name}`"
+                ))
+            })?;
+            contents.insert(wanted.to_owned(), (key, Arc::clone(values)));
+        }
+        match manifest.entries.is_empty() {
+            true => Err(AppError::Invalid(format!(
+                "the store has none of the attached paths; run `kvctl app attach {name}` on this node"
+            ))),
+            false => Ok(Self { manifest, contents }),
+        }
+    }
+
+    /// Adds the captured files that are installed and that it lacks. Such a file may be a key in use.
+    pub(crate) fn with_captured(mut self, installed: &Manifest, source: Option<&Self>) -> Self {
+        let captured = installed
+            .entries
+            .iter()
+            .filter(|(_, entry)| entry.captured_by.is_some());
+        for (path, entry) in captured {
+            self.manifest
+                .entries
+                .entry(path.clone())
+                .or_insert_with(|| entry.clone());
+        }
+        self.manifest.restore_folders(&[installed]);
+        self.contents
+            .extend(source.iter().flat_map(|it| it.contents.clone()));
+        self
+    }
+
+    /// Of all entries; and for reports, of the random names of the contents.
+    pub(super) fn digests(&self) -> (String, String) {
+        let (mut all, mut public) = (String::new(), String::new());
+        for (path, entry) in &self.manifest.entries {
+            let head = format!("{path:?} {} {:?} {:?}", entry.mode, entry.user, entry.group);
+            let (kind, name) = match &entry.kind {
+                Kind::File(digest, _) => (digest.as_str(), self.manifest.contents.get(digest)),
+                Kind::Link(target) => (target.as_str(), Some(target)),
+                Kind::Folder => ("", None),
+            };
+            all += &format!("{head} {kind:?}\n");
+            public += &format!("{head} {name:?}\n");
+        }
+        (
+            desired::digest(all.as_bytes()),
+            desired::digest(public.as_bytes()),
+        )
+    }
+
+    /// Returns what it has changed on the disk.
+    pub(crate) fn install(
+        &self,
+        scope: &Scope,
+        installed: Option<&Installed>,
+        local: LocalChanges<'_>,
+        copies: &Copies,
+    ) -> Result<Changes, AppError> {
+        let base = installed.and_then(|it| it.manifest.as_ref());
+        let present = scan(scope, base.unwrap_or(&self.manifest))?.manifest;
+        let target = match (local, installed.zip(base)) {
+            (LocalChanges::Merge(node), Some((installed, base))) => {
+                let changes = local_changes(scope, installed, &present);
+                let mut merged = self.manifest.merge(base, &changes, Some(node)).manifest;
+                merged.restore_folders(&[&present]);
+                merged
+            }
+            _ => self.manifest.clone(),
+        };
+        let changes = present.changes_to(&target.within(scope));
+        let interrupted = installed.iter().flat_map(|it| &it.interrupted);
+        let stored: Vec<_> = interrupted.chain(base).chain([&self.manifest]).collect();
+        let content = |wanted: &str| match self.contents.get(wanted) {
+            Some((key, values)) => Some(&values.secret(key).ok()?.expose()[..]),
+            None => (digest(&[]) == wanted).then_some(&[][..]),
+        };
+        install(
+            scope,
+            &changes,
+            Owners::by_name(),
+            content,
+            |path, kind, access, content| {
+                crate::fault::crash_at("a file replaced");
+                if stored.iter().any(|it| {
+                    it.entries
+                        .get(path)
+                        .is_some_and(|entry| entry.kind == *kind)
+                }) {
+                    return Ok(());
+                }
+                copies.keep_entry(
+                    Original::new(scope.on_disk(path), access),
+                    kind,
+                    content,
+                    base.is_some(),
+                )
+            },
+        )?;
+        Ok(changes)
+    }
+}
+
+/// What was changed on the disk since the installation.
+pub(crate) fn local_changes(scope: &Scope, installed: &Installed, present: &Manifest) -> Changes {
+    let Some(base) = installed.manifest.as_ref().map(|it| it.within(scope)) else {
+        return Changes::new();
+    };
+    let (mut changes, lost) = (base.changes_to(present), lost_paths(scope, &base, present));
+    changes.retain(|path, change| {
+        let is_written = |other: &Manifest| other.entries.get(path) == change.as_ref();
+        let is_lost = |lost: &String| std::path::Path::new(path).starts_with(lost);
+        !installed.interrupted.iter().any(is_written) && !lost.iter().any(is_lost)
+    });
+    changes
+}
+
+/// What only a new installation repairs. Local changes are left in place.
+pub(super) fn damage(app: &AppSettings, installed: &Installed) -> Vec<String> {
+    let (Some(base), Ok(scope), []) =
+        (&installed.manifest, app.scope(), &installed.interrupted[..])
+    else {
+        return vec!["the installation was interrupted".to_owned()];
+    };
+    // A scan that fails is reported with the local changes.
+    let lost = scan(&scope, base).map(|present| lost_paths(&scope, base, &present.manifest));
+    lost.iter()
+        .flatten()
+        .map(|path| format!("{path} is missing or empty"))
+        .collect()
+}
+
+/// The paths of the scope that have lost all their files, as after a reboot that empties or does not mount them.
+fn lost_paths(scope: &Scope, base: &Manifest, present: &Manifest) -> Vec<String> {
+    let is_lost = |path: &&String| match base.count_within(path) {
+        0 => base.entries.contains_key(*path) && !present.entries.contains_key(*path),
+        _ => present.count_within(path) == 0,
+    };
+    scope.paths().iter().filter(is_lost).cloned().collect()
+}

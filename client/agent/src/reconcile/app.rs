@@ -1,0 +1,235 @@
+//! What a set does differently for an app: its files are at their real paths, are checked there, and may change locally.
+
+use std::{future::pending, sync::Arc, time::Duration};
+
+use holdfast_app::{Changes, Definition, Scope};
+use holdfast_os::FolderWatcher;
+use tokio::time::{Instant, sleep_until};
+
+use super::{Reconciler, error::InstallFailure, hook, installation::run_blocking};
+use crate::{
+    error::chain,
+    install::{
+        DesiredSet, Installed,
+        app::{AppFiles, LocalChanges},
+    },
+    settings::SetSettings,
+    values::Values,
+};
+
+/// What is known about the files on this node.
+pub(super) struct LocalFiles {
+    pub(super) scope: Arc<Scope>,
+    /// Without one, changes are found only by the regular scans.
+    pub(super) watcher: Option<FolderWatcher>,
+    pub(super) next_scan: Instant,
+    /// The changes that the last scan has found, and since when scans keep finding other ones.
+    pub(super) seen: (Changes, Option<Instant>),
+    /// Since when the files are known to have had those changes.
+    pub(super) seen_at: Instant,
+    /// Why files differ from the store.
+    pub(super) note: Option<String>,
+    /// Set for an installation that replaces the changes that would otherwise be captured.
+    pub(super) discards_changes: bool,
+    /// The [echoes](holdfast_app::Entry::echoes) of the files that the service was last told to load.
+    pub(super) echoes: Option<u8>,
+    is_outdated: bool,
+    /// Whether the service had loaded the last good files when others were installed.
+    was_up_to_date: bool,
+}
+
+impl LocalFiles {
+    pub(super) fn of(settings: &SetSettings) -> Option<Self> {
+        let scope = settings.app.as_ref()?.scope().ok()?;
+        let watcher = FolderWatcher::new().inspect_err(|error| {
+            tracing::warn!(%error, "cannot watch the files of an app; raise fs.inotify.max_user_instances");
+        });
+        Some(Self {
+            scope: Arc::new(scope),
+            watcher: watcher.ok(),
+            next_scan: Instant::now(),
+            seen: Default::default(),
+            seen_at: Instant::now(),
+            note: None,
+            discards_changes: false,
+            echoes: None,
+            is_outdated: false,
+            was_up_to_date: false,
+        })
+    }
+
+    pub(super) fn scan_within(&mut self, time: Duration) {
+        self.next_scan = self.next_scan.min(Instant::now() + time);
+    }
+}
+
+/// Waits until the files should be compared with the installed ones. Can be cancelled.
+pub(super) async fn scan_due(local: &mut Option<LocalFiles>) {
+    let Some(local) = local else {
+        return pending().await;
+    };
+    while let Some(watcher) = &mut local.watcher {
+        let changed = tokio::select! {
+            () = sleep_until(local.next_scan) => return,
+            changed = watcher.changed() => changed,
+        };
+        match changed {
+            Ok(files) if files.iter().any(|file| local.scope.contains_file(file)) => {
+                local.scan_within(SCAN_DELAY)
+            }
+            Ok(_) => {}
+            Err(_) => local.watcher = None,
+        }
+    }
+    sleep_until(local.next_scan).await;
+}
+
+impl Reconciler {
+    /// The check and the reload follow as the hook, when all files are in place.
+    pub(super) async fn replace_app_files(
+        &mut self,
+        desired: &DesiredSet,
+        files: &AppFiles,
+    ) -> Result<(), InstallFailure> {
+        let (is_repair, is_loaded) = (self.is_installed(desired), !self.is_hook_pending());
+        let (before, had_good_files) = (self.record.installed.clone(), self.has_good_files());
+        let (is_first, captures) = (before.is_none(), self.settings.captures());
+        let is_fallback = self.is_failed_set_installed();
+        let was_whole = before.iter().all(|it| it.interrupted.is_empty());
+        let local = self
+            .local
+            .as_mut()
+            .expect("the settings of an app were checked");
+        let merges = !std::mem::take(&mut local.discards_changes) && (captures || is_repair);
+        let (scope, files, copies) = (Arc::clone(&local.scope), files.clone(), self.copies.clone());
+        let node = self.place.node_name().unwrap_or_default().to_owned();
+
+        self.record.serial += 1;
+        let mut pending = Installed::new(desired, self.record.serial, None);
+        if let Some(before) = before.as_ref().filter(|_| is_repair) {
+            pending.revision = pending.revision.max(before.revision);
+        }
+        self.record.pending = Some(pending);
+        self.save_record().await?;
+        crate::fault::crash_at("intended");
+        let written = run_blocking(move || {
+            let local = if merges {
+                LocalChanges::Merge(&node)
+            } else {
+                LocalChanges::Replace
+            };
+            files.install(&scope, before.as_ref(), local, &copies)
+        });
+        let written = written.await;
+        crate::fault::crash_at("installed");
+        let written = written.inspect_err(|_| {
+            self.resolve_pending_installation();
+            (self.desired, self.needs_inspection) = (None, true);
+        })?;
+        self.record.installed = self.record.pending.take();
+
+        let echoes = written
+            .values()
+            .flatten()
+            .map(|entry| entry.echoes.unwrap_or(0))
+            .min();
+        // The first attempt of an interrupted first installation may have written them.
+        let is_known = written.is_empty()
+            && if is_first {
+                self.record.serial == 1
+            } else {
+                captures
+            };
+        self.skips_reload = is_loaded && was_whole && (is_known || echoes >= Some(MAX_ECHOES));
+        if let Some(local) = &mut self.local {
+            // A fallback keeps what the failed installation has found.
+            if !is_fallback {
+                local.was_up_to_date = is_loaded && had_good_files;
+            }
+            local.echoes = (!self.skips_reload).then_some(echoes.unwrap_or(0));
+            local.scan_within(Duration::ZERO);
+        }
+        let saved = self.save_record().await;
+        crate::fault::crash_at("recorded");
+        Ok(saved?)
+    }
+
+    /// Runs the check of an app on the files as they are.
+    pub(super) async fn check_app(&self, revision: u64) -> Result<(), String> {
+        let Some(check) = self
+            .settings
+            .check
+            .as_ref()
+            .filter(|_| self.local.is_some())
+        else {
+            return Ok(());
+        };
+        let checked = hook::check(check, &self.hook_context(None, revision)).await;
+        checked.map_err(|error| format!("the check failed: {}", chain(&error)))
+    }
+
+    /// Whether the service had the last good files before the ones that were just replaced by them.
+    pub(super) fn was_up_to_date(&self) -> bool {
+        self.local
+            .as_ref()
+            .is_some_and(|local| local.was_up_to_date)
+    }
+
+    /// A fallback removes no captured file.
+    pub(super) fn with_captured_files(&self, good: DesiredSet, values: &Values) -> DesiredSet {
+        let installed = self
+            .record
+            .installed
+            .as_ref()
+            .and_then(|it| it.manifest.as_ref());
+        let (Some(installed), Some(files)) = (installed, good.app.clone()) else {
+            return good;
+        };
+        let source = self.desired.as_ref().and_then(|it| it.app.as_ref());
+        DesiredSet::of_app(
+            &self.settings,
+            files.with_captured(installed, source),
+            values,
+        )
+    }
+
+    pub(super) fn note_definition(&mut self, values: &Values) {
+        if let (Some(app), Some(local)) = (&self.settings.app, &mut self.local) {
+            let stored = values
+                .plain(&app.name.definition_key().to_string())
+                .ok()
+                .flatten();
+            let differs =
+                |stored| !Definition::read(stored).is_ok_and(|it| it.digest() == app.definition);
+            local.is_outdated = stored.is_some_and(differs);
+        }
+    }
+
+    /// What needs a person, although the set is installed.
+    pub(super) fn notes(&self) -> Vec<String> {
+        let (Some(app), Some(local)) = (&self.settings.app, &self.local) else {
+            return Vec::new();
+        };
+        let name = &app.name;
+        let outdated = local.is_outdated.then(|| {
+            format!(
+                "the definition of {name} has changed; run `kvctl app attach {name}` on this node"
+            )
+        });
+        let conflicts = Some(self.copies.conflicts()).filter(|count| *count > 0).map(|count| {
+            format!(
+                "the store has replaced {count} local change(s) of {name}; `kvagent copies --app {name}` on this node lists \
+                 them, then restore or remove each"
+            )
+        });
+        [outdated, conflicts, local.note.clone()]
+            .into_iter()
+            .flatten()
+            .collect()
+    }
+}
+
+/// Lets a program finish most saves before the first scan.
+const SCAN_DELAY: Duration = Duration::from_millis(50);
+/// Nodes whose services rewrite a file at each reload stop here. Such a change is installed without a reload.
+const MAX_ECHOES: u8 = 3;
