@@ -1,5 +1,6 @@
 //! The commands. Each has a file of its own with its arguments and its implementation.
 //!
+//! * `app`: the files of an existing service, on all its nodes.
 //! * `kv`: keys, values, their history, import and export.
 //! * `secret`: encrypted values.
 //! * `transit`: named keys for the data of services.
@@ -11,6 +12,7 @@
 //! * `cluster`: members, CA, keyring, backups, audit log, status and alerts.
 
 pub(crate) mod access;
+pub(crate) mod app;
 pub(crate) mod certificate;
 pub(crate) mod cluster;
 pub(crate) mod completion;
@@ -43,6 +45,7 @@ use crate::{arguments::Arguments, console, error::CommandError, session::Session
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    App(app::AppCommand),
     Put(put::Put),
     #[command(visible_alias = "show")]
     Get(get::Get),
@@ -102,6 +105,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> 
 
 fn dispatch(command: Command, session: &Session) -> Running<'_> {
     match command {
+        Command::App(command) => command.run(session),
         Command::Put(command) => boxed(command.run(session)),
         Command::Get(command) => boxed(command.run(session)),
         Command::List(command) => boxed(command.run(session)),

@@ -206,6 +206,16 @@ impl From<ImportError> for CommandError {
     }
 }
 
+impl From<holdfast_app::AppError> for CommandError {
+    fn from(error: holdfast_app::AppError) -> Self {
+        match error {
+            holdfast_app::AppError::Read(error) => error.into(),
+            holdfast_app::AppError::Write(error) => error.into(),
+            error => Self::failed(error.to_string()),
+        }
+    }
+}
+
 impl From<FormatError> for CommandError {
     fn from(error: FormatError) -> Self {
         Self::from_error(Exit::Failed, &error)

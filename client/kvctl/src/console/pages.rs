@@ -1,6 +1,7 @@
 //! The pages and actions of the console, by name.
 
 mod access;
+mod apps;
 mod audit;
 mod audit_report;
 mod backups;
@@ -112,6 +113,9 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
     let reply = match (method, page) {
         ("GET", "") => return Ok(Reply::redirect(&Link::to("overview"))),
         ("GET", "overview") => return Ok(overview::show(console)),
+        ("GET", "apps") => apps::list(console).boxed(),
+        ("GET", "apps-show") => apps::show(console, request).boxed(),
+        ("POST", "apps-reveal") => apps::reveal(console, request).boxed(),
         ("GET", "parameters") => tree::show(console, request).boxed(),
         ("GET", "parameters-key") => detail::show(console, request).boxed(),
         ("GET", "parameters-new") => return Ok(edit::create(request)),

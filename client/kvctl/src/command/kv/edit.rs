@@ -117,7 +117,7 @@ impl Edit {
 }
 
 /// Runs the editor, which may be a command with options, as a shell would.
-fn run_editor(file: &Path) -> Result<(), CommandError> {
+pub(crate) fn run_editor(file: &Path) -> Result<(), CommandError> {
     let named = |name| std::env::var(name).ok().filter(|editor| !editor.is_empty());
     let editor = named("VISUAL").or_else(|| named("EDITOR"));
     let editor = editor.unwrap_or_else(|| "vi".to_owned());
@@ -135,7 +135,7 @@ fn run_editor(file: &Path) -> Result<(), CommandError> {
     }
 }
 
-fn file_error(path: &Path, error: &std::io::Error) -> CommandError {
+pub(crate) fn file_error(path: &Path, error: &std::io::Error) -> CommandError {
     CommandError::failed(format!(
         "could not use {}: {error}; nothing was written",
         path.display()

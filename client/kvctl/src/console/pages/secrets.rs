@@ -3,7 +3,7 @@
 use axum::{body::Bytes, response::IntoResponse as _};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use holdfast_client::{Capability, Entry, HistoryOptions, RevealOptions};
-use maud::html;
+use maud::{Markup, html};
 use zeroize::Zeroizing;
 
 use super::{Outcome, Reply};
@@ -105,21 +105,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     let content = html! {
         div.toolbar { (keys::breadcrumbs("secrets", key.as_bytes())) }
         @if may_reveal {
-            div.card.stack {
-                form.row id="reveal" method="post" action=(Link::key("secrets-reveal", &key)) {
-                    label { "Reason, for the audit log" input name="reason" autocomplete="off" required; }
-                    (select("Revision", "revision", Some("Current"), &revisions, ""))
-                    button.primary { "Reveal" }
-                }
-                div id="revealed" hidden {
-                    pre id="secret" translate="no" {}
-                    div.actions {
-                        button id="copy" { "Copy" }
-                        button id="hide" { "Hide" }
-                        span.faint { "Hidden after 30 seconds, or when you leave this tab." }
-                    }
-                }
-            }
+            (reveal_form(&Link::key("secrets-reveal", &key), select("Revision", "revision", Some("Current"), &revisions, "")))
         } @else {
             (Tone::Neutral.message("Your roles do not allow revealing this secret."))
         }
@@ -130,15 +116,41 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
     Ok(Reply::page(keys::name(key.as_bytes()), content))
 }
 
-pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
+/// The form whose answer the script shows for a moment. `choice` selects what is revealed.
+pub(super) fn reveal_form(action: &Link, choice: Markup) -> Markup {
+    html! {
+        div.card.stack {
+            form.row id="reveal" method="post" action=(action) {
+                label { "Reason, for the audit log" input name="reason" autocomplete="off" required; }
+                (choice)
+                button.primary { "Reveal" }
+            }
+            div id="revealed" hidden {
+                pre id="secret" translate="no" {}
+                div.actions {
+                    button id="copy" { "Copy" }
+                    button id="hide" { "Hide" }
+                    span.faint { "Hidden after 30 seconds, or when you leave this tab." }
+                }
+            }
+        }
+    }
+}
+
+/// The reason in a request of that form.
+pub(super) fn reason(request: &Request) -> Result<String, CommandError> {
     // Without the script, the browser would show the response as a page and keep it in its history.
     if request.bytes("script").is_empty() {
         return Err(CommandError::usage(
             "revealing needs JavaScript; enable it, or use `kvctl secret get`",
         ));
     }
+    request.required("reason")
+}
+
+pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
     let options = RevealOptions {
-        reason: request.required("reason")?,
+        reason: reason(request)?,
         revision: request.revision("revision")?,
         ..RevealOptions::default()
     };
@@ -147,7 +159,11 @@ pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
         .secrets()
         .reveal_with(request.key()?, options)
         .await?;
-    let bytes: &[u8] = revealed.secret.expose();
+    Ok(plaintext(revealed.secret.expose()))
+}
+
+/// The answer to that form.
+pub(super) fn plaintext(bytes: &[u8]) -> Reply {
     let text = Zeroizing::new(match is_printable(bytes) {
         true => bytes.to_vec(),
         false => [
@@ -156,7 +172,7 @@ pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
         ]
         .concat(),
     });
-    Ok(Reply::Other(Bytes::from_owner(text).into_response()))
+    Reply::Other(Bytes::from_owner(text).into_response())
 }
 
 const PAGE_VERSIONS: u64 = 20;

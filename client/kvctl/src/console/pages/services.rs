@@ -97,6 +97,6 @@ fn badge(state: &str) -> Markup {
     tone.badge(state)
 }
 
-fn cells<const N: usize>(texts: [String; N]) -> Markup {
+pub(super) fn cells<const N: usize>(texts: [String; N]) -> Markup {
     html! { @for text in texts { td.wrap { (escape(&text)) } } }
 }

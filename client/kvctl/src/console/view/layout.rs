@@ -82,8 +82,9 @@ fn document(title: &str, head: Markup, body: Markup) -> Html<String> {
     Html(document.into_string())
 }
 
-const SECTIONS: [(&str, &str, Option<Capability>); 11] = [
+const SECTIONS: [(&str, &str, Option<Capability>); 12] = [
     ("overview", "Overview", None),
+    ("apps", "Apps", None),
     ("parameters", "Parameters", None),
     ("changes", "Changes", None),
     ("secrets", "Secrets", None),

@@ -29,35 +29,7 @@ pub(crate) async fn follow(
     client: &Client,
     prefix: &str,
 ) -> Result<(), CommandError> {
-    let (mut shown, mut keys) = (String::new(), None);
-    let ended = loop {
-        match client.rollouts().list(prefix).await {
-            Ok(all) => {
-                let rollout = all.into_iter().find(|rollout| rollout.prefix == prefix);
-                let is_same = |rollout: &Rollout| {
-                    *keys.get_or_insert_with(|| rollout.keys.clone()) == rollout.keys
-                };
-                let Some(rollout) = rollout.filter(is_same) else {
-                    return Err(CommandError::failed(format!(
-                        "the rollout for {prefix} has ended and its record is gone; `kvctl history` shows its keys"
-                    )));
-                };
-                if !rollout.state.is_active() {
-                    break rollout;
-                }
-                let progress = format!("{}: {}", rollout.state.as_str(), status::step(&rollout));
-                if rollout.step > 0 && progress != shown {
-                    session.output.info(&progress);
-                    shown = progress;
-                }
-            }
-            Err(error @ ReadError::Unreachable { .. }) => {
-                session.output.warn(format_args!("still waiting: {error}"))
-            }
-            Err(error) => return Err(error.into()),
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    };
+    let ended = until_ended(session, client, prefix).await?;
     if session.is_json() {
         session.output.json(&status::to_json(&ended))?;
     }
@@ -71,6 +43,43 @@ pub(crate) async fn follow(
         .output
         .info(format_args!("the rollout for {prefix} is finished"));
     Ok(())
+}
+
+/// Shows the steps, and returns the rollout when it has finished or was reverted.
+pub(crate) async fn until_ended(
+    session: &Session,
+    client: &Client,
+    prefix: &str,
+) -> Result<Rollout, CommandError> {
+    let (mut shown, mut keys) = (String::new(), None);
+    loop {
+        match client.rollouts().list(prefix).await {
+            Ok(all) => {
+                let rollout = all.into_iter().find(|rollout| rollout.prefix == prefix);
+                let is_same = |rollout: &Rollout| {
+                    *keys.get_or_insert_with(|| rollout.keys.clone()) == rollout.keys
+                };
+                let Some(rollout) = rollout.filter(is_same) else {
+                    return Err(CommandError::failed(format!(
+                        "the rollout for {prefix} has ended and its record is gone; `kvctl history` shows its keys"
+                    )));
+                };
+                if !rollout.state.is_active() {
+                    return Ok(rollout);
+                }
+                let progress = format!("{}: {}", rollout.state.as_str(), status::step(&rollout));
+                if rollout.step > 0 && progress != shown {
+                    session.output.info(&progress);
+                    shown = progress;
+                }
+            }
+            Err(error @ ReadError::Unreachable { .. }) => {
+                session.output.warn(format_args!("still waiting: {error}"))
+            }
+            Err(error) => return Err(error.into()),
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,0 +1,90 @@
+//! `app`: puts an existing service on several nodes, with its files unchanged. See [`holdfast_app`].
+
+mod add;
+mod attach;
+mod change;
+mod detach;
+pub(crate) mod diff;
+mod export;
+mod machine;
+pub(crate) mod status;
+mod systemd;
+
+use clap::Subcommand;
+use holdfast_app::{App, AppName};
+
+use super::{Running, boxed};
+use crate::{error::CommandError, session::Session};
+
+/// Keep the files of an existing service the same on several nodes, with a certificate and failover if you like
+#[derive(Debug, clap::Args)]
+pub(crate) struct AppCommand {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    Add(add::Add),
+    Attach(attach::Attach),
+    Token(attach::Token),
+    /// Show all apps
+    #[command(visible_alias = "ls")]
+    List,
+    #[command(visible_alias = "show")]
+    Status(status::Status),
+    Diff(diff::Diff),
+    Push(change::Push),
+    Edit(change::Edit),
+    History(status::History),
+    Rollback(change::Rollback),
+    Export(export::Export),
+    Detach(detach::Detach),
+    Remove(detach::Remove),
+}
+
+impl AppCommand {
+    pub(super) fn run(self, session: &Session) -> Running<'_> {
+        match self.action {
+            Action::Add(command) => boxed(command.run(session)),
+            Action::Attach(command) => boxed(command.run(session)),
+            Action::Token(command) => boxed(command.run(session)),
+            Action::List => boxed(status::list(session)),
+            Action::Status(command) => boxed(command.run(session)),
+            Action::Diff(command) => boxed(command.run(session)),
+            Action::Push(command) => boxed(command.run(session)),
+            Action::Edit(command) => boxed(command.run(session)),
+            Action::History(command) => boxed(command.run(session)),
+            Action::Rollback(command) => boxed(command.run(session)),
+            Action::Export(command) => boxed(command.run(session)),
+            Action::Detach(command) => boxed(command.run(session)),
+            Action::Remove(command) => boxed(command.run(session)),
+        }
+    }
+}
+
+/// Names the app of a command.
+#[derive(Debug, clap::Args)]
+struct Named {
+    /// Name of the app
+    name: AppName,
+
+    /// Reason for the audit log, if the command reads files of the app
+    #[arg(
+        long,
+        value_name = "TEXT",
+        default_value = "",
+        hide_default_value = true
+    )]
+    reason: String,
+}
+
+impl Named {
+    async fn connect(&self, session: &Session) -> Result<App, CommandError> {
+        Ok(App::new(
+            &session.connect().await?,
+            &self.name,
+            &self.reason,
+        ))
+    }
+}

@@ -1,0 +1,310 @@
+//! `app add`: stores the files of a service, and creates its role and certificate.
+
+use std::path::{Path, PathBuf};
+
+use holdfast_app::{App, Definition, Manifest, Scan, Scope, scan};
+use holdfast_client::{
+    Retention, Transaction,
+    certificates::{CertificateName, CertificatePart, IssueCertificate},
+    limits,
+};
+use serde_json::json;
+
+use super::{
+    Named,
+    attach::{self, Setup},
+};
+use crate::{
+    convert::text::{count, size},
+    error::CommandError,
+    session::Session,
+};
+
+/// Store the files of a service byte for byte and encrypted, and attach this machine
+///
+/// Without --address and --failover, the service runs on all its nodes. You can repeat the command.
+#[derive(Debug, clap::Args)]
+pub(super) struct Add {
+    #[command(flatten)]
+    app: Named,
+
+    /// Files and folders of the service
+    #[arg(required = true, value_name = "PATH")]
+    paths: Vec<PathBuf>,
+
+    /// Leave out what belongs to one node: a name, or the end of a path. * stands for any characters. May be repeated
+    #[arg(long, value_name = "PATTERN")]
+    exclude: Vec<String>,
+
+    /// Service of systemd, which is reloaded after a change, or else restarted
+    #[arg(long, value_name = "UNIT")]
+    unit: Option<String>,
+
+    /// With failover and without systemd: shell command that runs the service in the foreground
+    #[arg(long, value_name = "COMMAND", conflicts_with = "unit")]
+    exec: Option<String>,
+
+    /// Shell command that fails if the files are invalid, such as 'nginx -t'
+    #[arg(long, value_name = "COMMAND")]
+    check: Option<String>,
+
+    /// Shell command that makes the service read its files, instead of a reload of the unit
+    #[arg(long, value_name = "COMMAND")]
+    reload: Option<String>,
+
+    /// How to find out whether the service works: a URL, tcp://HOST:PORT, or a shell command
+    #[arg(long, value_name = "CHECK")]
+    health: Option<String>,
+
+    /// Name in a certificate that the cluster issues and renews for the service. May be repeated
+    #[arg(long, value_name = "NAME")]
+    dns: Vec<String>,
+
+    /// Address that moves with the service, such as 192.0.2.50/24; implies --failover. May be repeated
+    #[arg(long, value_name = "ADDRESS")]
+    address: Vec<String>,
+
+    /// Run the service on one node at a time
+    #[arg(long)]
+    failover: bool,
+
+    /// Publish the changes that the service or you make to the files, without `kvctl app push`
+    #[arg(long)]
+    capture: bool,
+
+    /// Replace the definition of an existing app. Its stored files stay, and new paths are added
+    #[arg(long)]
+    replace: bool,
+
+    /// Do not attach this machine
+    #[arg(long)]
+    no_attach: bool,
+
+    #[command(flatten)]
+    setup: Setup,
+}
+
+impl Add {
+    pub(super) async fn run(mut self, session: &Session) -> Result<(), CommandError> {
+        let (name, definition) = (&self.app.name, self.definition()?);
+        let scope = definition.scope(&self.setup.machine.root()?)?;
+        if !self.no_attach {
+            self.setup.check(name, &definition)?;
+        }
+        let app = self.app.connect(session).await?;
+        let stored = app.client().get(name.definition_key()).await?;
+        let stored = stored.map(|found| Definition::read(found.value()).ok());
+        if stored
+            .as_ref()
+            .is_some_and(|it| it.as_ref() != Some(&definition))
+            && !self.replace
+        {
+            return Err(CommandError::failed(format!(
+                "{name} exists with another definition; nothing was changed. `kvctl app status {name}` shows it, `kvctl app \
+                 attach {name}` attaches this machine, and --replace changes it"
+            )));
+        }
+        let files = app.files().await?;
+        let earlier = stored.flatten();
+        // Without a definition, a manifest is left from an interrupted command, whose files may be outdated.
+        let mut manifest = if earlier.is_some() || self.replace {
+            files.manifest.clone()
+        } else {
+            Manifest::default()
+        };
+        let earlier_scope = earlier
+            .as_ref()
+            .and_then(|it| it.scope(Path::new("/")).ok());
+        let new = read_new_files(&scope, earlier_scope.as_ref(), &manifest)?;
+        let bytes = new.manifest.files().map(|(.., size)| size).sum();
+        let summary = format!(
+            "{} with {}",
+            count(new.manifest.files().count() as u64, "file"),
+            size(bytes, "B")
+        );
+        manifest.entries.extend(new.manifest.entries);
+        manifest.to_secret()?;
+        if self.setup.dry_run {
+            session.output.info(attach::describe(name, &definition));
+            session.output.info(format_args!(
+                "dry run, nothing was written: {summary} would be stored"
+            ));
+            return attach::report(session, json!({ "app": name, "dry_run": true }));
+        }
+
+        self.prepare(session, &app, &definition, earlier.as_ref())
+            .await?;
+        if manifest.entries != files.manifest.entries {
+            app.upload(&mut manifest, &new.contents).await?;
+            app.switch(&files, &manifest, Transaction::new(), "added".to_owned())
+                .await?;
+            app.collect(&[&files.manifest]).await?;
+            session
+                .output
+                .info(format_args!("{name}: stored {summary}"));
+        }
+        // Last, so that an app exists only with all its parts.
+        if earlier.as_ref() != Some(&definition) {
+            app.client()
+                .put(name.definition_key(), definition.to_value())
+                .await?;
+        }
+        if self.no_attach {
+            session.output.info(format_args!(
+                "next, run `kvctl app attach {name}` on each node"
+            ));
+            return attach::report(session, json!({ "app": name, "dry_run": false }));
+        }
+        // This command has named the definition.
+        self.setup.yes = true;
+        self.setup.attach(session, &app, &definition, true).await
+    }
+
+    fn definition(&self) -> Result<Definition, CommandError> {
+        let root = self.setup.machine.root()?;
+        let with_suffix = |unit: &String| match unit.ends_with(".service") {
+            true => unit.clone(),
+            false => format!("{unit}.service"),
+        };
+        let definition = Definition {
+            paths: self
+                .paths
+                .iter()
+                .map(|path| real_path(&root, path))
+                .collect::<Result<_, _>>()?,
+            exclude: self.exclude.clone(),
+            unit: self.unit.as_ref().map(with_suffix),
+            exec: self.exec.clone(),
+            check: self.check.clone(),
+            reload: self.reload.clone(),
+            health: self.health.clone(),
+            dns: self.dns.clone(),
+            addresses: self.address.clone(),
+            failover: self.failover || !self.address.is_empty(),
+            capture: self.capture,
+        };
+        definition
+            .check()
+            .map_err(|why| CommandError::usage(why.to_string()))?;
+        Ok(definition)
+    }
+
+    /// Creates the role and the certificate.
+    async fn prepare(
+        &self,
+        session: &Session,
+        app: &App,
+        definition: &Definition,
+        earlier: Option<&Definition>,
+    ) -> Result<(), CommandError> {
+        let (client, name) = (app.client(), app.name());
+        let roles = client.access().roles().await?;
+        let is_foreign =
+            |rules: &[holdfast_client::Rule]| !rules.iter().any(|it| *it.prefix() == name.prefix());
+        if roles
+            .iter()
+            .any(|role| role.name == name.role() && is_foreign(&role.rules))
+        {
+            return Err(CommandError::failed(format!(
+                "the role {} has another purpose; nothing was changed, choose another name for the app",
+                name.role()
+            )));
+        }
+        if !definition.dns.is_empty() {
+            let has_other_names =
+                earlier.is_some_and(|it| !it.dns.is_empty() && it.dns != definition.dns);
+            issue_certificate(session, app, definition, has_other_names).await?;
+        }
+        client
+            .access()
+            .set_role(name.role(), definition.rules(name))
+            .await?;
+        if earlier.is_none() {
+            // By default, the history would keep few lists of many files, and no large file.
+            let retention = Retention {
+                versions: limits::RETENTION_VERSIONS,
+                age: std::time::Duration::from_millis(limits::RETENTION_AGE_MS),
+                bytes: HISTORY_BYTES,
+            };
+            client.set_retention(name.prefix(), Some(retention)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// A certificate of the same name that exists already is used as it is.
+async fn issue_certificate(
+    session: &Session,
+    app: &App,
+    definition: &Definition,
+    replaces: bool,
+) -> Result<(), CommandError> {
+    let name: CertificateName = app
+        .name()
+        .as_str()
+        .parse()
+        .map_err(|why| CommandError::usage(format!("{why}")))?;
+    if !replaces
+        && app
+            .client()
+            .get(name.key(CertificatePart::Settings))
+            .await?
+            .is_some()
+    {
+        session.output.info(format_args!(
+            "{name} keeps its certificate; `kvctl certificate show {name}` shows its names"
+        ));
+        return Ok(());
+    }
+    let certificate = IssueCertificate {
+        names: definition.dns.clone(),
+        ..IssueCertificate::default()
+    };
+    app.client()
+        .certificates()
+        .issue(&name, certificate)
+        .await?;
+    Ok(())
+}
+
+/// The local files that the app did not cover before.
+fn read_new_files(
+    scope: &Scope,
+    earlier: Option<&Scope>,
+    stored: &Manifest,
+) -> Result<Scan, CommandError> {
+    let is_new = |path: &String| match earlier {
+        Some(earlier) => !earlier.contains(path),
+        None => !stored.entries.contains_key(path),
+    };
+    let mut found = scan(scope, &Manifest::default())?;
+    found.refused.retain(|path, _| is_new(path));
+    found.manifest.entries.retain(|path, _| is_new(path));
+    match found.refusal() {
+        Some(why) => Err(CommandError::failed(format!(
+            "an app is for settings, but {why}; nothing was stored. Leave them out with --exclude PATTERN"
+        ))),
+        None => Ok(found),
+    }
+}
+
+/// Without links, which the agent would not follow.
+fn real_path(root: &Path, path: &Path) -> Result<String, CommandError> {
+    let refused =
+        |why: String| CommandError::usage(format!("{} {why}; nothing was stored", path.display()));
+    let absolute = std::path::absolute(path)?;
+    let on_disk = root.join(absolute.strip_prefix("/").unwrap_or(&absolute));
+    let real = on_disk
+        .canonicalize()
+        .map_err(|error| refused(format!("cannot be read: {error}")))?;
+    let below = real
+        .strip_prefix(root)
+        .map_err(|_| refused("is a link that leaves --root".to_owned()))?;
+    let text = below
+        .to_str()
+        .ok_or_else(|| refused("is not UTF-8".to_owned()))?;
+    Ok(format!("/{text}"))
+}
+
+/// For each key of an app.
+const HISTORY_BYTES: u64 = 16 << 20;

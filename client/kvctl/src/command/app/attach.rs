@@ -1,0 +1,419 @@
+//! `app attach`: lets this machine's root approve the paths and commands of an app, and starts its agent.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+    time::{Duration, Instant},
+};
+
+use holdfast_app::{App, AppName, Attachment, Definition, Kind, Manifest, Owners, scan};
+use holdfast_client::{
+    Client, Context, ReportState, guarded_fs,
+    identity::{Enrolment, TokenOptions},
+};
+use holdfast_model::rollout::NOT_RUN;
+use holdfast_os::{modes, replace_file};
+use serde_json::{Value as Json, json};
+
+use super::{Named, diff, machine::Machine, status, systemd};
+use crate::{
+    command::kv::edit::file_error,
+    convert::{arguments::parse_identity, text::escape, time},
+    error::CommandError,
+    plaintext::{self, SecretArgument},
+    prompt::{self, Prompt},
+    session::Session,
+};
+
+/// Install the files of an app on this machine, and keep them up to date
+///
+/// Shows the paths, the commands and the differences first. Then it enrols an agent for the app, writes its settings, checks them
+/// and starts it. The agent keeps a copy of each file that it replaces. Repeat the command after the definition has changed.
+#[derive(Debug, clap::Args)]
+pub(super) struct Attach {
+    #[command(flatten)]
+    app: Named,
+
+    /// For a machine without a context: a token of `kvctl app token`, or - to read it from standard input
+    #[arg(long, value_name = "TOKEN")]
+    token: Option<SecretArgument>,
+
+    #[command(flatten)]
+    setup: Setup,
+}
+
+/// The options that `add` and `attach` share.
+#[derive(Debug, clap::Args)]
+pub(super) struct Setup {
+    #[command(flatten)]
+    pub(super) machine: Machine,
+
+    /// Name of this node [default: the host name]
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+
+    /// Show what would happen, without changing anything
+    #[arg(long)]
+    pub(super) dry_run: bool,
+
+    /// Do not ask before files are replaced or a changed definition takes effect
+    #[arg(long)]
+    pub(super) yes: bool,
+}
+
+/// Create a token with which machines without a context attach an app. Whoever has it can read the app's files
+#[derive(Debug, clap::Args)]
+pub(super) struct Token {
+    /// Name of the app
+    name: AppName,
+
+    /// Number of machines
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
+    uses: u32,
+
+    /// Only for this node, which may have been attached before
+    #[arg(long, value_name = "NAME")]
+    node: Option<String>,
+}
+
+impl Attach {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let (name, setup) = (&self.app.name, &self.setup);
+        let unattached = Attachment::new(
+            name,
+            &Definition::default(),
+            &setup.machine.root()?,
+            &setup.node(name)?,
+        );
+        let context = unattached.context();
+        let app = match &self.token {
+            // A machine that has used a token needs none again.
+            None if !context.exists() || session.client().is_ok() => {
+                self.app.connect(session).await?
+            }
+            Some(_) if setup.dry_run && !context.exists() => {
+                session.output.info("dry run, nothing was written: only an enrolled machine can read the app. Without --dry-run, the command shows the app and asks");
+                return report(session, json!({ "app": name, "dry_run": true }));
+            }
+            token => {
+                if let Some(token) = token.as_ref().filter(|_| !context.exists()) {
+                    let text = match token.as_str() {
+                        "-" => {
+                            String::from_utf8_lossy(plaintext::read_input()?.expose()).into_owned()
+                        }
+                        text => text.to_owned(),
+                    };
+                    enrol(session, &unattached, &text).await?;
+                }
+                let client = session.client_of(&Context::load(&context)?)?;
+                let app = App::new(&client, name, &self.app.reason);
+                return setup
+                    .attach(session, &app, &app.definition().await?, false)
+                    .await;
+            }
+        };
+        setup
+            .attach(session, &app, &app.definition().await?, true)
+            .await
+    }
+}
+
+impl Setup {
+    fn node(&self, name: &AppName) -> Result<String, CommandError> {
+        let attached = self.machine.attachment(name)?.map(|it| it.node);
+        let node = self
+            .node
+            .clone()
+            .or(attached)
+            .unwrap_or_else(holdfast_os::host_name);
+        parse_identity(&name.identity(&node)).map_err(|why| {
+            CommandError::usage(format!(
+                "{node:?} cannot be the name of this node: {why}; use --node"
+            ))
+        })?;
+        Ok(node)
+    }
+
+    /// Finds what keeps this machine from attaching, before anything is stored.
+    pub(super) fn check(
+        &self,
+        name: &AppName,
+        definition: &Definition,
+    ) -> Result<(), CommandError> {
+        self.node(name)?;
+        self.machine.check_free(name, definition)?;
+        match self.machine.uses_systemd() {
+            true => systemd::check(name, definition),
+            false => Ok(()),
+        }
+    }
+
+    /// `grants`: the client of `app` is an administrator's, and not that of the agent.
+    pub(super) async fn attach(
+        &self,
+        session: &Session,
+        app: &App,
+        definition: &Definition,
+        grants: bool,
+    ) -> Result<(), CommandError> {
+        let (name, file) = (app.name(), self.machine.file(app.name())?);
+        self.check(name, definition)?;
+        let attachment =
+            Attachment::new(name, definition, &self.machine.root()?, &self.node(name)?);
+        let earlier = self.machine.attachment(name)?;
+        session.output.info(describe(name, definition));
+        let stored = app.files().await?.manifest.within(&attachment.app.scope()?);
+        let differs = show_differences(session, &attachment, &stored)?;
+        if self.dry_run {
+            session.output.info("dry run, nothing was written");
+            return report(session, json!({ "app": name, "dry_run": true }));
+        }
+        // A script that repeats the command must not approve what someone has written to the store since.
+        let is_changed = earlier
+            .as_ref()
+            .is_some_and(|it| it.app.definition != attachment.app.definition);
+        if is_changed && !self.yes && Prompt::detect().is_none() {
+            return Err(CommandError::usage(format!(
+                "the definition of {name} has changed; nothing was changed here. Read it above, and add --yes"
+            )));
+        }
+        if Prompt::detect().is_some() && (is_changed || differs || earlier.is_none()) {
+            prompt::confirm_unless(self.yes, &format!("Attach {name}?"))?;
+        }
+        if grants {
+            give_identity(session, app.client(), &attachment).await?;
+        }
+        if self.machine.uses_systemd() {
+            let began = app.client().fleet().list(name.prefix()).await?.now;
+            systemd::attach(&attachment, definition, &stored, &file)?;
+            until_installed(app, &attachment, began).await?;
+            systemd::start_service(definition)?;
+            session.output.info(format_args!(
+                "{name} is attached. Next, run `kvctl app attach {name}` on the other nodes; `kvctl app status {name}` shows all"
+            ));
+        } else {
+            let earlier = guarded_fs::read(&file).ok();
+            write_file(&file, attachment.settings(definition, None)?.as_bytes())?;
+            check_settings(&file, None).inspect_err(|_| restore_file(&file, earlier.as_deref()))?;
+            session.output.info(format_args!(
+                "next, start the agent: kvagent run --config {}",
+                file.display()
+            ));
+        }
+        drop(fs::remove_file(Attachment::detached_file(&file)));
+        if !definition.dns.is_empty() {
+            let folder = attachment.certificate_folder().join("current");
+            session.output.info(format_args!(
+                "the certificate is fullchain.pem and key.pem in {}",
+                folder.display()
+            ));
+        }
+        report(
+            session,
+            json!({ "app": name, "dry_run": false, "node": attachment.node, "settings": file }),
+        )
+    }
+}
+
+impl Token {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let (client, name) = (session.connect().await?, &self.name);
+        App::new(&client, name, "").definition().await?;
+        let mut options = token_options(name, self.node.as_deref().unwrap_or("*"));
+        options.uses = self.uses;
+        let (text, token) = client.access().create_token(options).await?;
+        let expires_at = token.expires_at;
+        if session.is_json() {
+            return session.output.json(&json!({ "token": text.expose().as_str(), "expires_at": time::rfc3339(expires_at) }));
+        }
+        session.output.line(text.expose())?;
+        let until = time::short(expires_at);
+        session.output.info(format_args!(
+            "until {until} UTC, run `kvctl app attach {name} --token TOKEN` on the machine"
+        ));
+        Ok(())
+    }
+}
+
+/// All that takes effect on a machine.
+pub(super) fn describe(name: &AppName, definition: &Definition) -> String {
+    let lines = status::properties(definition).into_iter();
+    let lines: String = lines
+        .map(|(what, value)| format!("  {what:8} {}\n", escape(&value)))
+        .collect();
+    format!(
+        "the app {name}:\n{lines}Commands run as root. Whoever may write these files in the store gains the privileges of the service."
+    )
+}
+
+pub(super) fn report(session: &Session, json: Json) -> Result<(), CommandError> {
+    match session.is_json() {
+        true => session.output.json(&json),
+        false => Ok(()),
+    }
+}
+
+/// Returns whether files will be replaced or deleted. Fails if the agent could not install them.
+fn show_differences(
+    session: &Session,
+    attachment: &Attachment,
+    stored: &Manifest,
+) -> Result<bool, CommandError> {
+    let mut owners = Owners::by_name();
+    for (path, entry) in &stored.entries {
+        owners.of(path, entry)?;
+    }
+    // The agent follows the store already.
+    if attachment
+        .installed()
+        .is_some_and(|installed| installed.entries == stored.entries)
+    {
+        return Ok(false);
+    }
+    let present = scan(&attachment.app.scope()?, stored)?.manifest;
+    let changes = present.changes_to(stored);
+    let (lost, new): (Vec<_>, Vec<_>) = changes
+        .iter()
+        .partition(|(path, _)| present.entries.contains_key(*path));
+    for (path, change) in &lost {
+        session.output.info(format_args!(
+            "  {}",
+            diff::headline(path, present.entries.get(*path), change.as_ref())
+        ));
+    }
+    let files = new
+        .iter()
+        .filter(|(_, entry)| entry.as_ref().is_some_and(|it| it.kind != Kind::Folder))
+        .count();
+    if !changes.is_empty() {
+        let name = &attachment.app.name;
+        session.output.info(format_args!(
+            "new files: {files}; changed or deleted here: {}. The agent keeps copies of those, see `kvagent copies --app {name}`",
+            lost.len()
+        ));
+    }
+    Ok(!lost.is_empty())
+}
+
+/// An agent that was detached keeps its identity, whose key opens its copies.
+async fn give_identity(
+    session: &Session,
+    client: &Client,
+    attachment: &Attachment,
+) -> Result<(), CommandError> {
+    let (name, access) = (&attachment.app.name, client.access());
+    if let Ok(context) = Context::load(attachment.context()) {
+        access
+            .change_grant(name.identity(&attachment.node), &[&name.role()], &[])
+            .await?;
+        match session
+            .client_of(&context)?
+            .get(name.definition_key())
+            .await
+        {
+            Ok(_) => return Ok(()),
+            Err(error @ holdfast_client::ReadError::Unreachable { .. }) => return Err(error.into()),
+            Err(error) => {
+                return Err(CommandError::from(error).context(format_args!(
+                    "the agent's identity does not work here; to enrol it again, move {} away, which makes its copies unreadable",
+                    attachment.context().with_file_name("").display()
+                )));
+            }
+        }
+    }
+    let (token, _) = access
+        .create_token(token_options(name, &attachment.node))
+        .await?;
+    enrol(session, attachment, token.expose()).await
+}
+
+fn token_options(name: &AppName, node: &str) -> TokenOptions {
+    let mut options = TokenOptions::default();
+    (options.roles, options.names) = (vec![name.role()], name.identity(node));
+    options
+}
+
+async fn enrol(
+    session: &Session,
+    attachment: &Attachment,
+    token: &str,
+) -> Result<(), CommandError> {
+    let context = attachment.context();
+    let folder = context.with_file_name("");
+    modes::create_public_parents(&folder).map_err(|error| file_error(&folder, &error))?;
+    let enrolment =
+        Enrolment::new(token)?.with_name(attachment.app.name.identity(&attachment.node));
+    enrolment
+        .with_timeout(session.common.timeout)
+        .write_context(&context)
+        .await?;
+    Ok(())
+}
+
+/// Waits for a report of the agent from after `began`.
+async fn until_installed(
+    app: &App,
+    attachment: &Attachment,
+    began: holdfast_client::Timestamp,
+) -> Result<(), CommandError> {
+    let (name, deadline) = (app.name(), Instant::now() + START_TIMEOUT);
+    let mut problem = "it has not reported".to_owned();
+    while Instant::now() < deadline {
+        let reports = status::reports(app).await?;
+        let own = reports
+            .iter()
+            .find(|it| it.report.node.as_ref() == Some(&attachment.node) && it.heard_at >= began);
+        if let Some(report) = own.map(|entry| &entry.report) {
+            let failed = report
+                .items
+                .iter()
+                .find(|item| item.failed || item.result == NOT_RUN);
+            match failed.filter(|item| item.name == "hook") {
+                Some(item) => problem.clone_from(&item.result),
+                None if report.state == ReportState::Applied && report.revision > 0 => {
+                    return Ok(());
+                }
+                None => problem.clone_from(&report.detail),
+            }
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Err(CommandError::failed(format!(
+        "the agent runs and keeps trying, but {name} does not work here: {problem}; see `journalctl -u kvagent@{name}`"
+    )))
+}
+
+pub(super) fn write_file(file: &Path, content: &[u8]) -> Result<(), CommandError> {
+    let write = || {
+        modes::create_public_parents(file)?;
+        replace_file(guarded_fs::entry(file)?, content, 0o644)
+    };
+    write().map_err(|error| file_error(file, &error))
+}
+
+/// Undoes [`write_file`] after another error, which is the one to report.
+pub(super) fn restore_file(file: &Path, earlier: Option<&[u8]>) {
+    match earlier {
+        Some(content) => drop(write_file(file, content)),
+        None => drop(fs::remove_file(file)),
+    }
+}
+
+/// Runs `kvagent check`, for the sandbox of a unit if there is one.
+pub(super) fn check_settings(file: &Path, unit: Option<&str>) -> Result<(), CommandError> {
+    let beside = std::env::current_exe().map(|own| own.with_file_name("kvagent"));
+    let program = beside
+        .ok()
+        .filter(|it| it.exists())
+        .unwrap_or_else(|| PathBuf::from("kvagent"));
+    let mut command = Command::new(program);
+    command.arg("check").arg("--config").arg(file);
+    command.args(unit.into_iter().flat_map(|unit| ["--unit", unit]));
+    systemd::output_of(&mut command)
+        .map(drop)
+        .map_err(|why| why.context("nothing was attached"))
+}
+
+const START_TIMEOUT: Duration = Duration::from_secs(45);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);

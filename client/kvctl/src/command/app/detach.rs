@@ -1,0 +1,278 @@
+//! `app detach` and `app remove`: the service keeps its files, and Holdfast lets go of it.
+
+use std::time::{Duration, Instant};
+
+use holdfast_app::{App, AppName, Attachment};
+use holdfast_client::{Context, ForgetOptions, KeyRange, Operation, Transaction, guarded_fs};
+use holdfast_model::{
+    finding::AGENTS,
+    service::{Event, Service, ServiceName},
+};
+use serde_json::json;
+
+use super::{attach::report, machine::Machine, status, systemd};
+use crate::{command::kv::edit::file_error, error::CommandError, prompt, session::Session};
+
+/// Stop the agent of an app on this machine. The files stay
+///
+/// A service with failover moves to another node first. On its last node, it keeps running under systemd.
+#[derive(Debug, clap::Args)]
+pub(super) struct Detach {
+    /// Name of the app
+    name: AppName,
+
+    #[command(flatten)]
+    machine: Machine,
+
+    /// Show what would happen, without changing anything
+    #[arg(long)]
+    dry_run: bool,
+}
+
+/// Delete an app from the cluster, and detach this machine. The files and the certificate stay
+#[derive(Debug, clap::Args)]
+pub(super) struct Remove {
+    #[command(flatten)]
+    detach: Detach,
+
+    /// Also if other nodes have not detached it, because they are lost. Their agents lose their rights
+    #[arg(long)]
+    force: bool,
+
+    /// Do not ask
+    #[arg(long)]
+    yes: bool,
+}
+
+impl Detach {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let name = &self.name;
+        let attachment = self.machine.attachment(name)?;
+        match &attachment {
+            None => session
+                .output
+                .info(format_args!("{name} is not attached on this machine")),
+            Some(_) if self.dry_run => {
+                session.output.info(format_args!(
+                    "dry run, nothing was changed: the agent of {name} would stop"
+                ));
+            }
+            Some(attachment) => {
+                self.detach(session, attachment).await?;
+                session.output.info(format_args!(
+                    "after the last node, `kvctl app remove {name}` deletes the app"
+                ));
+            }
+        }
+        report(session, json!({ "app": name, "dry_run": self.dry_run }))
+    }
+
+    async fn detach(&self, session: &Session, attachment: &Attachment) -> Result<(), CommandError> {
+        let (name, node) = (&self.name, &attachment.node);
+        let client = match session.client() {
+            Ok(_) => session.connect().await?,
+            Err(_) => session.client_of(&Context::load(attachment.context())?)?,
+        };
+        let app = App::new(&client, name, "");
+        let service = status::service(&app).await?;
+        let has_others = service
+            .iter()
+            .flat_map(|it| it.nodes.keys())
+            .any(|other| other != node);
+        if let Some(service) = service.as_ref().filter(|_| has_others) {
+            hand_over(session, &app, service, node).await?;
+        }
+        if self.machine.uses_systemd() {
+            systemd::detach(name, !has_others)?;
+        } else {
+            session
+                .output
+                .info("stop the agent, which would otherwise report that it has lost its rights");
+        }
+        let file = self.machine.file(name)?;
+        guarded_fs::rename(&file, Attachment::detached_file(&file))
+            .map_err(|error| file_error(&file, &error))?;
+        session
+            .output
+            .info(format_args!("{name} is detached, and its files stay"));
+        match (&service, has_others) {
+            (Some(_), true) => session
+                .output
+                .info("the service stays stopped here, because other nodes run it"),
+            (Some(_), false) => session.output.warn(
+                "the service has no failover any more; give this machine its address yourself",
+            ),
+            (None, _) => {}
+        }
+        if attachment.certificate_folder().exists() {
+            session
+                .output
+                .warn("its certificate stays, but is no longer renewed here");
+        }
+        if let Err(error) = forget_node(&app, service.as_ref().map(|it| &it.name), node).await {
+            let (identity, role) = (name.identity(node), name.role());
+            session.output.warn(format_args!(
+                "the agent's identity keeps its rights ({error}); as an administrator, run `kvctl grant remove {identity} {role}`"
+            ));
+        }
+        Ok(())
+    }
+}
+
+impl Remove {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let Detach {
+            name,
+            machine,
+            dry_run,
+        } = &self.detach;
+        let (app, attachment) = (
+            App::new(&session.connect().await?, name, ""),
+            machine.attachment(name)?,
+        );
+        let (client, prefix) = (app.client(), format!("client/{}", name.identity("")));
+        let grants = client.access().grants().await?.into_iter();
+        let holders: Vec<_> = grants
+            .filter(|it| it.roles.contains(&name.role()))
+            .map(|it| it.identity)
+            .collect();
+        let own = attachment.as_ref().map(|it| it.node.to_lowercase());
+        let nodes = holders
+            .iter()
+            .filter_map(|identity| identity.strip_prefix(&prefix));
+        let others: Vec<_> = nodes.filter(|node| Some(*node) != own.as_deref()).collect();
+        if !others.is_empty() && !self.force {
+            return Err(CommandError::failed(format!(
+                "{name} is attached on {}; nothing was changed. Run `kvctl app detach {name}` there, or add --force for lost nodes",
+                others.join(", ")
+            )));
+        }
+        if *dry_run {
+            session.output.info(format_args!(
+                "dry run, nothing was changed: {name} and its role would be deleted"
+            ));
+            return report(session, json!({ "app": name, "dry_run": true }));
+        }
+        prompt::confirm_unless(self.yes, &format!("Delete {name} from the cluster?"))?;
+        let service = status::service(&app).await?.map(|it| it.name);
+        for node in others {
+            forget_node(&app, service.as_ref(), node).await?;
+        }
+        if let Some(attachment) = &attachment {
+            self.detach.detach(session, attachment).await?;
+        }
+        for identity in &holders {
+            client
+                .access()
+                .change_grant(identity, &[], &[&name.role()])
+                .await?;
+        }
+        if let Some(service) = &service {
+            until(
+                &app,
+                "its agents have not let go of the service; stop them, and repeat the command",
+                |it| it.holder.is_none() && it.nodes.values().all(Option::is_none),
+            )
+            .await?;
+            delete(&app, service.range()).await?;
+        }
+        if client
+            .access()
+            .roles()
+            .await?
+            .iter()
+            .any(|role| role.name == name.role())
+        {
+            client.access().remove_role(name.role()).await?;
+        }
+        delete(&app, KeyRange::prefix(name.prefix())).await?;
+        session.output.info(format_args!(
+            "{name} is removed. The history keeps its files until they expire"
+        ));
+        report(session, json!({ "app": name, "dry_run": false }))
+    }
+}
+
+/// Moves the service away if it runs on this node.
+async fn hand_over(
+    session: &Session,
+    app: &App,
+    service: &Service,
+    node: &str,
+) -> Result<(), CommandError> {
+    let is_here = |service: &Service| {
+        service
+            .holder
+            .as_ref()
+            .is_some_and(|holder| holder.node == node)
+    };
+    if !is_here(service) {
+        return Ok(());
+    }
+    session.output.info("moving the service to another node");
+    let (to, reason) = (None, format!("{node} is detached"));
+    app.client()
+        .services()
+        .change(&service.name, &Event::Move { to, reason })
+        .await?;
+    let why = "no other node runs the service; nothing was detached, see `kvctl service status`";
+    until(app, why, |it| !is_here(it) && it.condition() == "running").await
+}
+
+async fn until(
+    app: &App,
+    failure: &str,
+    is_done: impl Fn(&Service) -> bool,
+) -> Result<(), CommandError> {
+    let deadline = Instant::now() + TIMEOUT;
+    while status::service(app)
+        .await?
+        .is_some_and(|service| !is_done(&service))
+    {
+        if Instant::now() > deadline {
+            return Err(CommandError::failed(failure));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Ends the rights, the candidacy and the reports of a node's agent.
+async fn forget_node(
+    app: &App,
+    service: Option<&ServiceName>,
+    node: &str,
+) -> Result<(), CommandError> {
+    let (client, name) = (app.client(), app.name());
+    if let Some(Ok((_, candidacy))) = service.map(|service| service.node_keys(node)) {
+        client.delete(candidacy).await?;
+    }
+    client
+        .access()
+        .change_grant(name.identity(node), &[], &[&name.role()])
+        .await?;
+    for prefix in [
+        name.prefix(),
+        format!("certificates/{name}/"),
+        AGENTS.to_owned(),
+    ] {
+        let options = ForgetOptions {
+            identity: Some(format!("client/{}", name.identity(node))),
+            ..ForgetOptions::default()
+        };
+        client.fleet().forget(prefix, options).await?;
+    }
+    Ok(())
+}
+
+async fn delete(app: &App, range: KeyRange) -> Result<(), CommandError> {
+    let deletion = Transaction::new().then(Operation::delete_range(range));
+    app.client()
+        .transact(deletion, "the app was removed")
+        .await?;
+    Ok(())
+}
+
+/// For a service to stop and to start.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);

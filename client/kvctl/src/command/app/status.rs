@@ -1,0 +1,263 @@
+//! `app list`, `app status` and `app history`. They show no content, so they need no right to reveal.
+
+use std::process::ExitCode;
+
+use holdfast_app::{App, AppName, Definition, NOTE_ITEM};
+use holdfast_client::{
+    Entry, FleetEntry, HistoryOptions, ReadError, Standing, services::ServiceError,
+};
+use holdfast_model::service::Service;
+use serde::Serialize;
+use serde_json::json;
+
+use crate::{
+    convert::{text::escape, time},
+    error::CommandError,
+    session::Session,
+};
+
+/// Show the definition of an app and the state of each node. Exits with 1 if a node needs attention
+#[derive(Debug, clap::Args)]
+pub(super) struct Status {
+    /// Name of the app
+    name: AppName,
+}
+
+/// Show when and by whom the files of an app were changed
+#[derive(Debug, clap::Args)]
+pub(super) struct History {
+    /// Name of the app
+    name: AppName,
+
+    /// Show at most this many revisions
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    limit: u64,
+}
+
+/// An app on one node.
+#[derive(Serialize)]
+pub(crate) struct Node {
+    pub(crate) node: String,
+    /// As in `kvctl fleet`.
+    pub(crate) state: &'static str,
+    pub(crate) runs_service: bool,
+    pub(crate) problems: Vec<String>,
+}
+
+pub(super) async fn list(session: &Session) -> Result<(), CommandError> {
+    let (client, mut all) = (session.connect().await?, Vec::new());
+    for name in App::names(&client).await? {
+        let app = App::new(&client, &name, "");
+        let paths = app
+            .definition()
+            .await
+            .map(|it| it.paths)
+            .unwrap_or_default();
+        all.push((name, paths, nodes(&app).await?));
+    }
+    if session.is_json() {
+        let apps = all
+            .iter()
+            .map(|(app, paths, nodes)| json!({ "app": app, "paths": paths, "nodes": nodes }));
+        return session
+            .output
+            .json(&json!({ "apps": Vec::from_iter(apps) }));
+    }
+    let rows = all.iter().map(|(name, paths, nodes)| {
+        let names = |is_shown: fn(&&Node) -> bool| {
+            Vec::from_iter(nodes.iter().filter(is_shown).map(|it| escape(&it.node))).join(", ")
+        };
+        [
+            name.to_string(),
+            paths.join(", "),
+            names(|_| true),
+            names(|it| !it.problems.is_empty()),
+        ]
+    });
+    session
+        .output
+        .rows(["APP", "PATHS", "NODES", "NEED ATTENTION"], rows.collect())
+}
+
+impl Status {
+    pub(super) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
+        let app = App::new(&session.connect().await?, &self.name, "");
+        let (definition, nodes) = (app.definition().await?, nodes(&app).await?);
+        let service = service(&app).await?.map(|it| it.condition());
+        let is_well = nodes.iter().all(|it| it.problems.is_empty())
+            && service.is_none_or(|it| it == "running");
+        if session.is_json() {
+            session.output.json(&json!({ "app": self.name, "definition": definition, "service": service, "nodes": nodes }))?;
+        } else {
+            for (what, value) in properties(&definition)
+                .into_iter()
+                .chain(service.map(|it| ("service", it.to_owned())))
+            {
+                session
+                    .output
+                    .line(format_args!("{what:8} {}", escape(&value)))?;
+            }
+            let runs = |node: &Node| if node.runs_service { "here" } else { "-" }.to_owned();
+            let rows = nodes
+                .iter()
+                .map(|it| [escape(&it.node), it.state.to_owned(), runs(it)]);
+            session
+                .output
+                .rows(["NODE", "FILES", "FAILOVER"], rows.collect())?;
+            for (node, problem) in nodes
+                .iter()
+                .flat_map(|it| it.problems.iter().map(|problem| (&it.node, problem)))
+            {
+                session.output.line(format_args!(
+                    "problem on {}: {}",
+                    escape(node),
+                    escape(problem)
+                ))?;
+            }
+        }
+        Ok(if is_well {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        })
+    }
+}
+
+impl History {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let app = App::new(&session.connect().await?, &self.name, "");
+        let versions = revisions(&app, self.limit).await?;
+        if versions.is_empty() {
+            app.definition().await?;
+        }
+        if session.is_json() {
+            let version = |it: &Entry| json!({ "revision": it.modified.get(), "at": time::rfc3339(it.at), "author": it.author, "note": it.note });
+            return session
+                .output
+                .json(&json!({ "versions": Vec::from_iter(versions.iter().map(version)) }));
+        }
+        let row = |it: &Entry| {
+            [
+                it.modified.to_string(),
+                time::short(it.at),
+                escape(&it.author),
+                escape(&it.note),
+            ]
+        };
+        session.output.rows(
+            ["REVISION", "WHEN (UTC)", "AUTHOR", "NOTE"],
+            versions.iter().map(row).collect(),
+        )
+    }
+}
+
+/// The writes of the manifest, newest first.
+pub(crate) async fn revisions(app: &App, limit: u64) -> Result<Vec<Entry>, CommandError> {
+    let options = HistoryOptions {
+        limit,
+        ..HistoryOptions::default()
+    };
+    let history = app
+        .client()
+        .history(app.name().manifest_key(), options)
+        .await?;
+    Ok(history
+        .versions
+        .into_iter()
+        .filter(|it| !it.deleted)
+        .map(|it| it.entry)
+        .collect())
+}
+
+/// The parts of a definition that it has, for people.
+pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)> {
+    let text = |value: &Option<String>| value.clone().unwrap_or_default();
+    let runs = if definition.failover {
+        "on one node at a time"
+    } else {
+        "on all its nodes"
+    };
+    let changes = if definition.capture {
+        "are published by the agent"
+    } else {
+        "are published by `kvctl app push`"
+    };
+    let all = [
+        ("paths", definition.paths.join(", ")),
+        ("exclude", definition.exclude.join(", ")),
+        ("unit", text(&definition.unit)),
+        ("exec", text(&definition.exec)),
+        ("check", text(&definition.check)),
+        ("reload", text(&definition.reload)),
+        ("health", text(&definition.health)),
+        ("dns", definition.dns.join(", ")),
+        ("address", definition.addresses.join(", ")),
+        ("runs", runs.to_owned()),
+        ("changes", changes.to_owned()),
+    ];
+    all.into_iter()
+        .filter(|(_, value)| !value.is_empty())
+        .collect()
+}
+
+pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
+    let holder = service(app).await?.and_then(|service| service.holder);
+    let describe = |entry: FleetEntry| {
+        let (standing, report) = (entry.standing(), entry.report);
+        let node = report.node.unwrap_or(entry.instance);
+        let items = report
+            .items
+            .into_iter()
+            .filter(|item| item.failed || item.name == NOTE_ITEM);
+        let silence =
+            (standing == Standing::Stale).then(|| "its agent does not report; start it".to_owned());
+        let problems = silence
+            .into_iter()
+            .chain([report.detail])
+            .chain(items.map(|item| item.result));
+        Node {
+            runs_service: holder.as_ref().is_some_and(|holder| holder.node == node),
+            state: standing.as_str(),
+            problems: problems.filter(|problem| !problem.is_empty()).collect(),
+            node,
+        }
+    };
+    let mut nodes: Vec<_> = reports(app).await?.into_iter().map(describe).collect();
+    nodes.sort_by(|one, other| one.node.cmp(&other.node));
+    Ok(nodes)
+}
+
+/// Those of the app's agents about its files.
+pub(super) async fn reports(app: &App) -> Result<Vec<FleetEntry>, CommandError> {
+    let mut entries = app
+        .client()
+        .fleet()
+        .list(app.name().prefix())
+        .await?
+        .entries;
+    entries.retain(|entry| entry.report.subject.set_name() == Some(app.name().as_str()));
+    Ok(entries)
+}
+
+/// `None` if the app has no failover, no agent has joined yet, or the caller may not see it.
+pub(super) async fn service(app: &App) -> Result<Option<Service>, CommandError> {
+    let name = app
+        .name()
+        .as_str()
+        .parse()
+        .expect("the name of an app is that of a service");
+    if app
+        .definition()
+        .await
+        .is_ok_and(|definition| !definition.failover)
+    {
+        return Ok(None);
+    }
+    match app.client().services().get(&name).await {
+        Ok((service, _)) => {
+            Ok(Some(service).filter(|it| !it.nodes.is_empty() || it.state.serial > 0))
+        }
+        Err(ServiceError::Read(ReadError::Denied { .. })) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,241 @@
+//! The units of an app on this machine.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use holdfast_app::{AppName, Attachment, Definition, Manifest};
+use holdfast_client::guarded_fs;
+
+use super::attach::{check_settings, restore_file, write_file};
+use crate::{command::kv::edit::file_error, error::CommandError};
+
+/// Fails unless this process can change the units, and they exist.
+pub(super) fn check(name: &AppName, definition: &Definition) -> Result<(), CommandError> {
+    if holdfast_os::Owner::current().uid != 0 || !Path::new("/run/systemd/system").exists() {
+        return Err(CommandError::usage(
+            "this needs root and systemd; nothing was changed. In a container, --config FILE writes only the agent's settings",
+        ));
+    }
+    if property(&agent_unit(name), "LoadState")? != "loaded" {
+        return Err(CommandError::failed(
+            "systemd has no unit kvagent@.service; nothing was changed, install the package of Holdfast",
+        ));
+    }
+    match &definition.unit {
+        Some(unit) if property(unit, "LoadState")? != "loaded" => {
+            Err(CommandError::failed(format!(
+                "systemd has no unit {unit} on this machine; nothing was changed, install the service first"
+            )))
+        }
+        Some(unit) if definition.failover && property(unit, "Id")? != *unit => {
+            Err(CommandError::failed(format!(
+                "{unit} is another name of {}; nothing was changed, use that one",
+                property(unit, "Id")?
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Writes the settings and the drop-ins, and starts the agent. If the check fails, all is as before.
+pub(super) fn attach(
+    attachment: &Attachment,
+    definition: &Definition,
+    stored: &Manifest,
+    file: &Path,
+) -> Result<(), CommandError> {
+    let (name, unit) = (&attachment.app.name, definition.unit.as_deref());
+    let user = unit.map(|unit| property(unit, "User")).transpose()?;
+    // A dynamic user does not exist while its service is stopped.
+    let user = user.filter(|user| holdfast_os::Owner::resolve(Some(user), None).is_ok());
+    let mut files = vec![
+        (
+            file.to_owned(),
+            attachment.settings(definition, user.as_deref())?,
+        ),
+        (
+            drop_in(&agent_unit(name), name),
+            sandbox(definition, stored)?,
+        ),
+    ];
+    let order = format!("[Unit]\nWants={0}\nAfter={0}\n", agent_unit(name));
+    let binding = if definition.failover {
+        FAILOVER.to_owned()
+    } else {
+        order
+    };
+    files.extend(unit.map(|unit| (drop_in(unit, name), binding)));
+    let was_running = unit.filter(|unit| is_running(unit));
+    let was_bound = unit.is_some_and(|unit| is_bound(unit, name));
+    let earlier: Vec<_> = files
+        .iter()
+        .map(|(path, _)| guarded_fs::read(path).ok())
+        .collect();
+    let write = || {
+        files
+            .iter()
+            .try_for_each(|(path, text)| write_file(path, text.as_bytes()))?;
+        systemctl(&["daemon-reload"])?;
+        check_settings(file, Some(&agent_unit(name)))
+    };
+    write().inspect_err(|_| {
+        for ((path, _), earlier) in files.iter().zip(&earlier) {
+            restore_file(path, earlier.as_deref());
+        }
+        drop(systemctl(&["daemon-reload"]));
+        // Its binding to the guard may have stopped it.
+        drop(was_running.map(|unit| systemctl(&["start", unit])));
+    })?;
+    for other in units_of(name)
+        .iter()
+        .filter(|other| Some(other.as_str()) != unit)
+    {
+        remove_drop_in(other, name)?;
+    }
+    if let Some(unit) = unit.filter(|_| definition.failover) {
+        systemctl(&["disable", unit])?;
+        if !was_bound {
+            systemctl(&["stop", unit])?;
+        }
+    }
+    systemctl(&["enable", &agent_unit(name)])?;
+    systemctl(&["restart", &agent_unit(name)]).map(drop)
+}
+
+/// A service without failover runs on all its nodes.
+pub(super) fn start_service(definition: &Definition) -> Result<(), CommandError> {
+    match definition.unit.as_ref().filter(|_| !definition.failover) {
+        Some(unit) => systemctl(&["enable", "--now", unit]).map(drop),
+        None => Ok(()),
+    }
+}
+
+/// Stops the agent and removes the drop-ins. With `keeps_service`, a service that had failover runs here from now on.
+pub(super) fn detach(name: &AppName, keeps_service: bool) -> Result<(), CommandError> {
+    let units = units_of(name);
+    let bound: Vec<_> = units.iter().filter(|unit| is_bound(unit, name)).collect();
+    systemctl(&["disable", "--now", &agent_unit(name)])?;
+    for unit in &bound {
+        // While the guard runs, it would end the service with its lease.
+        let guard = format!("kvagent-guard@{unit}");
+        systemctl(&["stop", unit, &guard])?;
+    }
+    for unit in units.iter().chain([&agent_unit(name)]) {
+        remove_drop_in(unit, name)?;
+    }
+    for unit in bound.iter().filter(|_| keeps_service) {
+        systemctl(&["enable", "--now", unit])?;
+    }
+    Ok(())
+}
+
+/// Lets the agent write the paths of the app. A file is replaced through its folder.
+fn sandbox(definition: &Definition, stored: &Manifest) -> Result<String, CommandError> {
+    let mut text = "[Service]\n".to_owned();
+    for path in &definition.paths {
+        let is_folder = stored
+            .entries
+            .get(path)
+            .is_some_and(|entry| entry.is_folder());
+        let folder = Path::new(path)
+            .ancestors()
+            .nth(usize::from(!is_folder))
+            .unwrap_or(Path::new(path));
+        // systemd makes only existing paths writable.
+        guarded_fs::create_dir_all(folder, 0o755).map_err(|error| file_error(folder, &error))?;
+        let quoted = folder
+            .to_string_lossy()
+            .replace('\\', r"\\")
+            .replace('"', r#"\""#)
+            .replace('%', "%%");
+        text += &format!("ReadWritePaths=\"-{quoted}\"\n");
+        if ["/home", "/root"]
+            .iter()
+            .any(|home| folder.starts_with(home))
+        {
+            text += "ProtectHome=read-only\n";
+        }
+    }
+    if definition.check.is_some() || definition.reload.is_some() || definition.health.is_some() {
+        text += COMMANDS;
+    }
+    Ok(text)
+}
+
+/// The units of services that have a drop-in of this app.
+fn units_of(name: &AppName) -> Vec<String> {
+    let folders = fs::read_dir(UNITS).into_iter().flatten().flatten();
+    let units = folders
+        .filter_map(|folder| Some(folder.file_name().to_str()?.strip_suffix(".d")?.to_owned()));
+    units
+        .filter(|unit| *unit != agent_unit(name) && drop_in(unit, name).exists())
+        .collect()
+}
+
+fn remove_drop_in(unit: &str, name: &AppName) -> Result<(), CommandError> {
+    let file = drop_in(unit, name);
+    if file.exists() {
+        fs::remove_file(&file).map_err(|error| file_error(&file, &error))?;
+        // Other drop-ins keep it.
+        drop(fs::remove_dir(file.with_file_name("")));
+    }
+    systemctl(&["daemon-reload"]).map(drop)
+}
+
+fn is_bound(unit: &str, name: &AppName) -> bool {
+    fs::read_to_string(drop_in(unit, name)).is_ok_and(|text| text.contains("BindsTo="))
+}
+
+fn is_running(unit: &str) -> bool {
+    property(unit, "ActiveState").is_ok_and(|state| state == "active")
+}
+
+fn agent_unit(name: &AppName) -> String {
+    format!("kvagent@{name}.service")
+}
+
+fn drop_in(unit: &str, name: &AppName) -> PathBuf {
+    format!("{UNITS}/{unit}.d/holdfast-app-{name}.conf").into()
+}
+
+fn property(unit: &str, name: &str) -> Result<String, CommandError> {
+    systemctl(&["show", "--value", "--property", name, unit])
+}
+
+fn systemctl(arguments: &[&str]) -> Result<String, CommandError> {
+    output_of(Command::new("systemctl").args(arguments))
+}
+
+/// Fails with the program's own message.
+pub(super) fn output_of(command: &mut Command) -> Result<String, CommandError> {
+    let program = command.get_program().display().to_string();
+    let output = command.output();
+    let output = output.map_err(|error| {
+        CommandError::failed(format!("could not run {program}: {error}; install it"))
+    })?;
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    match output.status.success() {
+        true => Ok(text(&output.stdout)),
+        false => Err(CommandError::failed(
+            text(&output.stderr).trim_start_matches("error: "),
+        )),
+    }
+}
+
+const UNITS: &str = "/etc/systemd/system";
+/// As in `failover.conf` of the package.
+const FAILOVER: &str = "[Unit]
+BindsTo=kvagent-guard@%N.service
+After=kvagent-guard@%N.service
+
+[Service]
+EnvironmentFile=/run/kvagent/guards/%N.env
+";
+/// Checks such as `nginx -t` open the logs and the files of the service, change their user, or compile code while they run.
+const COMMANDS: &str = "ReadWritePaths=/var /run
+CapabilityBoundingSet=CAP_SETUID CAP_SETGID
+MemoryDenyWriteExecute=no
+";
