@@ -2,7 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
+mod apps;
 mod certificates;
+mod copies;
 #[cfg(debug_assertions)]
 mod crash;
 mod escrow;

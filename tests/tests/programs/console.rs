@@ -1,6 +1,7 @@
 //! `kvctl console`, in headless Chromium and over plain HTTP.
 
 mod administration;
+mod apps;
 mod browser;
 mod changes;
 mod help_desk;

@@ -1,0 +1,173 @@
+//! Pushes, edits, rollbacks, and files that do not work.
+
+use std::fs;
+
+use holdfast_tests::harness::{binaries, program, wait};
+
+use super::{Machine, attached, cluster, tree};
+use crate::{TIMEOUT, until};
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_push_changes_all_files_before_one_reload_and_can_be_rolled_back() {
+    let (_cluster, first, second) = attached(&[]).await;
+    assert!(first.reloads().is_empty(), "the service had these files");
+    first.write("a", "2");
+    first.write("b", "2");
+    first.write("new/c", "2");
+    first.until_status("kvctl app push shop").await;
+    let diff = first.app("diff", &[]).await;
+    assert!(
+        diff.code == Some(1) && diff.stdout.contains("+2"),
+        "{diff:?}"
+    );
+    first.app("push", &["--wait", "100ms"]).await.success();
+    until("the reload", || second.reloads().len() == 2).await;
+    assert_eq!(second.reloads(), ["11", "22"]);
+    assert_eq!(first.reloads(), ["22"]);
+    first.until_status("").await;
+
+    first.admin.ok("app rollback shop --now").await;
+    for machine in [&first, &second] {
+        machine.until_file("b", "1").await;
+        assert!(!machine.path("new").exists() && machine.kept().await.is_empty());
+    }
+    let contents = first
+        .admin
+        .json("list holdfast/apps/shop/files/content/")
+        .await;
+    assert_eq!(contents["count"], 1);
+    assert_eq!(
+        first.admin.json("app history shop").await["versions"]
+            .as_array()
+            .unwrap()
+            .len(),
+        3
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn files_that_fail_on_the_first_node_reach_no_service() {
+    let (_cluster, first, second) = attached(&[]).await;
+    second.write("a", "bad");
+    second
+        .app("push", &["--wait", "100ms"])
+        .await
+        .fails(1, &["reverted", "the check failed"]);
+    first.until_status("").await;
+    assert_eq!([first.read("a"), second.read("a")], ["1", "bad"]);
+    assert_eq!((first.reloads().len(), second.reloads().len()), (0, 1));
+
+    second.app("push", &["--now"]).await.success();
+    for machine in [&first, &second] {
+        machine.until_status("last good files").await;
+        assert_eq!(machine.read("a"), "1");
+    }
+    first.admin.ok("app rollback shop --now").await;
+    first.until_status("").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_push_refuses_a_file_that_someone_else_has_changed() {
+    let (_cluster, mut first, second) = attached(&[]).await;
+    first.agent = None;
+    first.write("a", "mine");
+    let mut edit = tokio::process::Command::new(binaries::kvctl());
+    edit.env("HOLDFAST_CONTEXT", &second.admin.context)
+        .env("VISUAL", "sed -i s/1/theirs/");
+    program::run(edit.args(["app", "edit", "shop", "a", "--now"]))
+        .await
+        .success();
+    first
+        .app("push", &["--now"])
+        .await
+        .fails(1, &["someone else has changed /etc/shop/a"]);
+
+    first.start();
+    first.until_file("a", "theirs").await;
+    first.until_status("kvagent copies").await;
+    let finding = || first.admin.finding("client-troubled");
+    wait::until("the finding", TIMEOUT, finding).await.unwrap();
+    let (id, _) = first.kept().await.remove(0);
+    first.copies(&["--restore", &id]).await;
+    first.app("push", &["--now"]).await.success();
+    second.until_file("a", "mine").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[cfg(debug_assertions)]
+#[ignore = "ci: slow"]
+async fn an_interrupted_installation_is_completed_and_a_lost_folder_restored_without_servers() {
+    let (mut cluster, first, mut second) = attached(&["--capture"]).await;
+    for (value, step) in ["intended", "a file replaced:2", "installed", "recorded"]
+        .into_iter()
+        .enumerate()
+    {
+        let value = format!("v{value}");
+        second.agent = None;
+        first.write("a", &value);
+        first.write("b", &value);
+        let is_stored = || async { first.app("diff", &[]).await.code.filter(|code| *code == 0) };
+        wait::until("the capture", TIMEOUT, is_stored)
+            .await
+            .unwrap();
+        second.start_with(&[("HOLDFAST_DIE_AT", step)]);
+        until(step, || second.agent.as_mut().unwrap().exited().is_some()).await;
+        second.start();
+        until("the reload", || {
+            second.reloads().last() == Some(&value.repeat(2))
+        })
+        .await;
+    }
+    // A kill just after a reload repeats it.
+    let mut reloads = second.reloads();
+    reloads.dedup();
+    assert_eq!(reloads, ["11", "v0v0", "v1v1", "v2v2", "v3v3"]);
+    assert!(second.kept().await.is_empty());
+    second.until_status("").await;
+
+    let marks = || tree(&second.root.join("var/lib/kvagent/apps/shop/cache/good"));
+    until("the last good state", || {
+        marks()
+            .iter()
+            .any(|(name, ..)| name.extension().is_some_and(|it| it == "mark"))
+    })
+    .await;
+    second.agent = None;
+    cluster.kill_all();
+    fs::remove_dir_all(second.path("")).unwrap();
+    second.start();
+    until("the files", || second.read("b").starts_with('v')).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn an_app_holds_a_thousand_files_and_16_mib() {
+    let cluster = cluster().await;
+    let [first, mut second] = ["n1", "n2"].map(|name| Machine::new(&cluster, name));
+    for number in 0..1_000 {
+        first.write(
+            &format!("{}/{number}.conf", number % 20),
+            format!("{number:17}").repeat(1_000),
+        );
+    }
+    first.app("add", &["/etc/shop"]).await.success();
+    second.app("attach", &[]).await.success();
+    second.start();
+    let record = second
+        .root
+        .join("var/lib/kvagent/apps/shop/records/shop.json");
+    let is_installed =
+        || fs::read_to_string(&record).is_ok_and(|it| it.contains("\"installed\": {"));
+    wait::until_true("the files", TIMEOUT * 4, is_installed)
+        .await
+        .unwrap();
+    assert!(tree(&first.path("")) == tree(&second.path("")));
+
+    for number in 0..1_500 {
+        first.write(&format!("more/{number}"), "");
+    }
+    first
+        .app("push", &["--force"])
+        .await
+        .fails(1, &["at most 2500"]);
+}
