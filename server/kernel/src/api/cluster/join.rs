@@ -140,6 +140,7 @@ pub(super) async fn join(
             .allowed("holds a join token")
             .request(request.request.as_ref());
         context.audit.record(entry).await?;
+        check_name_is_free(context, &name, &public_key)?;
     } else if !context.read(|state| {
         let mut members = state.members();
         members.any(|member| member.public_key == *public_key.der())
@@ -178,6 +179,24 @@ pub(super) async fn join(
         cluster_id: context.cluster.to_string(),
         role: admitted.role,
         generation: context.generation.own.encode(),
+    })
+}
+
+/// The log would refuse a taken name too, but keep that refusal as the answer to the node's attempt with another name.
+fn check_name_is_free(
+    context: &NodeContext,
+    name: &NodeName,
+    key: &PublicKey,
+) -> Result<(), Status> {
+    context.read(|state| {
+        let mut others = state.members().filter(|it| !it.removed && it.public_key != *key.der());
+        match others.find(|other| other.name == *name) {
+            None => Ok(()),
+            Some(other) => Err(Reason::NameTaken.status(format!(
+                "member {} already has the name {name}; choose another name with --name, or remove that member first",
+                other.id
+            ))),
+        }
     })
 }
 
