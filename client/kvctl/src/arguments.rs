@@ -27,7 +27,7 @@ pub struct Arguments {
 pub(crate) struct Common {
     /// Context file: the cluster's name, addresses and your certificate [default: $HOLDFAST_CONTEXT,
     /// or else holdfast/context.toml in the user's config folder, or else
-    /// /var/lib/holdfast/context/admin.toml]
+    /// /var/lib/holdfast/context/admin.toml, or else for root the identity that a voter on this machine gives it]
     #[arg(
         long,
         global = true,

@@ -2,15 +2,64 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_client::{Context, ContextError};
+use holdfast_client::{Context, ContextError, local_node};
 
-/// The SDK's default, or else the context that `kvd init` wrote for the service on this machine. Only root and the
-/// service's user can see that one. The SDK has no such fallback, so that no service becomes an administrator by accident.
-pub(crate) fn path() -> Result<PathBuf, ContextError> {
-    match Context::discover_path() {
-        Err(ContextError::None { .. }) if Path::new(LOCAL_NODE).is_file() => Ok(LOCAL_NODE.into()),
-        found => found,
+use crate::error::CommandError;
+
+/// Where a context comes from.
+pub(crate) enum Source {
+    File(PathBuf),
+    /// The node that runs in this folder gives root an identity.
+    Node(PathBuf),
+}
+
+impl Source {
+    /// The SDK's default, or else the context that `kvd init` wrote for the node on this machine, or else that node.
+    /// Only root and the service's user can see its folder. The SDK has no such fallback, so that no service becomes
+    /// an administrator by accident.
+    pub(crate) fn discover() -> Result<Self, ContextError> {
+        let named = std::env::var_os(NODE_VARIABLE).filter(|dir| !dir.is_empty());
+        let dir = named.map_or_else(|| NODE_DIR.into(), PathBuf::from);
+        let file = dir.join("context/admin.toml");
+        match Context::discover_path() {
+            Err(ContextError::None { .. }) if file.is_file() => Ok(Self::File(file)),
+            Err(ContextError::None { .. }) if dir.join("node.toml").is_file() => {
+                Ok(Self::Node(dir))
+            }
+            found => found.map(Self::File),
+        }
+    }
+
+    pub(crate) fn load(&self) -> Result<Context, CommandError> {
+        match self {
+            Self::File(file) => Ok(Context::load(file)?),
+            Self::Node(dir) => ask(dir)?.root.map(Context::from).map_err(|why| {
+                CommandError::failed(format!(
+                    "there is no context, and the node on this machine provides none: {why}"
+                ))
+            }),
+        }
+    }
+
+    /// The name of the node, if it provides the identity.
+    pub(crate) fn node(&self) -> Result<Option<String>, CommandError> {
+        match self {
+            Self::File(_) => Ok(None),
+            Self::Node(dir) => Ok(Some(ask(dir)?.node)),
+        }
     }
 }
 
-const LOCAL_NODE: &str = "/var/lib/holdfast/context/admin.toml";
+fn ask(dir: &Path) -> Result<local_node::Answer, CommandError> {
+    local_node::ask(dir).map_err(|error| {
+        CommandError::unreachable(format!(
+            "there is no context, and the node in {} does not answer: {error}; start it with `systemctl \
+             start holdfast`, upgrade it if it runs an earlier release, or name a context with --context",
+            dir.display()
+        ))
+    })
+}
+
+const NODE_DIR: &str = "/var/lib/holdfast";
+/// Names another folder than [`NODE_DIR`].
+const NODE_VARIABLE: &str = "HOLDFAST_NODE_DIR";

@@ -6,6 +6,7 @@
 //! * `console`: the same subjects in a browser.
 //! * `etcd`: copies the keys of a running etcd.
 //! * `session`: from a context file to a connected client.
+//! * `default_context`: the context without `--context`, also that of root on a node.
 //! * `selection`: the keys that a prefix selects.
 //! * `output`: results on standard output, messages on standard error.
 //! * `schemas`: what services expect of a key.

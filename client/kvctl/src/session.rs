@@ -11,6 +11,7 @@ use holdfast_client::{Client, ClientOptions, ConnectError, Context, MemberFile, 
 use crate::{
     arguments::{Common, Format},
     convert::duration,
+    default_context::Source,
     error::CommandError,
     output::Output,
     renewal,
@@ -60,7 +61,9 @@ impl Session {
 
     /// For commands that do not [`connect`](Self::connect), after they have seen a quorum.
     pub(crate) async fn renew_if_due(&self, client: &Client) -> Result<(), CommandError> {
-        renewal::renew_if_due(&self.output, &self.context()?, client).await;
+        if !matches!(self.source(), Ok(Source::Node(_))) {
+            renewal::renew_if_due(&self.output, &self.context()?, client).await;
+        }
         Ok(())
     }
 
@@ -85,12 +88,17 @@ impl Session {
         self.client_of(&self.context()?)
     }
 
-    /// A client that remembers the members next to its context, or else in the user's state.
+    /// A client that remembers the members next to its context, or else in the user's state. Root's client gets
+    /// members and new certificates from its node instead.
     pub(crate) fn client_of(&self, context: &Context) -> Result<Client, CommandError> {
         let client = Client::lazy(context, self.options())?;
-        let beside = context.file.as_ref().map(|file| file.with_file_name(""));
-        let folders = beside.into_iter().chain(state_folder());
-        client.remember_members(MemberFile::new(&context.cluster, folders));
+        if let Ok(node @ Source::Node(_)) = self.source() {
+            client.renew_with(move || node.load().map_err(|error| error.to_string()));
+        } else {
+            let beside = context.file.as_ref().map(|file| file.with_file_name(""));
+            let folders = beside.into_iter().chain(state_folder());
+            client.remember_members(MemberFile::new(&context.cluster, folders));
+        }
         self.client.get_or_init(|| client.clone());
         Ok(client)
     }
@@ -106,29 +114,28 @@ impl Session {
         self.common.output == Format::Json
     }
 
-    /// The path of the context file, for commands that need its certificate or addresses.
-    pub(crate) fn context_file(&self) -> Result<PathBuf, CommandError> {
+    /// Where the caller's own certificate and addresses come from.
+    pub(crate) fn source(&self) -> Result<Source, CommandError> {
         match (&self.common.context, self.agent()) {
             // Clap does not detect this conflict if one option precedes the command and one follows it.
             (Some(_), Some(_)) => Err(CommandError::usage(
                 "--agent and --context cannot be combined; use one of them",
             )),
-            (Some(path), None) => Ok(path.clone()),
+            (Some(path), None) => Ok(Source::File(path.clone())),
             (None, Some(_)) => Err(CommandError::usage(
                 "this command needs your own certificate and the servers' addresses, which an agent \
                  does not provide; select a context with --context",
             )),
-            (None, None) => Ok(crate::default_context::path()?),
+            (None, None) => Ok(Source::discover()?),
         }
     }
 
     /// The caller's own context, with a certificate and addresses.
     pub(crate) fn own_context(&self) -> Result<Context, CommandError> {
-        let file = self.context_file()?;
-        let context = Context::load(&file)?;
-        match context.agent {
+        let context = self.source()?.load()?;
+        match context.agent.as_ref().and(context.file.as_ref()) {
             None => Ok(context),
-            Some(_) => Err(CommandError::usage(format!(
+            Some(file) => Err(CommandError::usage(format!(
                 "this command needs your own certificate and the servers' addresses, but {} connects \
                  through an agent; select another context with --context",
                 file.display()
@@ -140,7 +147,7 @@ impl Session {
     fn context(&self) -> Result<Context, CommandError> {
         let context = match self.agent() {
             Some(socket) if self.common.context.is_none() => Context::through_agent("", socket),
-            _ => Context::load(self.context_file()?)?,
+            _ => self.source()?.load()?,
         };
         // The client would wait for the socket to appear, which is right for a service only.
         if let Some(socket) = &context.agent

@@ -88,6 +88,9 @@ pub mod escrow;
 pub mod formats;
 pub mod identity;
 pub mod kv;
+#[cfg(target_os = "linux")]
+#[doc(hidden)]
+pub mod local_node;
 mod options;
 mod reason;
 #[doc(hidden)]

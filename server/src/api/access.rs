@@ -348,7 +348,7 @@ impl Access for AccessService {
             }
             (false, range) => Some(checked_range(capability, convert::range(range)?)?),
         };
-        let rights = state.access().rights(identity);
+        let rights = state.rights(identity);
         // Agents ask before they try.
         self.context.note_if_refused(&caller);
         let mut decision = decide(&rights, capability, range.as_ref());

@@ -8,6 +8,7 @@ pub mod demo;
 pub mod dev;
 mod orphan;
 mod owner;
+mod root_identity;
 pub mod run;
 mod service_dir;
 mod systemd;

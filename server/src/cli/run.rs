@@ -9,7 +9,7 @@ use crate::{
     cli::{
         orphan,
         owner::AsOwner,
-        systemd,
+        root_identity, systemd,
         telemetry::{self, LogFormat, LogLevel, TelemetryError},
     },
     http::{HttpError, HttpServer, NodeVitals},
@@ -162,6 +162,7 @@ async fn serve(dir: NodeDir) -> Result<(), RunError> {
             None
         }
     };
+    node.run_in_background(|context| root_identity::serve(context, node.health()));
     let address = node.address().to_string();
     systemd::ready();
     let http = http.as_ref().map(|http| http.address().to_string());

@@ -14,6 +14,7 @@
 mod correction;
 mod enrolment;
 mod identity;
+mod node_root;
 mod rights;
 mod role;
 mod row;
@@ -27,6 +28,7 @@ use imbl::OrdMap;
 pub use self::{
     enrolment::check_name_pattern,
     identity::{IdentityChange, IdentityInfo, Origin, ShownCertificate},
+    node_root::{node_of_root, root_name},
     rights::{APPROVALS, Decision, EMERGENCY, GrantedRule, Rights, Target},
     role::{ADMIN, BUILT_IN, OPERATOR, READER, REVEALER, Role, RoleChange, built_in, is_built_in},
 };
@@ -103,7 +105,7 @@ pub struct Access {
 }
 
 impl Access {
-    /// The rights of an identity. Callers cache them until [`Access::version`] changes.
+    /// The rights that the policy gives an identity. Callers cache them until [`Access::version`] changes.
     pub fn rights(&self, identity: &str) -> Rights {
         if self.is_revoked(identity) {
             return Rights::revoked();

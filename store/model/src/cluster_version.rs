@@ -34,3 +34,5 @@ pub const SECRET_TYPES: u32 = 3;
 pub const STAGED_SECRETS: u32 = 3;
 /// Named keys that bind a context. Older nodes could not read their records, and would let a deletion lose them.
 pub const DERIVED_KEYS: u32 = 3;
+/// The identity of root on a voter. Older nodes would refuse its connections, and give its records no effect.
+pub const NODE_ROOTS: u32 = 3;

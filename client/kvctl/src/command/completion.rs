@@ -9,7 +9,7 @@ use clap_complete::{
     ArgValueCompleter, CompletionCandidate, Shell,
     env::{CompleteEnv, Shells},
 };
-use holdfast_client::{Client, ClientOptions, Consistency, Context, KeyRange, RangeOptions};
+use holdfast_client::{Client, ClientOptions, Consistency, KeyRange, RangeOptions};
 
 use crate::{arguments::Arguments, error::CommandError, session::Session};
 
@@ -72,7 +72,10 @@ fn keys(typed: &OsStr) -> Vec<CompletionCandidate> {
 }
 
 async fn find(typed: &str) -> Option<BTreeSet<String>> {
-    let context = Context::load(crate::default_context::path().ok()?).ok()?;
+    let context = crate::default_context::Source::discover()
+        .ok()?
+        .load()
+        .ok()?;
     let client = Client::with_options(&context, ClientOptions::default())
         .await
         .ok()?;

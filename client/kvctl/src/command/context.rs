@@ -4,7 +4,7 @@ use clap::Subcommand;
 use holdfast_client::{Client, Context, Member, Role};
 use serde_json::json;
 
-use crate::{error::CommandError, session::Session};
+use crate::{default_context::Source, error::CommandError, session::Session};
 
 /// Show the context, or update its addresses
 #[derive(Debug, clap::Args)]
@@ -31,16 +31,16 @@ enum Action {
 
 impl ContextCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        let file = session.context_file()?;
         let context = session.own_context()?;
-        let endpoints = match self.action {
-            Action::Show => context.endpoints.clone(),
-            Action::Refresh { .. } if uses_dns(&context) => {
+        let endpoints = match (self.action, &context.file) {
+            // Without a file, they come from the node and are current.
+            (Action::Show, _) | (_, None) => context.endpoints.clone(),
+            (Action::Refresh { .. }, _) if uses_dns(&context) => {
                 return Err(CommandError::failed(
                     "this context finds the nodes by DNS; nothing was changed",
                 ));
             }
-            Action::Refresh { endpoints } => {
+            (Action::Refresh { endpoints }, Some(file)) => {
                 let client = match endpoints.is_empty() {
                     true => session.connect().await?,
                     false => session.connect_to(endpoints).await?,
@@ -56,19 +56,24 @@ impl ContextCommand {
                 });
                 let mut endpoints: Vec<_> = proxies.map(|(address, _)| address).collect();
                 endpoints.extend(members);
-                Context::set_endpoints(&file, &endpoints)?;
+                Context::set_endpoints(file, &endpoints)?;
                 endpoints
             }
         };
         let output = &session.output;
         if session.is_json() {
             return output.json(&json!({
-                "file": file,
+                "file": context.file,
                 "cluster": context.cluster,
                 "endpoints": endpoints,
             }));
         }
-        output.line(format_args!("file       {}", file.display()))?;
+        match &context.file {
+            Some(file) => output.line(format_args!("file       {}", file.display()))?,
+            None => {
+                output.line("file       none; the node on this machine gives root an identity")?
+            }
+        }
         output.line(format_args!("cluster    {}", context.cluster))?;
         output.line(format_args!("endpoints  {}", endpoints.join(", ")))
     }
@@ -77,7 +82,7 @@ impl ContextCommand {
 /// Updates the addresses in the context file after a look at the members, so that it still works when the nodes that it
 /// knew are gone. Only a convenience: a file that cannot be written stays as it is.
 pub(super) fn learn(session: &Session, members: &[Member]) {
-    let (Ok(file), Ok(context)) = (session.context_file(), session.own_context()) else {
+    let (Ok(Source::File(file)), Ok(context)) = (session.source(), session.own_context()) else {
         return;
     };
     let endpoints = endpoints_of(&context, members);

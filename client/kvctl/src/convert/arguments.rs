@@ -17,6 +17,18 @@ pub(crate) fn parse_revision(text: &str) -> Result<Revision, String> {
         .ok_or_else(|| "a revision is a whole number, 1 or higher".to_owned())
 }
 
+/// Like [`parse_identity`], and also `root@NODE`, which can only be asked about.
+pub(crate) fn parse_author(text: &str) -> Result<String, String> {
+    let name = text.strip_prefix("client/").unwrap_or(text);
+    match name
+        .strip_prefix("root@")
+        .map(str::parse::<holdfast_proto::NodeName>)
+    {
+        Some(Ok(_)) => Ok(format!("client/{name}")),
+        _ => parse_identity(text),
+    }
+}
+
 /// Parses `NAME` or `client/NAME`; returns `client/NAME`.
 pub(crate) fn parse_identity(text: &str) -> Result<String, String> {
     let name = text.strip_prefix("client/").unwrap_or(text);

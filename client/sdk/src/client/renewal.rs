@@ -10,7 +10,7 @@ use holdfast_proto::{Backoff, v1};
 
 use super::{Client, Inner};
 use crate::{
-    WriteError,
+    Context, WriteError,
     transport::{
         circuit::jittered,
         credentials::{Credentials, Source},
@@ -42,6 +42,14 @@ impl Client {
     #[doc(hidden)]
     pub fn certificate_expiry(&self) -> Option<SystemTime> {
         Some(self.nodes().renewal()?.credentials.in_use().validity?.1)
+    }
+
+    /// Takes new credentials from `issuer` when a renewal is due, instead of asking the cluster. `issuer` may block.
+    #[doc(hidden)]
+    pub fn renew_with(&self, issuer: impl Fn() -> Result<Context, String> + Send + Sync + 'static) {
+        if let Some(renewal) = self.nodes().renewal() {
+            renewal.credentials.issuer.get_or_init(|| Box::new(issuer));
+        }
     }
 
     /// Renews the certificate now if that is due, for programs that end before it happens in the background. An error
@@ -95,6 +103,11 @@ impl Client {
 
     async fn attempt_renewal(&self, renewal: &Renewal) -> Result<(), String> {
         let (offered, mut stored) = (renewal.offered.load(Relaxed), Ok(()));
+        if renewal.credentials.issuer.get().is_some() {
+            blocking(&renewal.credentials, |it| it.reissue(|_| true)).await??;
+            renewal.followed.fetch_max(offered, Relaxed);
+            return Ok(());
+        }
         // The second call tells the cluster that the new certificate is stored.
         for _ in 0..2 {
             // Another process may have renewed the same files.

@@ -175,6 +175,7 @@ impl Connector {
     }
 
     async fn handshake(self) -> io::Result<TlsStream<TcpStream>> {
+        self.credentials.follow_issuer().await;
         let stream = tokio::time::timeout(self.timeout, TcpStream::connect(&*self.address));
         let stream = stream.await.map_err(|_| too_slow(self.timeout))??;
         stream.set_nodelay(true)?;

@@ -35,7 +35,12 @@ pub(crate) struct Credentials {
     /// The files that could not be used, so that this is logged once.
     unusable: Mutex<Option<FileStamps>>,
     fallback: OnceLock<MemberFile>,
+    /// Is asked instead of the cluster.
+    pub(crate) issuer: OnceLock<Issuer>,
 }
+
+/// Returns new credentials, or why there are none. May block.
+pub(crate) type Issuer = Box<dyn Fn() -> Result<Context, String> + Send + Sync>;
 
 pub(crate) struct InUse {
     pub(crate) context: Context,
@@ -86,6 +91,7 @@ impl Credentials {
             seen: Mutex::default(),
             unusable: Mutex::default(),
             fallback: OnceLock::new(),
+            issuer: OnceLock::new(),
         })
     }
 
@@ -170,6 +176,27 @@ impl Credentials {
         let _changing = self.seen.lock();
         self.replace(context, source)?;
         written.map_err(CredentialsError::Store)
+    }
+
+    /// Asks the issuer for credentials, and uses them if they are wanted. Stores nothing. May block.
+    pub(crate) fn reissue(&self, is_wanted: impl FnOnce(&Context) -> bool) -> Result<(), String> {
+        let issued = self.issuer.get().map(|issuer| issuer()).transpose()?;
+        let Some(context) = issued.filter(is_wanted) else {
+            return Ok(());
+        };
+        let _changing = self.seen.lock();
+        let replaced = self.replace(context, Source::Memory);
+        replaced.map_err(|error| error.to_string())
+    }
+
+    /// Follows the issuer to another CA. A rotation does not wait for such a client, but ends its connections.
+    pub(crate) async fn follow_issuer(self: &Arc<Self>) {
+        if self.issuer.get().is_some() {
+            let this = Arc::clone(self);
+            let follow = move || this.reissue(|issued| issued.ca != this.in_use().context.ca);
+            // Without an answer, the present credentials stay.
+            drop(tokio::time::timeout(ISSUER_TIMEOUT, tokio::task::spawn_blocking(follow)).await);
+        }
     }
 
     /// Continues with a renewal in this file's folders, and keeps later ones there.
@@ -264,4 +291,5 @@ fn file_stamps(context: &Path) -> FileStamps {
 
 /// Between the certificate and the CA in the fallback file.
 const SEPARATOR: &str = "\nCA\n";
+const ISSUER_TIMEOUT: Duration = Duration::from_millis(500);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -5,8 +5,9 @@ use std::{sync::Arc, time::Instant};
 use arc_swap::ArcSwapOption;
 use holdfast_core::{
     State,
-    access::{EMBEDDED, PLAINTEXT},
+    access::{EMBEDDED, PLAINTEXT, Rights},
 };
+use holdfast_proto::NodeId;
 use tonic::{Request, Status, transport::server::Connected as _};
 
 use crate::{
@@ -96,6 +97,11 @@ impl Caller {
         self.0.certificate.as_ref()
     }
 
+    /// The member on whose machine the caller is root, if that is its identity.
+    pub fn root_of(&self) -> Option<NodeId> {
+        self.certificate()?.root_of
+    }
+
     /// The status of the certificate's issuer.
     pub(crate) fn certificate_status(&self, trust: &Trust) -> CertificateStatus {
         trust.certificate_status(&self.0.peer)
@@ -134,6 +140,8 @@ impl Caller {
         let held = Arc::new(CachedRights {
             version,
             rights: match self.certificate() {
+                // The gate refuses it once its node is removed.
+                Some(_) if self.root_of().is_some() => Rights::of_node_root(&self.0.author),
                 Some(certificate) => access.rights_with(&self.0.author, certificate.shown),
                 None => access.rights(&self.0.author),
             },

@@ -30,7 +30,8 @@ enum Cause {
 impl NodeContext {
     /// Remembers the caller if its certificate gives no access.
     pub fn note_if_refused(&self, caller: &Caller) {
-        let Some(certificate) = caller.certificate() else {
+        // The certificate of root on a node is not listed, and nobody has to replace it.
+        let Some(certificate) = caller.certificate().filter(|one| one.root_of.is_none()) else {
             return;
         };
         let (identity, shown) = (&certificate.identity, certificate.shown);

@@ -1,7 +1,7 @@
 //! Authentication by the certificate of the connection.
 //!
 //! Joining, health and reflection need no certificate. Peer methods are only for nodes. Removed nodes are
-//! refused. What clients may do is decided by the policy ([`crate::access`]).
+//! refused, and so is root on them. What clients may do is decided by the policy ([`crate::access`]).
 
 use tonic::Status;
 
@@ -29,6 +29,13 @@ pub fn admit(
     if matches!(identity, Identity::Client { .. }) && method.required == Required::Node {
         return Err(Reason::NotAllowed
             .status("only nodes of the cluster may call this method; use the public API"));
+    }
+    let has_left = |id| context.read(|state| state.member(id).is_some_and(|it| it.removed));
+    if caller.root_of().is_some_and(has_left) {
+        return Err(Reason::Unauthenticated.status(format!(
+            "{identity} has ended, because its node was removed from the cluster; run kvctl on a voter, or \
+             use a context"
+        )));
     }
     ca_rotation::refusal(context, method, caller).map_or(Ok(()), Err)
 }

@@ -25,7 +25,10 @@ pub(super) fn refusal(context: &NodeContext, method: &Method, caller: &Caller) -
         }
         CertificateStatus::FromOldCa => {
             let id = caller.certificate().map_or(0, |one| one.shown.id);
-            context.ca.note_client_to_renew(caller.author(), id);
+            // Root gets a new certificate from its node, so the rotation need not wait for it.
+            if caller.root_of().is_none() {
+                context.ca.note_client_to_renew(caller.author(), id);
+            }
             let is_admin = matches!(method.class, Class::Admin(_)) && !method.is_repeatable;
             is_admin.then(|| Reason::NotAllowed.status(LEAVING))
         }

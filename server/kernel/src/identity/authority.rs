@@ -9,7 +9,8 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use holdfast_proto::NodeName;
+use holdfast_core::access::root_name;
+use holdfast_proto::{NodeId, NodeName};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyUsagePurpose, SanType, SerialNumber, string::Ia5String,
@@ -253,6 +254,25 @@ impl CertificateAuthority {
         self.sign(parameters, public_key)
     }
 
+    /// A certificate for root on the machine of a member. It has the member's id, because a later member may get the
+    /// same name.
+    #[doc(hidden)]
+    pub fn sign_node_root(
+        &self,
+        id: NodeId,
+        node: &NodeName,
+        public_key: &PublicKey,
+        now: SystemTime,
+    ) -> Result<CertificateDer<'static>, AuthorityError> {
+        let name = root_name(node);
+        let mut parameters = parameters(&self.cluster, &name, now, NODE_ROOT_LIFETIME);
+        let subject = &mut parameters.distinguished_name;
+        subject.push(DnType::OrganizationalUnitName, format!("{MEMBER}{}", id.0));
+        parameters.subject_alt_names = vec![self.uri("client", &name)?];
+        parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+        self.sign(parameters, public_key)
+    }
+
     fn uri(&self, kind: &str, name: &str) -> Result<SanType, AuthorityError> {
         let uri = format!("holdfast://{}/{kind}/{name}", self.cluster);
         Ok(SanType::URI(Ia5String::try_from(uri).map_err(signing)?))
@@ -391,6 +411,9 @@ pub const LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 pub const CLOCK_TOLERANCE: Duration = Duration::from_secs(60 * 60);
 /// The organizational unit of a certificate that is never renewed.
 pub(super) const TEMPORARY: &str = "temporary";
+/// With a member's id, the organizational unit of the certificate of root on that member.
+pub(super) const MEMBER: &str = "member ";
+const NODE_ROOT_LIFETIME: Duration = Duration::from_secs(15 * 60);
 
 #[cfg(test)]
 mod tests;

@@ -19,6 +19,7 @@ pub mod token;
 use std::fmt;
 
 use bytes::Bytes;
+use holdfast_core::access::node_of_root;
 use holdfast_proto::NodeName;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
@@ -101,10 +102,12 @@ impl Identity {
                 name: name.parse().ok()?,
                 public_key,
             }),
-            "client" if is_client_name(name) => Some(Self::Client {
-                cluster: cluster.to_owned(),
-                name: name.to_owned(),
-            }),
+            "client" if is_client_name(name) || node_of_root(name).is_some() => {
+                Some(Self::Client {
+                    cluster: cluster.to_owned(),
+                    name: name.to_owned(),
+                })
+            }
             _ => None,
         }
     }

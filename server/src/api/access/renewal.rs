@@ -39,6 +39,11 @@ pub(super) async fn renew(
             .status("a client's certificate is required; use the files of a context")
     })?;
     let (identity, shown) = (&certificate.identity, certificate.shown);
+    if certificate.root_of.is_some() {
+        return Err(Reason::NotPossible.status(format!(
+            "only its own node issues certificates to {identity}; nothing was renewed, run kvctl there"
+        )));
+    }
     cluster_version::require(context, MACHINES, "a renewal", deadline).await?;
     context.barrier(deadline).await?;
     let (state, now_ms) = (context.replica.store().view(), context.replica.now_ms());

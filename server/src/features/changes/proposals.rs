@@ -33,7 +33,7 @@ fn stored(state: &State, key: &Key, entry: &Entry) -> Result<ProposedChange, Vio
             "it was edited after it was proposed".to_owned()
         })?;
         let author = &entry.meta.author;
-        let rights = state.access().rights(author);
+        let rights = state.rights(author);
         for proposed in &change.keys {
             require(may_propose(&rights, &proposed.key), || {
                 format!(
@@ -66,7 +66,7 @@ pub(super) fn is_still_allowed(
     proposer: &str,
     key: &str,
 ) -> bool {
-    let rights = state.access().rights(proposer);
+    let rights = state.rights(proposer);
     let may_approve = match (change.state, change.approver.as_str()) {
         (ChangeState::Emergency, _) => {
             rights
@@ -77,7 +77,6 @@ pub(super) fn is_still_allowed(
         (_, "") => true,
         (_, approver) => {
             state
-                .access()
                 .rights(approver)
                 .decide_approval(Capability::Write, key.as_bytes())
                 .allowed

@@ -179,7 +179,7 @@ fn obstacle(state: &State, rollout: &Rollout) -> Option<String> {
             return Some(format!("the new value of {key} was deleted"));
         };
         let author = &staged.meta.author;
-        let rights = state.access().rights(author);
+        let rights = state.rights(author);
         if rights.allow(Capability::Write, Target::Key(key.as_bytes())) {
             return None;
         }

@@ -78,7 +78,7 @@ fn check_publisher(
     key: &Key,
     schema: &ConfigSchema,
 ) -> Result<(), Violation> {
-    let rights = state.access().rights(identity);
+    let rights = state.rights(identity);
     let is_approved = || {
         let change = state
             .get(key.as_bytes())

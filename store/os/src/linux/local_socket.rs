@@ -5,16 +5,17 @@
 use std::{
     ffi::OsString,
     fs::{self, File},
-    io,
+    io::{self, Read as _},
     os::{
         fd::AsRawFd as _,
         linux::net::SocketAddrExt as _,
         unix::{
             ffi::{OsStrExt as _, OsStringExt as _},
-            net::{SocketAddr, UnixDatagram},
+            net::{SocketAddr, UnixDatagram, UnixStream},
         },
     },
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 pub use tokio::net::{UnixListener as Listener, UnixStream as Stream};
@@ -61,6 +62,17 @@ pub async fn connect(socket: &Path) -> io::Result<(Stream, i32)> {
 /// Connects to the file of a socket, whichever user listens there.
 pub async fn connect_to_any_user(path: &Path) -> io::Result<Stream> {
     Stream::connect(path).await
+}
+
+/// Reads what the listener at an abstract name sends, if it is root or `user`. Blocks.
+pub fn read_from(name: &str, user: u32, timeout: Duration, into: &mut Vec<u8>) -> io::Result<()> {
+    let mut stream = UnixStream::connect_addr(&SocketAddr::from_abstract_name(name)?)?;
+    let listener = rustix::net::sockopt::socket_peercred(&stream)?.uid;
+    if !listener.is_root() && listener.as_raw() != user {
+        return Err(io::Error::other("its socket belongs to another user"));
+    }
+    stream.set_read_timeout(Some(timeout))?;
+    stream.read_to_end(into).map(drop)
 }
 
 /// Whether root or the same user is at the other end.

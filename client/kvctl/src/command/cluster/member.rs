@@ -100,6 +100,9 @@ enum NewRole {
 impl Member {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
+        if let Action::Remove { member, .. } = &self.action {
+            check_not_own_node(session, &client, member).await?;
+        }
         match self.action {
             Action::List { member } => list(session, &client, member.as_deref()).await,
             Action::Token { name, role, ttl } => {
@@ -156,6 +159,25 @@ impl Member {
             }
         }
     }
+}
+
+/// Root's identity ends with its node, before the command could see the removal through.
+async fn check_not_own_node(
+    session: &Session,
+    client: &Client,
+    named: &str,
+) -> Result<(), CommandError> {
+    let Ok(Some(own)) = session.source().and_then(|source| source.node()) else {
+        return Ok(());
+    };
+    let members = client.cluster().member_list().await?.members;
+    if find(&members, named).is_ok_and(|id| find(&members, &own).is_ok_and(|own| own == id)) {
+        return Err(CommandError::failed(format!(
+            "your identity ends with {own}, so it cannot complete the removal; nothing was changed, run \
+             this command on another voter"
+        )));
+    }
+    Ok(())
 }
 
 fn not_completed(change: &str, member: &str, error: WriteError) -> CommandError {

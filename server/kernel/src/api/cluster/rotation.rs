@@ -233,7 +233,7 @@ fn most_have(state: &State, missing: &[u64]) -> bool {
 }
 
 /// Issues a certificate of the newest CA to the operator who started the rotation to it. Empty for other
-/// callers and earlier rotations.
+/// callers, for earlier rotations, and for root on a node, which asks that node.
 fn certify(
     context: &NodeContext,
     authority: &Authority,
@@ -246,6 +246,7 @@ fn certify(
     };
     let newest = context.read(|state| Some(state.authorities().next_back()?.generation));
     if public_key.is_empty()
+        || caller.root_of().is_some()
         || cause_key != Some(public_key)
         || newest != Some(authority.generation)
     {

@@ -7,14 +7,14 @@
 //! be renewed for ever anyway, and otherwise like an expired one.
 
 use holdfast_core::access::ShownCertificate;
-use holdfast_proto::{Timestamp, limits::CLOCK_APART_MS};
+use holdfast_proto::{NodeId, Timestamp, limits::CLOCK_APART_MS};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use std::time::{Duration, Instant};
 
 use super::{Peer, validity};
 use crate::identity::{
     Identity,
-    authority::{CLOCK_TOLERANCE, LIFETIME, TEMPORARY},
+    authority::{CLOCK_TOLERANCE, LIFETIME, MEMBER, TEMPORARY},
 };
 
 /// A client's certificate that a known CA has signed.
@@ -33,6 +33,9 @@ pub struct ClientCertificate {
     pub expires: Timestamp,
     #[doc(hidden)]
     pub is_temporary: bool,
+    /// The member on whose machine the holder is root, if that is its identity.
+    #[doc(hidden)]
+    pub root_of: Option<NodeId>,
     /// By the clock of the node that signed it.
     #[doc(hidden)]
     pub issued: Timestamp,
@@ -51,13 +54,18 @@ impl ClientCertificate {
         let (start, end) = validity(der)?;
         let (start, end) = (u64::try_from(start).ok()?, u64::try_from(end).ok()?);
         let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
-        let mut units = parsed.subject().iter_organizational_unit();
-        let is_temporary = units.any(|unit| unit.as_slice() == TEMPORARY.as_bytes());
+        let units = || {
+            let units = parsed.subject().iter_organizational_unit();
+            units.filter_map(|unit| unit.as_str().ok())
+        };
+        let is_temporary = units().any(|unit| unit == TEMPORARY);
+        let member = units().find_map(|unit| unit.strip_prefix(MEMBER)?.parse().ok());
         let is_lasting = !is_temporary && end.saturating_sub(start) >= LIFETIME.as_secs();
         let is_early = now.as_secs() < start;
         let issued = Timestamp::from_millis((start + CLOCK_TOLERANCE.as_secs()) * 1_000);
         Some(Self {
             is_temporary,
+            root_of: member.map(NodeId),
             issued,
             holder: holder.clone(),
             identity: identity.to_string(),

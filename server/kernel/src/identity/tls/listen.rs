@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::Stream;
-use holdfast_proto::coalescing_writer::CoalescingWriter;
+use holdfast_proto::{NodeId, coalescing_writer::CoalescingWriter};
 use rustls_pki_types::{CertificateDer, UnixTime};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -28,8 +28,8 @@ use crate::identity::{Identity, public_key_of};
 
 /// A connection with the verified identity of its client.
 ///
-/// It is closed when the client's certificate expires or its CA is retired. A connection that is opened with such a
-/// certificate later stays open for a moment, so that the client receives the reason.
+/// It is closed when the client's certificate expires, its CA is retired, or the node of a root is removed. A connection
+/// that is opened with such a certificate later stays open for a moment, so that the client receives the reason.
 pub struct PeerStream {
     stream: CoalescingWriter<TlsStream<TcpStream>>,
     peer: Peer,
@@ -37,6 +37,8 @@ pub struct PeerStream {
     expiry: client::ConnectionExpiry,
     trust: Arc<Trust>,
     since: Instant,
+    /// The member whose removal closes this connection.
+    ends_with: Option<NodeId>,
 }
 
 impl PeerStream {
@@ -48,6 +50,10 @@ impl PeerStream {
         let has_ended = |certificate| self.expiry.has_ended(certificate);
         if self.certificate.as_ref().is_some_and(has_ended) {
             let why = "the client's certificate has expired";
+            return Err(io::Error::new(io::ErrorKind::ConnectionAborted, why));
+        }
+        if self.ends_with.is_some_and(|id| self.trust.is_removed(id)) {
+            let why = "the node of the client's identity was removed";
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, why));
         }
         let may_receive_reason = || match self.peer.2.by {
@@ -160,7 +166,9 @@ async fn handshake(
     if matches!(peer.2.by, TrustSource::Retired(_)) && trust.retired() != retired_before {
         return Err(retired());
     }
+    let root_of = certificate.as_ref().and_then(|one| one.root_of);
     Ok(PeerStream {
+        ends_with: root_of.filter(|id| !trust.is_removed(*id)),
         stream: CoalescingWriter::new(stream),
         peer,
         certificate,

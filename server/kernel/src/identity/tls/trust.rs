@@ -14,7 +14,7 @@ use std::{collections::HashMap, sync::Arc};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use holdfast_core::{Role, State};
-use holdfast_proto::NodeName;
+use holdfast_proto::{NodeId, NodeName};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
@@ -74,6 +74,7 @@ struct View {
     old_ca: Option<CaPin>,
     next_for_clients: u64,
     members: HashMap<NodeName, Bytes>,
+    removed: Vec<NodeId>,
 }
 
 /// One CA.
@@ -143,6 +144,8 @@ impl Trust {
         view.members = present
             .map(|member| (member.name.clone(), member.public_key.clone()))
             .collect();
+        let removed = state.members().filter(|member| member.removed);
+        view.removed = removed.map(|member| member.id).collect();
         self.view.store(Arc::new(view));
     }
 
@@ -223,6 +226,11 @@ impl Trust {
         self.view.load().next_for_clients
     }
 
+    /// Whether this member was removed.
+    pub(super) fn is_removed(&self, member: NodeId) -> bool {
+        self.view.load().removed.contains(&member)
+    }
+
     /// How many CAs were retired.
     pub(super) fn retired(&self) -> usize {
         self.view.load().retired.len()
@@ -274,6 +282,7 @@ impl View {
             old_ca: None,
             next_for_clients: 0,
             members: HashMap::new(),
+            removed: Vec::new(),
         }
     }
 }

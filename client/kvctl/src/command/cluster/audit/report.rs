@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::tail::{HEADINGS, action, columns, result};
 use crate::{
-    convert::{arguments::parse_identity, text::escape, time, view::join},
+    convert::{arguments::parse_author, text::escape, time, view::join},
     error::CommandError,
     report::{ReportFormat, csv_line},
     session::Session,
@@ -91,7 +91,7 @@ pub(crate) fn filter(
     filter.identity = match identity.as_str() {
         "" | "nobody" => identity,
         name if name.starts_with("node/") => identity,
-        name => parse_identity(name).map_err(CommandError::usage)?,
+        name => parse_author(name).map_err(CommandError::usage)?,
     };
     Ok(filter)
 }

@@ -37,8 +37,14 @@ impl Replace {
         if !self.cut_off_clients {
             rotation::wait_for_clients(&client, &mut started).await?;
         }
-        let ended =
-            rotation::complete(session, &client, &file, started, self.cut_off_clients).await?;
+        let ended = rotation::complete(
+            session,
+            &client,
+            file.as_deref(),
+            started,
+            self.cut_off_clients,
+        )
+        .await?;
         if session.is_json() {
             session.output.json(&ended.json())?;
         } else {

@@ -28,11 +28,10 @@ pub(in super::super) struct Completion {
     outdated: Vec<String>,
 }
 
-/// The path of the context to renew. An agent's context has no certificate.
-pub(in super::super) fn context_file(session: &Session) -> Result<PathBuf, CommandError> {
-    session.own_context()?;
-    let file = session.context_file()?;
-    Context::check_renewable(&file)?;
+/// The path of the context to renew; none for root on a node. An agent's context has no certificate.
+pub(in super::super) fn context_file(session: &Session) -> Result<Option<PathBuf>, CommandError> {
+    let file = session.own_context()?.file;
+    file.as_deref().map(Context::check_renewable).transpose()?;
     Ok(file)
 }
 
@@ -67,17 +66,17 @@ pub(super) async fn wait_for_clients(
 pub(in super::super) async fn complete(
     session: &Session,
     client: &Client,
-    file: &Path,
+    file: Option<&Path>,
     mut rotation: Rotation,
     cut_off_clients: bool,
 ) -> Result<Completion, CommandError> {
     let names = names(client).await?;
-    if let Some(cert) = &rotation.cert {
+    if let Some((file, cert)) = file.zip(rotation.cert.as_ref()) {
         Context::renew(file, &rotation.ca, cert)?;
     }
     let outdated = other_outdated_clients(&rotation);
     if rotation.retired_at.is_none() && (outdated.is_empty() || cut_off_clients) {
-        rotation.retired_at = Some(retire_old_ca(session, file, rotation.generation).await?);
+        rotation.retired_at = Some(retire_old_ca(session, rotation.generation).await?);
     }
     Ok(Completion {
         rotation,
@@ -113,12 +112,8 @@ impl Completion {
 }
 
 /// Connects with the new certificate and retires the old CA.
-async fn retire_old_ca(
-    session: &Session,
-    file: &Path,
-    generation: u64,
-) -> Result<Timestamp, CommandError> {
-    let renewed = session.client_of(&Context::load(file)?)?;
+async fn retire_old_ca(session: &Session, generation: u64) -> Result<Timestamp, CommandError> {
+    let renewed = session.client_of(&session.own_context()?)?;
     let renewed = renewed.with_timeout(timeout(session));
     Ok(renewed.cluster().retire_authority(generation).await?)
 }
@@ -165,6 +160,10 @@ fn rotation_lines(
         Some(_) => {
             "This context has a new certificate; replace copies of the old one elsewhere.".into()
         }
+        None if rotation.asked_by.contains('@') => format!(
+            "{} started the rotation; root on a voter needs no new certificate.",
+            rotation.asked_by
+        ),
         None => format!(
             "This context keeps its certificate: {} started the rotation.",
             rotation.asked_by

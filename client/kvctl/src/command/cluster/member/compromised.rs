@@ -22,8 +22,14 @@ pub(super) async fn remove(
     removal::confirm_unless(skip_confirmation, &member)?;
     let patient = client.with_timeout(rotation::timeout(session));
     let removed = patient.cluster().remove_compromised(member.id).await?;
-    let ended =
-        rotation::complete(session, client, &file, removed.rotation, cut_off_clients).await?;
+    let ended = rotation::complete(
+        session,
+        client,
+        file.as_deref(),
+        removed.rotation,
+        cut_off_clients,
+    )
+    .await?;
     if session.is_json() {
         let rotation = json!({ "rotation": ended.json() });
         let report = match &removed.removal {

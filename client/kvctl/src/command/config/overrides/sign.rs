@@ -68,6 +68,13 @@ enum Format {
 impl Sign {
     pub(super) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         let context = session.own_context()?;
+        if context.file.is_none() {
+            return Err(CommandError::usage(
+                "the identity of root on a node lasts only minutes, so services accept no override of it; \
+                 nothing was signed. Create a context with `kvd operator renew --dir /var/lib/holdfast --out \
+                 FOLDER`, which needs no server, and name it with --context",
+            ));
+        }
         let fields = read(&self.file)?;
         let terms = OverrideTerms {
             prefix: self.prefix.clone(),
