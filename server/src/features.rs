@@ -28,6 +28,7 @@ pub(crate) fn all(dir: &Arc<NodeDir>, audit: &audit::Settings) -> Vec<Box<dyn Fe
         Box::new(lost_keys::LostKeys),
         Box::new(alerts::Alerts::default()),
         Box::new(escrow::Escrow),
+        Box::new(recovery::kit::KitCheck::default()),
         Box::new(syslog::Syslog::new(audit)),
     ]
 }

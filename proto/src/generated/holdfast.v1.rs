@@ -3994,6 +3994,12 @@ pub struct NodeReport {
     pub audit_copy_problem: ::prost::alloc::string::String,
     #[prost(string, tag = "30")]
     pub audit_syslog_problem: ::prost::alloc::string::String,
+    /// folder of a recovery kit that has not left its machine
+    #[prost(string, tag = "31")]
+    pub recovery_kit: ::prost::alloc::string::String,
+    /// file to delete with the kit, if the node cannot see that folder
+    #[prost(string, tag = "32")]
+    pub recovery_kit_note: ::prost::alloc::string::String,
 }
 /// A client whose certificate was refused in the last minutes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -4,44 +4,41 @@
 //! results go to standard output.
 
 mod backup;
+mod init;
+mod join;
 mod operator;
 mod recover;
 mod set_address;
+mod start;
 
 use std::{
     error::Error,
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, SystemTime},
 };
 
 use clap::{Args, Parser, Subcommand};
 use holdfast_kernel::{
     dir::{NodeDir, configuration::is_wildcard},
-    identity::{JoinToken, authority::host_of},
+    identity::authority::host_of,
 };
-use holdfast_proto::NodeName;
 use holdfast_seal::Protector;
 
 use self::{
     backup::{RestoreArguments, VerifyArguments},
+    init::InitArguments,
+    join::JoinArguments,
     operator::OperatorArguments,
     recover::RecoverArguments,
     set_address::SetAddressArguments,
 };
-use crate::{
-    cli::{
-        demo,
-        dev::{self, DevOptions},
-        owner::{self, AsOwner},
-        run::{self, RunOptions},
-        service_dir,
-        telemetry::{LogFormat, LogLevel},
-    },
-    setup::{
-        init::{InitOptions, init},
-        join::{JoinOptions, join},
-    },
+use crate::cli::{
+    demo,
+    dev::{self, DevOptions},
+    owner,
+    run::{self, RunOptions},
+    service_dir,
+    telemetry::{LogFormat, LogLevel},
 };
 
 /// Runs nodes of a Holdfast cluster: replicated parameters that survive the loss of a node.
@@ -64,7 +61,8 @@ enum Command {
     /// Create a new cluster of one node
     ///
     /// Writes the node's folder, with the cluster's own certificate authority (CA) and a context for its
-    /// first operator. Start the node with `kvd run`.
+    /// first operator. Start the node with `kvd run`, or add --start, which also writes a recovery kit and prints
+    /// the commands for further nodes.
     Init(InitArguments),
     /// Create a new node of a running cluster
     ///
@@ -108,40 +106,6 @@ enum Command {
     /// while that service reads and writes, and counts errors and lost writes. Exits with 0 only if there
     /// were none, and deletes the folder.
     Demo,
-}
-
-#[derive(Debug, Args)]
-struct InitArguments {
-    #[command(flatten)]
-    dir: NewDir,
-    /// Name of the node, unique in its cluster
-    #[arg(long, default_value = "n1")]
-    name: NodeName,
-    /// Display name of the cluster
-    #[arg(long, value_name = "NAME", default_value = "holdfast")]
-    cluster: String,
-    /// Address to listen on for clients and peers
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7101", value_parser = address)]
-    listen: String,
-    #[command(flatten)]
-    addresses: Addresses,
-}
-
-#[derive(Debug, Args)]
-struct JoinArguments {
-    #[command(flatten)]
-    dir: NewDir,
-    /// Name of the node, unique in the cluster
-    #[arg(long)]
-    name: NodeName,
-    /// The token printed by `kvctl member token`
-    #[arg(long, env = "HOLDFAST_TOKEN", hide_env_values = true)]
-    token: JoinToken,
-    /// Address to listen on for clients and peers
-    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
-    listen: String,
-    #[command(flatten)]
-    addresses: Addresses,
 }
 
 #[derive(Debug, Args)]
@@ -269,62 +233,6 @@ impl Arguments {
     }
 }
 
-impl InitArguments {
-    fn execute(self) -> Result<(), Box<dyn Error>> {
-        let owner = AsOwner::of_new(&self.dir.path)?;
-        let options = InitOptions {
-            dir: owner.path().to_owned(),
-            name: self.name,
-            cluster_name: self.cluster,
-            listen: self.listen,
-            advertise: self.addresses.advertise,
-            http: self.addresses.http,
-            etcd: self.addresses.etcd_listen,
-            key_protector: self.addresses.key_protector,
-        };
-        let dir = init(&options, SystemTime::now())?;
-        let configuration = dir.configuration();
-        anstream::println!(
-            "Created cluster {} with its first node {} in {}.\n",
-            configuration.cluster_name,
-            configuration.name,
-            self.dir.path.display()
-        );
-        print_next_steps(&dir, &self.dir.path);
-        Ok(())
-    }
-}
-
-impl JoinArguments {
-    fn execute(self) -> Result<(), Box<dyn Error>> {
-        let owner = AsOwner::of_new(&self.dir.path)?;
-        let options = JoinOptions {
-            dir: owner.path().to_owned(),
-            name: self.name,
-            listen: self.listen,
-            advertise: self.addresses.advertise,
-            http: self.addresses.http,
-            etcd: self.addresses.etcd_listen,
-            key_protector: self.addresses.key_protector,
-            token: self.token,
-            patience: JOIN_TIMEOUT,
-        };
-        let runtime = tokio::runtime::Builder::new_current_thread()
-            .enable_all()
-            .build()?;
-        let dir = runtime.block_on(join(&options, SystemTime::now()))?;
-        let configuration = dir.configuration();
-        anstream::println!(
-            "{} joined as node {} of cluster {}.\n",
-            configuration.name,
-            configuration.id,
-            configuration.cluster_id
-        );
-        print_next_steps(&dir, &self.dir.path);
-        Ok(())
-    }
-}
-
 impl RunArguments {
     fn options(self) -> RunOptions {
         RunOptions {
@@ -423,8 +331,6 @@ fn base_port(text: &str) -> Result<u16, String> {
     }
 }
 
-const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
-
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;
@@ -453,6 +359,8 @@ mod tests {
             usage_error("kvd init --dir d --advertise 0.0.0.0:1").contains("nobody can connect")
         );
         assert!(usage_error("kvd join --dir d --name n2 --listen h:1 --token x").contains("hf1-"));
+        assert!(usage_error("kvd init --dir d --dry-run").contains("--start"));
+        assert!(usage_error("kvd init --dir d --recovery-kit k").contains("--start"));
         assert!(usage_error("kvd dev --nodes 0").contains("1..=9"));
         assert!(usage_error("kvd dev --base-port 80").contains("1024"));
         assert!(usage_error("kvd run --dir d --worker-threads 0").contains("worker-threads"));

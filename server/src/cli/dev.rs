@@ -2,7 +2,6 @@
 
 mod access;
 pub mod cluster;
-mod escrow;
 mod http;
 mod ports;
 mod process;

@@ -64,5 +64,5 @@ fn change_owner(folder: &OwnedFd, user: Uid, group: Gid) -> io::Result<()> {
     Ok(())
 }
 
-const PATH: &str = "/var/lib/holdfast";
+pub(crate) const PATH: &str = "/var/lib/holdfast";
 const UNIT: &str = "systemd/system/holdfast.service";

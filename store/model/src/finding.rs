@@ -80,6 +80,7 @@ pub const IDS: &[&str] = &[
     "recovered-elsewhere",
     "ca-key-missing",
     "operator-key-exposed",
+    "recovery-kit-on-node",
     "rule-wildcard",
     "certificate-expiring",
     "certificate-not-renewed",

@@ -8,6 +8,7 @@
 //! tls/                ca.crt, ca.key, node.crt, node.key; keys under the node's protector. During a rotation of the cluster CA
 //!                     also next/, with the certificates of the next CA
 //! context/            the first operator context (where `kvd init` ran)
+//! recovery-kit-path   where `kvd init --start` wrote the recovery kit
 //! keyring/            node.key, which opens the keyring of the cluster
 //! backups/            backups made by this node, unless node.toml names another folder
 //! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), members

@@ -13,10 +13,11 @@ use holdfast_kernel::dir::{
 };
 
 use super::{
-    START_TIMEOUT, access, escrow,
+    START_TIMEOUT, access,
     ports::{self, Addresses},
     process::{Ended, LocalNode},
 };
+use crate::cli::recovery_shares;
 use crate::setup::{
     init::{InitError, InitOptions, init},
     join::{JoinError, JoinOptions, join},
@@ -131,7 +132,9 @@ impl LocalCluster {
         cluster.all_vote(dir).await?;
         let client = cluster.client()?;
         if access::grant_reveal(&client).await? {
-            escrow::enable_secrets(&client, dir).await?;
+            recovery_shares::enable_secrets(&client, &dir.join(SHARES), SHARES_HEADING)
+                .await
+                .map_err(|error| ClusterError::Request(error.to_string()))?;
         }
         Ok(cluster)
     }
@@ -385,6 +388,11 @@ fn slow(what: &str, logs: &Path) -> ClusterError {
     }
 }
 
+const SHARES: &str = "recovery-shares.txt";
+const SHARES_HEADING: &str = "\
+# The recovery shares of a development cluster: any two of them open all its secrets.
+# In production, give each share to another person: kvctl keyring init-recovery --help
+";
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const TOKEN_LIFETIME: Duration = Duration::from_secs(10 * 60);

@@ -1,0 +1,81 @@
+//! The name and the addresses of a node whose user has not chosen them.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+
+use holdfast_kernel::identity::{JoinToken, authority::host_of};
+use holdfast_proto::NodeName;
+
+/// The host name without its domain.
+pub(crate) fn name() -> Result<NodeName, String> {
+    let host = holdfast_os::host_name().to_lowercase().replace('_', "-");
+    let label = host.split('.').next().unwrap_or_default();
+    label.parse().map_err(|error| {
+        format!("the host name does not suit a node: {error}; nothing was written, add --name")
+    })
+}
+
+/// The address to listen on and the one to advertise. Without either, those on the route to the token's cluster.
+pub(crate) fn addresses(
+    listen: Option<&str>,
+    advertise: Option<&str>,
+    token: Option<&JoinToken>,
+) -> Result<(String, String), String> {
+    let (listen, advertise) = match (listen, advertise) {
+        (Some(listen), Some(advertise)) => (listen.to_owned(), advertise),
+        (Some(listen), None) if is_alias_of_loopback(listen) => (everywhere(listen), listen),
+        (Some(listen), None) => (listen.to_owned(), listen),
+        (None, Some(advertise)) => (everywhere(advertise), advertise),
+        (None, None) => {
+            let own = match token {
+                Some(token) => token.endpoints().iter().find_map(|to| source_towards(to)),
+                None => ELSEWHERE.into_iter().find_map(source_towards),
+            };
+            let own = own.ok_or_else(|| match token {
+                Some(token) => format!(
+                    "this machine has no route to the cluster at {}; nothing was written, check DNS and the network",
+                    token.endpoints().join(", ")
+                ),
+                None => "this machine has no default route, so its address is unknown; nothing was written, \
+                         add --listen HOST:PORT"
+                    .to_owned(),
+            })?;
+            return Ok((own.to_string(), own.to_string()));
+        }
+    };
+    Ok((listen, advertise.to_owned()))
+}
+
+/// The own address on the route to `address`, with the same port. Sends no packet.
+fn source_towards(address: &str) -> Option<SocketAddr> {
+    address.to_socket_addrs().ok()?.find_map(|peer| {
+        let socket = UdpSocket::bind((unspecified(peer.is_ipv6()), 0)).ok()?;
+        socket.connect(peer).ok()?;
+        Some(SocketAddr::new(socket.local_addr().ok()?.ip(), peer.port()))
+    })
+}
+
+/// Debian resolves the machine's own name to 127.0.1.1, where other machines would not reach the node.
+fn is_alias_of_loopback(address: &str) -> bool {
+    let is_name = |host: &str| host != "localhost" && host.parse::<IpAddr>().is_err();
+    let first = || address.to_socket_addrs().ok()?.next();
+    host_of(address).is_some_and(is_name) && first().is_some_and(|one| one.ip().is_loopback())
+}
+
+/// All interfaces, with the port of `address`.
+fn everywhere(address: &str) -> String {
+    let port = address.rsplit(':').next().unwrap_or_default();
+    match address.starts_with('[') {
+        true => format!("[::]:{port}"),
+        false => format!("0.0.0.0:{port}"),
+    }
+}
+
+fn unspecified(is_ipv6: bool) -> IpAddr {
+    match is_ipv6 {
+        true => Ipv6Addr::UNSPECIFIED.into(),
+        false => Ipv4Addr::UNSPECIFIED.into(),
+    }
+}
+
+/// Reserved for documentation (RFC 5737, RFC 3849), so only the default route leads there.
+const ELSEWHERE: [&str; 2] = ["203.0.113.1:7101", "[2001:db8::1]:7101"];
