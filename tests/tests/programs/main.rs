@@ -25,3 +25,4 @@ mod releases;
 mod rollback;
 mod sealed_format;
 mod settings_files;
+mod start;
