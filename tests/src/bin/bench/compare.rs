@@ -16,7 +16,7 @@ mod footprint;
 mod load;
 mod members;
 mod pair;
-mod process;
+pub(crate) mod process;
 mod recovery;
 mod report;
 mod samples;

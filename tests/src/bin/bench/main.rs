@@ -4,6 +4,7 @@
 //! `cargo run --release -p holdfast-tests --features bench --bin bench -- all`
 
 mod agent;
+mod apps;
 mod compare;
 mod config;
 mod connect;
@@ -96,7 +97,9 @@ enum Bench {
     Services,
     /// The agent's API for Vault's clients, beside Vault. Needs `vault`.
     Vault,
-    /// Everything but `services` and `vault`.
+    /// Attaching an app and spreading a saved file, beside lsyncd. Needs `lsyncd`.
+    Apps,
+    /// Everything but `services`, `vault` and `apps`.
     All,
 }
 
@@ -182,6 +185,9 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
     }
     if what.contains(&Bench::Vault) {
         vault::measure(seconds).await?;
+    }
+    if what.contains(&Bench::Apps) {
+        apps::measure(rounds).await?;
     }
     Ok(())
 }
