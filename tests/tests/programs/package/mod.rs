@@ -1,5 +1,6 @@
 //! The Debian package and the tarball, built from the debug programs.
 
+mod apps;
 mod build;
 mod failover;
 mod lifecycle;
