@@ -22,7 +22,7 @@ use holdfast_client::{
 use zeroize::{Zeroize as _, Zeroizing};
 
 pub(crate) use self::{
-    certificate::{CertificateContent, CertificateProblem},
+    certificate::{CertificateContent, CertificateProblem, password},
     env::Variable,
 };
 use crate::{

@@ -1,11 +1,11 @@
 //! Writes PKCS#12 files (`.pfx`, `.p12`), which Java also reads as keystores.
 
 use p12_keystore::{
-    Certificate, EncryptionAlgorithm, KeyStore, KeyStoreEntry, MacAlgorithm,
+    Certificate, EncryptionAlgorithm, KeyStore, KeyStoreEntry, MacAlgorithm, Pkcs12ImportPolicy,
     PrivateKey as StoredKey, PrivateKeyChain,
 };
 
-use super::{CertificateError, KeyedCertificate};
+use super::{CertificateChain, CertificateError, KeyedCertificate, PrivateKey};
 
 /// How [`write_all`] encrypts a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -76,4 +76,19 @@ pub fn write_all(
             .mac_algorithm(MacAlgorithm::HmacSha1),
     };
     writer.write().map_err(failed)
+}
+
+/// The entries of a file that [`write_all`] has written, without their chains. `None` if it does not open.
+#[doc(hidden)]
+pub fn read_all(file: &[u8], password: &str) -> Option<Vec<KeyedCertificate>> {
+    let store = KeyStore::from_pkcs12(file, password, Pkcs12ImportPolicy::Strict).ok()?;
+    let keyed = |(_, entry): (_, &KeyStoreEntry)| {
+        let KeyStoreEntry::PrivateKeyChain(entry) = entry else {
+            return None;
+        };
+        let leaf = entry.certs().first()?.as_der().to_vec();
+        let chain = CertificateChain::new(vec![leaf.into()], None).ok()?;
+        KeyedCertificate::new(chain, PrivateKey::from_der(entry.key().as_der()).ok()?).ok()
+    };
+    store.entries().map(keyed).collect()
 }

@@ -208,7 +208,7 @@ impl Reconciler {
     /// What needs a person, although the set is installed.
     pub(super) fn notes(&self) -> Vec<String> {
         let (Some(app), Some(local)) = (&self.settings.app, &self.local) else {
-            return Vec::new();
+            return self.keystore_note().into_iter().collect();
         };
         let name = &app.name;
         let outdated = local.is_outdated.then(|| {

@@ -4,18 +4,28 @@ use std::path::{Path, PathBuf};
 
 use holdfast_client::{
     Secret,
-    certificates::{CertificateChain, CertificateName, CertificatePart, KeyedCertificate},
+    certificates::{
+        CertificateChain, CertificateName, CertificatePart, KeyedCertificate, keystore,
+    },
     guarded_fs,
     last_good::{HeldKey, HeldKeys},
 };
 use holdfast_model::lost_key::KeyId;
+use holdfast_os::{Access, Owner};
 
 use super::Reconciler;
 use crate::{
     certificate::{OTHER_VERSIONS, is_for_encryption},
-    install,
+    install::{self, Original},
+    render,
     values::{Feed, Item, Values},
 };
+
+/// An installed keystore that has another password than the present one.
+struct LockedKeystore {
+    path: PathBuf,
+    content: Vec<u8>,
+}
 
 impl Reconciler {
     /// Remembers the versions in the values, and adds those that are absent but not retired.
@@ -26,8 +36,8 @@ impl Reconciler {
         let name = source.name.clone();
         let settings = values.plain(&name.key(CertificatePart::Settings).to_string());
         let is_encryption = settings.is_ok_and(|it| it.is_some_and(is_for_encryption));
-        if self.held_keys.is_none() && (is_encryption || self.installed_keys().is_some()) {
-            self.held_keys = Some(self.open_held_keys(&name).await);
+        if self.held_keys.is_none() {
+            self.held_keys = self.open_held_keys(&name, &values, is_encryption).await;
         }
         if let Some(keys) = &mut self.held_keys {
             let current = is_encryption.then(|| versions(&name, &values));
@@ -43,35 +53,85 @@ impl Reconciler {
         let Some(keys) = &mut self.held_keys else {
             return false;
         };
-        Box::pin(keys.review(!feed.is_offline() && feed.problem().is_none())).await
+        let can_ask = !feed.is_offline() && feed.problem().is_none();
+        let has_retired = Box::pin(keys.review(can_ask)).await;
+        self.has_retired_key |= has_retired;
+        has_retired
     }
 
     pub(super) fn lost_keys(&self) -> Vec<HeldKey> {
         self.held_keys.iter().flat_map(HeldKeys::absent).collect()
     }
 
-    /// After an upgrade, or with a new identity or state folder, only the installed files have the versions.
-    async fn open_held_keys(&self, name: &CertificateName) -> HeldKeys {
-        let mut keys = self
-            .mirrors
-            .held_keys(&format!("{}\0{name}", self.settings.name))
-            .await;
-        if keys.is_new()
-            && let Some(folder) = self.installed_keys()
-        {
-            let files = folder.read_dir().into_iter().flatten().flatten();
-            let installed: Vec<_> = files
-                .filter_map(|file| read_installed(&file.path(), name))
-                .collect();
-            keys.remember(installed).await;
+    /// `None` unless the set has or had an encryption certificate.
+    async fn open_held_keys(
+        &self,
+        name: &CertificateName,
+        values: &Values,
+        is_encryption: bool,
+    ) -> Option<HeldKeys> {
+        let installed = self.installed_versions(values, is_encryption)?;
+        if !is_encryption && installed.as_ref().is_ok_and(Vec::is_empty) {
+            return None;
         }
-        keys
+        let file = format!("{}\0{name}", self.settings.name);
+        let mut keys = self.mirrors.held_keys(&file).await;
+        // After an upgrade, or with a new identity or state folder, only the installed files have the versions.
+        match installed {
+            Ok(installed) if keys.is_new() && !installed.is_empty() => {
+                let held = installed.iter().map(|pair| held_key(name, pair));
+                keys.remember(held.collect()).await;
+            }
+            Err(LockedKeystore { path, content }) if keys.is_new() => {
+                let (owner, mode) = (Owner::current(), 0o600);
+                let original = Original::new(path, Access { owner, mode });
+                if let Err(error) = self.copies.keep(&original, &content, true) {
+                    tracing::error!("{error}");
+                }
+            }
+            _ => {}
+        }
+        Some(keys)
     }
 
-    /// The folder of the installed versions. The record does not tell, because it is lost with the state folder.
-    fn installed_keys(&self) -> Option<PathBuf> {
-        let folder = install::current_folder(&self.settings)?.join("keys");
-        folder.is_dir().then_some(folder)
+    /// `None` while the password of the keystore is missing, so that nothing is installed either.
+    fn installed_versions(
+        &self,
+        values: &Values,
+        is_encryption: bool,
+    ) -> Option<Result<Vec<KeyedCertificate>, LockedKeystore>> {
+        let folder = install::current_folder(&self.settings)?;
+        if let Ok(files) = folder.join("keys").read_dir() {
+            let versions = files.flatten().filter_map(|it| read_version(&it.path()));
+            return Some(Ok(versions.collect()));
+        }
+        // The record is lost with the state folder.
+        let recorded = self.record.installed.as_ref();
+        let recorded = recorded.and_then(|it| it.certificate.as_ref());
+        let was_encryption = recorded.map(|it| !it.decrypts.is_empty());
+        let source = self.settings.certificate.as_ref()?.password.as_ref();
+        let path = folder.join("keystore.p12");
+        let (Some(source), Ok(content), None | Some(true)) =
+            (source, guarded_fs::read(&path), was_encryption)
+        else {
+            return Some(Ok(Vec::new()));
+        };
+        let is_encryption = was_encryption.unwrap_or(is_encryption);
+        let password = render::password(source, values).ok()?;
+        Some(match keystore::read_all(&content, &password) {
+            Some(versions) if is_encryption || versions.len() > 1 => Ok(versions),
+            None if is_encryption => Err(LockedKeystore { path, content }),
+            _ => Ok(Vec::new()),
+        })
+    }
+
+    /// Names the copy of a keystore that did not open.
+    pub(super) fn keystore_note(&self) -> Option<String> {
+        (self.held_keys.is_some() && self.copies.conflicts() > 0).then(|| {
+            "a replaced keystore has another password, and may have the last copy of an encryption key; `kvagent copies` on this \
+             node restores it, or removes it if no key was lost"
+                .to_owned()
+        })
     }
 }
 
@@ -100,11 +160,14 @@ fn versions(name: &CertificateName, values: &Values) -> Vec<HeldKey> {
 }
 
 /// `None` unless the file has the version that it is named after.
-fn read_installed(file: &Path, name: &CertificateName) -> Option<HeldKey> {
+fn read_version(file: &Path) -> Option<KeyedCertificate> {
     let pem = Secret::from(guarded_fs::read(file).ok()?);
     let pair = KeyedCertificate::from_pem(pem.expose(), pem.expose()).ok()?;
-    let fingerprint = &pair.chain().info().fingerprint;
-    let id = KeyId::Certificate(name.clone(), fingerprint.clone());
-    file.ends_with(format!("{fingerprint}.pem"))
-        .then(|| HeldKey::new(&id, None, pair.chain().to_pem().into(), pair.key().to_pem()))
+    let name = format!("{}.pem", pair.chain().info().fingerprint);
+    file.ends_with(name).then_some(pair)
+}
+
+fn held_key(name: &CertificateName, pair: &KeyedCertificate) -> HeldKey {
+    let id = KeyId::Certificate(name.clone(), pair.chain().info().fingerprint.clone());
+    HeldKey::new(&id, None, pair.chain().to_pem().into(), pair.key().to_pem())
 }

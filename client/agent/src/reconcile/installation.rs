@@ -109,6 +109,8 @@ impl Reconciler {
         let has_retired = present
             .zip(desired.certificate.as_ref())
             .is_some_and(|(present, next)| present.decrypts_more_than(next));
+        // Without a record, only the held keys tell.
+        let has_retired = has_retired || (present.is_none() && self.has_retired_key);
         let keep = if has_retired { 0 } else { self.settings.keep };
         let installed = blocking(move || Staged::install(staged, keep)).await;
         crate::fault::crash_at("installed");

@@ -56,6 +56,8 @@ pub(crate) struct Reconciler {
     pub(super) last_good: LastGood,
     /// For an encryption certificate.
     pub(super) held_keys: Option<HeldKeys>,
+    /// Whether the installed files have a key that has turned out to be retired.
+    pub(super) has_retired_key: bool,
     /// The files of the last good state, if this process has built them.
     pub(super) good_files: Option<GoodFiles>,
     /// The values of the installed set, until they are kept as the last good state.
@@ -117,6 +119,7 @@ impl Reconciler {
             rejected: None,
             good_files: None,
             held_keys: None,
+            has_retired_key: false,
             candidate: None,
             trial: Trial::default(),
             followed: 0,

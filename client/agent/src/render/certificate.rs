@@ -407,7 +407,7 @@ fn refused(
     move |source| CertificateProblem::Refused { key, source }
 }
 
-fn password(
+pub(crate) fn password(
     source: &PasswordSource,
     values: &Values,
 ) -> Result<Zeroizing<String>, CertificateProblem> {

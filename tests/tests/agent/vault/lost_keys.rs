@@ -2,7 +2,7 @@
 
 use std::{fs, path::PathBuf};
 
-use holdfast_client::{Client, Context};
+use holdfast_client::{Client, Context, certificates::keystore};
 use holdfast_tests::{
     harness::{Agent, Cluster, ports, wait},
     operator::Operator,
@@ -335,6 +335,41 @@ async fn neither_an_old_deletion_nor_another_purpose_uninstalls_a_lost_key() {
 
     operator.follow_advice(&finding).await.success();
     operator.ok("fleet return-keys").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_keystore_alone_keeps_a_lost_key_or_is_kept_itself() {
+    let (mut cluster, operator) = prepared(1).await;
+    operator.ok(ISSUE).await;
+    let older = back_up(&cluster, "older").await;
+    operator.ok("certificate renew data").await;
+    let settings = "[[certificate]]\nname = 'data'\nfolder = 'data'\nfiles = ['pkcs12']\npassword_file = '@DIR@/password'";
+    let mut agent = Agent::on_node(&cluster, "agent", "n1", settings).unwrap();
+    let file = agent.join("data/current/keystore.p12");
+    let keys = |password| Some(keystore::read_all(&fs::read(&file).ok()?, password)?.len());
+    agent.write("password", "first").unwrap();
+    agent.start().unwrap();
+    until("both keys", || keys("first") == Some(2)).await;
+    agent.kill();
+    fs::remove_dir_all(agent.join("state")).unwrap();
+
+    restore(&mut cluster, &older).await;
+    agent.start().unwrap();
+    until_lost(&operator).await;
+    assert_eq!(keys("first"), Some(2));
+
+    agent.kill();
+    fs::remove_dir_all(agent.join("state")).unwrap();
+    agent.write("password", "second").unwrap();
+    agent.start().unwrap();
+    let is_reported = || async {
+        let findings = operator.run("check -o json").await.stdout;
+        findings.contains("a replaced keystore").then_some(())
+    };
+    wait::until("the finding", TIMEOUT, is_reported)
+        .await
+        .unwrap();
 }
 
 const LOST: &str = "holdfast/transit/billing-data/versions/101";
