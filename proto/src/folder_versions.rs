@@ -40,13 +40,18 @@ impl FolderVersions {
 
     /// Makes `revision` continue above the versions of all that may have followed `known`, the last revision that is left.
     ///
-    /// Nothing tells how often history was lost since `known`, so the version also rises with the time.
+    /// Nothing tells how often history was lost since `known`, so the version follows the clock, which is faster than the writes of
+    /// most clusters. A gap on top of that would put it ahead of the clock, and of the next skip.
     #[must_use]
     pub fn skipped(&self, known: u64, revision: u64, at: Timestamp) -> Self {
         let by_time = at.as_millis().saturating_sub(EPOCH_MS) / MS_PER_VERSION;
+        let version = match (self.of(known), by_time.min(MAX_BY_TIME)) {
+            (last, by_time) if last < by_time => by_time,
+            (last, _) => wrap(last + GAP),
+        };
         let skip = VersionSkip {
             revision,
-            version: wrap((self.of(known) + GAP).max(by_time.min(MAX_BY_TIME))),
+            version,
             at_ms: at.as_millis(),
         };
         let kept = &self.0[self.0.len().saturating_sub(MAX_SKIPS - 1)..];
@@ -66,6 +71,7 @@ fn wrap(number: u64) -> u64 {
 }
 
 const MAX: u64 = i32::MAX as u64;
+/// For a cluster that writes faster than the clock counts, or whose clock is behind.
 const GAP: u64 = 1_000_000;
 /// September 2026.
 const EPOCH_MS: u64 = 1_790_000_000_000;
@@ -108,6 +114,13 @@ mod tests {
 
         let same_backup = backup.skipped(500, RECOVERED * 2, at(60));
         assert!(same_backup.of(RECOVERED * 2) > first.of(RECOVERED + 200));
+
+        let later_backup =
+            [120, 180].map(|time| first.skipped(RECOVERED + 5, RECOVERED * 3, at(time)));
+        let older_backup = backup.skipped(500, RECOVERED * 3, at(240));
+        let versions = [&later_backup[0], &later_backup[1], &older_backup];
+        let versions = versions.map(|it| it.of(RECOVERED * 3));
+        assert!(versions.is_sorted_by(|one, next| one + 200 < *next));
 
         let unset_clock = first.skipped(RECOVERED + 5, RECOVERED + 6, Timestamp::default());
         assert!(unset_clock.of(RECOVERED + 6) > first.of(RECOVERED + 900_000));

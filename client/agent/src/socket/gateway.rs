@@ -302,6 +302,11 @@ impl Gateway {
         .await
     }
 
+    /// Of the last change that each mirror has.
+    pub(crate) fn mirrored_revisions(&self) -> Vec<u64> {
+        self.shared.mirrors.changes()
+    }
+
     /// Needs a quorum. `None` from a node of an earlier release.
     pub(crate) async fn versions(&self) -> Result<Option<FolderVersions>, Status> {
         let nothing = v1::ConfirmFoldersRequest::default();

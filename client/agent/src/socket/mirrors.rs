@@ -101,6 +101,12 @@ impl PreloadedMirrors {
         }
     }
 
+    /// The revision of the last change in each mirror.
+    pub(super) fn changes(&self) -> Vec<u64> {
+        let mirrors = self.mirrors.read();
+        mirrors.values().map(|it| it.view().changed()).collect()
+    }
+
     /// The most current mirror that contains a range.
     pub(super) fn covering(&self, range: &KeyRange) -> Option<Mirror> {
         self.find(range, false)

@@ -4,7 +4,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use holdfast_client::guarded_fs;
@@ -55,10 +55,21 @@ pub(super) fn maintain(api: Arc<Api>) -> impl Future<Output = ()> {
     async move {
         loop {
             let refresh = async {
-                if let Ok(Some(versions)) = api.gateway.versions().await {
-                    api.versions.set(&versions);
+                let (revisions, began) = (api.gateway.mirrored_revisions(), Instant::now());
+                let answer = api.gateway.versions().await;
+                if let Ok(Some(versions)) = &answer {
+                    api.versions.set(versions);
                 }
-                tokio::time::sleep(REFRESH_INTERVAL).await;
+                // Mirrors that have changed may have followed the cluster into an older state.
+                let is_due = || {
+                    answer.is_err()
+                        || api.gateway.mirrored_revisions() != revisions
+                        || began.elapsed() > REFRESH_INTERVAL
+                };
+                tokio::time::sleep(POLL_INTERVAL).await;
+                while !is_due() {
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
             };
             tokio::select! {
                 () = refresh => continue,
@@ -89,3 +100,4 @@ fn save(file: &Path, versions: &FolderVersions) -> io::Result<()> {
 }
 
 const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
