@@ -2,6 +2,7 @@
 
 use std::vec;
 
+use holdfast_model::secret;
 use holdfast_proto::v1::{AuditRecord, AuditReport, AuditSearchRequest, AuditSearchResponse};
 
 use super::{
@@ -157,7 +158,9 @@ impl Search {
         record.at_ms >= filter.since_ms
             && (filter.until_ms == 0 || record.at_ms < filter.until_ms)
             && (filter.identity.is_empty() || record.identity == filter.identity)
-            && record.target.starts_with(&filter.prefix)
+            && [&record.target[..], secret::final_key(&record.target)]
+                .iter()
+                .any(|key| key.starts_with(&filter.prefix))
             && (filter.action.is_empty()
                 || record.act.to_ascii_lowercase().contains(&filter.action))
     }

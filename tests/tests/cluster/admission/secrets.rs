@@ -109,6 +109,8 @@ async fn a_proposed_secret_is_protected_by_the_rules_of_its_key() {
             .contains("+ (secret)")
     );
     assert!(bob.ok(&reveal).await.contains("hunter2"));
+    let reveals = admin.ok("audit report --prefix app/ --action reveal").await;
+    assert!(reveals.contains("client/bob"), "{reveals}");
     ann.refused(&reveal, "may not reveal").await;
     ann.refused(
         &format!("secret put {staged} --insecure-argv other"),
