@@ -1,7 +1,9 @@
 //! `rollback`: restores keys to an earlier revision.
 
+use std::{pin::pin, time::Duration};
+
 use holdfast_client::{
-    Client, Entry, HistoryOptions, Key, KeyRange, Revision, Value,
+    Client, Entry, HistoryOptions, Key, KeyRange, Revision, Value, WriteError,
     kv::{Batches, RollbackOptions, RollbackRemarks},
     limits,
 };
@@ -93,7 +95,24 @@ impl Rollback {
         let mut options = RollbackOptions::default();
         (options.note, options.replace_secrets) = (note, self.replace_secret);
         (options.skip_lost, options.in_batches) = (self.prefix, self.prefix);
-        let done = client.rollback_with(range, to, options).await?;
+        let mut rollback = pin!(client.rollback_with(range, to, options));
+        let done = match tokio::time::timeout(SLOW, &mut rollback).await {
+            Ok(done) => done,
+            Err(_) => {
+                if self.prefix {
+                    session.output.info(
+                        "still writing; a large rollback takes batches, so repeat the command if it is interrupted",
+                    );
+                }
+                rollback.await
+            }
+        };
+        let done = done.map_err(|error| match error {
+            WriteError::Unknown { waited, last } if self.prefix => CommandError::unknown(format!(
+                "no response within {waited:.1?} ({last}); all, some or none of the keys may be rolled back, repeat the command"
+            )),
+            error => error.into(),
+        })?;
         self.warn(&session.output, &done.remarks);
         report_batches(&session.output, &done.batches)?;
         if done.revision.is_none() && !self.prefix {
@@ -266,3 +285,5 @@ async fn show_changes(
     ));
     Ok(())
 }
+
+const SLOW: Duration = Duration::from_secs(1);
