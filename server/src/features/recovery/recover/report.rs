@@ -41,8 +41,9 @@ impl fmt::Display for Recovery {
         writeln!(
             f,
             "\nMay be missing: writes after {last}. If a node that does not answer\n\
-             can be started, start it and run this again. If a named key was created or rotated\n\
-             since, first see \"A lost version\" in languages.md: agents will drop it."
+             can be started, start it and run this again. Agents and services keep later versions\n\
+             of encryption keys, and `kvctl fleet return-keys` brings them back. Agents of earlier\n\
+             releases drop them; see \"A lost version\" in languages.md."
         )?;
         if let Some(later) = self.generations.get(1) {
             writeln!(
