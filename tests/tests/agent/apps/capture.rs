@@ -1,8 +1,10 @@
 //! Changes that the service makes, on nodes that all run it.
 
-use std::{fs, io::Write as _};
+use std::{fs, io::Write as _, path::Path, process::Command};
 
-use super::attached;
+use holdfast_tests::harness::cluster::succeed;
+
+use super::{attached, tree};
 use crate::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -111,4 +113,36 @@ async fn services_that_rewrite_a_file_at_each_reload_come_to_rest() {
         since.elapsed().as_secs() >= 3 && first.read("stamp") == second.read("stamp")
     };
     until("the end of the reloads", is_at_rest).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: needs the .NET SDK with ASP.NET"]
+async fn one_node_opens_what_asp_net_has_protected_on_another() {
+    let (_cluster, first, second) = attached(&["--capture"]).await;
+    let project = tempfile::tempdir().unwrap();
+    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/agent/apps/protect");
+    for file in ["Protect.cs", "protect.csproj"] {
+        fs::copy(sources.join(file), project.path().join(file)).unwrap();
+    }
+    let dotnet = |line: &str| {
+        let mut command = Command::new("dotnet");
+        command
+            .env("DOTNET_CLI_HOME", project.path())
+            .env("DOTNET_CLI_TELEMETRY_OPTOUT", "1")
+            .env("DOTNET_SYSTEM_GLOBALIZATION_INVARIANT", "1");
+        succeed(command.args(line.split(' ')).current_dir(project.path())).unwrap()
+    };
+    dotnet("build --disable-build-servers --source . --output bin");
+
+    let [written, received] = [&first, &second].map(|it| it.path("keys"));
+    let protected = dotnet(&format!("bin/protect.dll {}", written.display()));
+    until("the key", || {
+        tree(&first.path("")) == tree(&second.path(""))
+    })
+    .await;
+    let opened = dotnet(&format!(
+        "bin/protect.dll {} {protected}",
+        received.display()
+    ));
+    assert_eq!(opened, "a session");
 }
