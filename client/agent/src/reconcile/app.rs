@@ -147,6 +147,7 @@ impl Reconciler {
                 local.was_up_to_date = is_loaded && had_good_files;
             }
             local.echoes = (!self.skips_reload).then_some(echoes.unwrap_or(0));
+            local.note = None;
             local.scan_within(Duration::ZERO);
         }
         let saved = self.save_record().await;

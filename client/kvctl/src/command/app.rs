@@ -5,6 +5,7 @@ mod attach;
 mod change;
 mod detach;
 pub(crate) mod diff;
+mod discard;
 mod export;
 mod machine;
 pub(crate) mod status;
@@ -35,6 +36,7 @@ enum Action {
     Status(status::Status),
     Diff(diff::Diff),
     Push(change::Push),
+    Discard(discard::Discard),
     Edit(change::Edit),
     History(status::History),
     Rollback(change::Rollback),
@@ -53,6 +55,7 @@ impl AppCommand {
             Action::Status(command) => boxed(command.run(session)),
             Action::Diff(command) => boxed(command.run(session)),
             Action::Push(command) => boxed(command.run(session)),
+            Action::Discard(command) => boxed(command.run(session)),
             Action::Edit(command) => boxed(command.run(session)),
             Action::History(command) => boxed(command.run(session)),
             Action::Rollback(command) => boxed(command.run(session)),

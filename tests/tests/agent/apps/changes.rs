@@ -57,6 +57,16 @@ async fn files_that_fail_on_the_first_node_reach_no_service() {
     assert_eq!([first.read("a"), second.read("a")], ["1", "bad"]);
     assert_eq!((first.reloads().len(), second.reloads().len()), (0, 1));
 
+    let diff = second.app("diff", &[]).await.stdout;
+    assert!(
+        diff.starts_with("changed /etc/shop/a\n@@ -1 +1 @@\n-1\n"),
+        "{diff}"
+    );
+    second.write("new", "");
+    second.app("discard", &["--yes"]).await.success();
+    assert!(second.read("a") == "1" && !second.path("new").exists());
+
+    second.write("a", "bad");
     second.app("push", &["--now"]).await.success();
     for machine in [&first, &second] {
         machine.until_status("last good files").await;

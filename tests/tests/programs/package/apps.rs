@@ -50,10 +50,13 @@ async fn six_commands_put_a_service_on_three_nodes() {
         machines[node].run(&script(step)).await;
     }
     namespaces.connect(0, false).unwrap();
-    drop(machines.remove(0));
     for (node, step) in AFTER_THE_LOSS {
-        machines[node - 1].run(&script(step)).await;
+        machines[node].run(&script(step)).await;
     }
+    namespaces.connect(0, true).unwrap();
+    machines[0]
+        .run("eventually kvctl app detach shop; fails pgrep redis-server")
+        .await;
 }
 
 const FUNCTIONS: &str = r#"
@@ -123,6 +126,7 @@ const A_STANDBY_HAS_EVERYTHING_AND_PUSHES: &str = r#"
     test "$(stat -c %U /etc/shop/shop.conf)" = redis
     sed -i s/100/200/ /etc/shop/shop.conf
     kvctl app push shop
+    kvctl app status shop
     eventually has 200
     on n1
 "#;
@@ -150,7 +154,8 @@ const THE_SERVICE_REWRITES_ITS_SETTINGS: &str = r#"
 "#;
 
 const THE_SERVICE_OUTLIVES_ITS_APP: &str = r#"
-    kvctl app detach shop
+    fails kvctl app detach shop
+    kvctl app remove shop --force --yes
     systemctl is-enabled shop
     redis-cli config get maxclients | grep -x 300
 "#;

@@ -125,7 +125,7 @@ impl Add {
         manifest.entries.extend(new.manifest.entries);
         manifest.to_secret()?;
         if self.setup.dry_run {
-            session.output.info(attach::describe(name, &definition));
+            attach::describe(session, name, &definition);
             session.output.info(format_args!(
                 "dry run, nothing was written: {summary} would be stored"
             ));

@@ -19,7 +19,7 @@ use serde_json::{Value as Json, json};
 use super::{Named, diff, machine::Machine, status, systemd};
 use crate::{
     command::kv::edit::file_error,
-    convert::{arguments::parse_identity, text::escape, time},
+    convert::{arguments::parse_identity, time},
     error::CommandError,
     plaintext::{self, SecretArgument},
     prompt::{self, Prompt},
@@ -162,7 +162,7 @@ impl Setup {
         let attachment =
             Attachment::new(name, definition, &self.machine.root()?, &self.node(name)?);
         let earlier = self.machine.attachment(name)?;
-        session.output.info(describe(name, definition));
+        describe(session, name, definition);
         let stored = app.files().await?.manifest.within(&attachment.app.scope()?);
         let differs = show_differences(session, &attachment, &stored)?;
         if self.dry_run {
@@ -237,14 +237,20 @@ impl Token {
 }
 
 /// All that takes effect on a machine.
-pub(super) fn describe(name: &AppName, definition: &Definition) -> String {
-    let lines = status::properties(definition).into_iter();
-    let lines: String = lines
-        .map(|(what, value)| format!("  {what:8} {}\n", escape(&value)))
-        .collect();
-    format!(
-        "the app {name}:\n{lines}Commands run as root. Whoever may write these files in the store gains the privileges of the service."
-    )
+pub(super) fn describe(session: &Session, name: &AppName, definition: &Definition) {
+    let output = &session.output;
+    output.info(format_args!("the app {name}:"));
+    for (what, value) in status::properties(definition) {
+        output.info(format_args!("  {what:8} {value}"));
+    }
+    output.info(
+        "Commands run as root. Whoever may write these files in the store gains the privileges of the service.",
+    );
+}
+
+/// The agent of a node, as grants and reports name it.
+pub(super) fn grantee(name: &AppName, node: &str) -> String {
+    format!("client/{}", name.identity(node))
 }
 
 pub(super) fn report(session: &Session, json: Json) -> Result<(), CommandError> {
@@ -305,7 +311,7 @@ async fn give_identity(
     let (name, access) = (&attachment.app.name, client.access());
     if let Ok(context) = Context::load(attachment.context()) {
         access
-            .change_grant(name.identity(&attachment.node), &[&name.role()], &[])
+            .change_grant(grantee(name, &attachment.node), &[&name.role()], &[])
             .await?;
         match session
             .client_of(&context)?

@@ -1,6 +1,10 @@
 //! `app push`, `app edit` and `app rollback`: new files for all nodes, tried on one of them first.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
 use holdfast_app::{App, Contents, Files, Kind, Manifest, scan};
 use holdfast_client::{
@@ -305,6 +309,7 @@ impl Publication {
                 "a later change deletes the replaced contents: {error}"
             ));
         }
+        until_delivered(session, app).await;
         session.output.info(format_args!(
             "published; `kvctl app rollback {name}` undoes it"
         ));
@@ -360,8 +365,38 @@ impl Publication {
             .find(|it| !it.deleted)
             .map_or(0, |it| it.entry.modified.get());
         Err(CommandError::failed(format!(
-            "the change was reverted: {}. `kvctl app export {name} --revision {tried} --root DIR` saves the files that were tried",
+            "the change was reverted: {}. The details are in `journalctl -u kvagent@{name}` on the node, and `kvctl app export {name} --revision {tried} --root DIR` saves the files that were tried",
             ended.reason
         )))
     }
 }
+
+/// Waits briefly for the nodes, and names those that do not use the new files.
+async fn until_delivered(session: &Session, app: &App) {
+    let deadline = Instant::now() + DELIVERY_TIME;
+    let is_late = |node: &status::Node| {
+        [Standing::Behind, Standing::Pending]
+            .map(Standing::as_str)
+            .contains(&node.state)
+    };
+    // Whoever may publish need not be allowed to see the nodes.
+    let mut nodes = status::nodes(app).await.unwrap_or_default();
+    while nodes.iter().any(is_late) && Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        nodes = status::nodes(app).await.unwrap_or_default();
+    }
+    for node in nodes
+        .iter()
+        .filter(|it| it.state != Standing::Applied.as_str())
+    {
+        session.output.warn(format_args!(
+            "{} is {}; see `kvctl app status {}`",
+            node.node,
+            node.state,
+            app.name()
+        ));
+    }
+}
+
+const DELIVERY_TIME: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -10,7 +10,11 @@ use holdfast_model::{
 };
 use serde_json::json;
 
-use super::{attach::report, machine::Machine, status, systemd};
+use super::{
+    attach::{grantee, report},
+    machine::Machine,
+    status, systemd,
+};
 use crate::{command::kv::edit::file_error, error::CommandError, prompt, session::Session};
 
 /// Stop the agent of an app on this machine. The files stay
@@ -82,8 +86,24 @@ impl Detach {
         if let Some(service) = service.as_ref().filter(|_| has_others) {
             hand_over(session, &app, service, node).await?;
         }
+        // A node that was lost when the app was removed must not start a second instance.
+        let is_removed = app.definition().await.is_err();
+        let is_known = match name.as_str().parse() {
+            Ok(service) => client.services().get(&service).await.is_ok(),
+            Err(_) => false,
+        };
+        let keeps_service = is_known && !is_removed && !has_others;
         if self.machine.uses_systemd() {
-            systemd::detach(name, !has_others)?;
+            for unit in systemd::detach(name, keeps_service)? {
+                match keeps_service {
+                    true => session.output.warn(format_args!(
+                        "{unit} runs here without failover; if it had a floating address, assign that yourself"
+                    )),
+                    false => session.output.info(format_args!(
+                        "{unit} stays stopped here, because another node may run it"
+                    )),
+                }
+            }
         } else {
             session
                 .output
@@ -95,21 +115,13 @@ impl Detach {
         session
             .output
             .info(format_args!("{name} is detached, and its files stay"));
-        match (&service, has_others) {
-            (Some(_), true) => session
-                .output
-                .info("the service stays stopped here, because other nodes run it"),
-            (Some(_), false) => session.output.warn(
-                "the service has no failover any more; give this machine its address yourself",
-            ),
-            (None, _) => {}
-        }
         if attachment.certificate_folder().exists() {
             session
                 .output
                 .warn("its certificate stays, but is no longer renewed here");
         }
-        if let Err(error) = forget_node(&app, service.as_ref().map(|it| &it.name), node).await {
+        let forgotten = forget_node(&app, service.as_ref().map(|it| &it.name), node).await;
+        if let (Err(error), false) = (forgotten, is_removed) {
             let (identity, role) = (name.identity(node), name.role());
             session.output.warn(format_args!(
                 "the agent's identity keeps its rights ({error}); as an administrator, run `kvctl grant remove {identity} {role}`"
@@ -130,7 +142,7 @@ impl Remove {
             App::new(&session.connect().await?, name, ""),
             machine.attachment(name)?,
         );
-        let (client, prefix) = (app.client(), format!("client/{}", name.identity("")));
+        let (client, prefix) = (app.client(), grantee(name, ""));
         let grants = client.access().grants().await?.into_iter();
         let holders: Vec<_> = grants
             .filter(|it| it.roles.contains(&name.role()))
@@ -214,7 +226,13 @@ async fn hand_over(
     app.client()
         .services()
         .change(&service.name, &Event::Move { to, reason })
-        .await?;
+        .await
+        .map_err(|error| {
+            CommandError::from(error).context(format_args!(
+                "nothing was detached; if the other nodes are lost for good, use `kvctl app remove {} --force`. The service cannot move",
+                app.name()
+            ))
+        })?;
     let why = "no other node runs the service; nothing was detached, see `kvctl service status`";
     until(app, why, |it| !is_here(it) && it.condition() == "running").await
 }
@@ -249,7 +267,7 @@ async fn forget_node(
     }
     client
         .access()
-        .change_grant(name.identity(node), &[], &[&name.role()])
+        .change_grant(grantee(name, node), &[], &[&name.role()])
         .await?;
     for prefix in [
         name.prefix(),
@@ -257,7 +275,7 @@ async fn forget_node(
         AGENTS.to_owned(),
     ] {
         let options = ForgetOptions {
-            identity: Some(format!("client/{}", name.identity(node))),
+            identity: Some(grantee(name, node)),
             ..ForgetOptions::default()
         };
         client.fleet().forget(prefix, options).await?;

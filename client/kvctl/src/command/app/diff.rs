@@ -10,10 +10,7 @@ use similar::TextDiff;
 
 use super::{Named, machine::Machine};
 use crate::{
-    convert::{
-        arguments::parse_revision,
-        text::{escape, escape_lines},
-    },
+    convert::{arguments::parse_revision, text::escape},
     error::CommandError,
     session::Session,
 };
@@ -70,9 +67,10 @@ impl Diff {
                 .json(&json!({ "differences": differences }))?;
         } else {
             for Difference { summary, diff, .. } in &differences {
-                session
-                    .output
-                    .line(format!("{summary}\n{}", escape_lines(diff)).trim_end_matches('\n'))?;
+                session.output.line(summary)?;
+                for line in diff.split_terminator('\n') {
+                    session.output.line(line)?;
+                }
             }
         }
         Ok(if differences.is_empty() {

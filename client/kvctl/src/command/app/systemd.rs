@@ -114,7 +114,8 @@ pub(super) fn start_service(definition: &Definition) -> Result<(), CommandError>
 }
 
 /// Stops the agent and removes the drop-ins. With `keeps_service`, a service that had failover runs here from now on.
-pub(super) fn detach(name: &AppName, keeps_service: bool) -> Result<(), CommandError> {
+/// Returns the units that had failover.
+pub(super) fn detach(name: &AppName, keeps_service: bool) -> Result<Vec<String>, CommandError> {
     let units = units_of(name);
     let bound: Vec<_> = units.iter().filter(|unit| is_bound(unit, name)).collect();
     systemctl(&["disable", "--now", &agent_unit(name)])?;
@@ -129,7 +130,7 @@ pub(super) fn detach(name: &AppName, keeps_service: bool) -> Result<(), CommandE
     for unit in bound.iter().filter(|_| keeps_service) {
         systemctl(&["enable", "--now", unit])?;
     }
-    Ok(())
+    Ok(bound.into_iter().cloned().collect())
 }
 
 /// Lets the agent write the paths of the app. A file is replaced through its folder.
