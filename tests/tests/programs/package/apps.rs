@@ -50,11 +50,13 @@ async fn six_commands_put_a_service_on_three_nodes() {
         machines[node].run(&script(step)).await;
     }
     namespaces.connect(0, false).unwrap();
+    machines[0].cut_power();
     for (node, step) in AFTER_THE_LOSS {
         machines[node].run(&script(step)).await;
     }
+    let first = machines.remove(0).boot_again(&namespaces.file(0)).await;
     namespaces.connect(0, true).unwrap();
-    machines[0]
+    first
         .run("eventually kvctl app detach shop; fails pgrep redis-server")
         .await;
 }

@@ -16,7 +16,7 @@ use super::{repository, run};
 pub(super) struct Machine {
     /// The process id of its systemd.
     init: String,
-    _cgroup: Cgroup,
+    cgroup: Cgroup,
     container: Process,
     folder: TempDir,
 }
@@ -49,6 +49,11 @@ impl Machine {
         machines
     }
 
+    /// Ends all its processes at once.
+    pub(super) fn cut_power(&self) {
+        fs::write(self.cgroup.0.join("cgroup.kill"), "1").unwrap();
+    }
+
     /// After it has shut down.
     pub(super) async fn boot_again(mut self, network: &Path) -> Self {
         self.container.wait(BOOT_TIMEOUT).unwrap();
@@ -67,7 +72,7 @@ impl Machine {
         let init = wait::until("systemd", BOOT_TIMEOUT, || async { cgroup.init() }).await;
         let machine = Self {
             init: init.unwrap_or_else(|error| panic!("{error}: {:?}", fs::read_to_string(log))),
-            _cgroup: cgroup,
+            cgroup,
             container,
             folder,
         };
