@@ -115,9 +115,14 @@ impl Attachment {
 
     /// The manifest that the agent has installed last, from its record.
     pub fn installed(&self) -> Option<Manifest> {
-        let record = self.state.join(format!("records/{}.json", self.app.name));
-        let mut record: Json = serde_json::from_slice(&guarded_fs::read(record).ok()?).ok()?;
+        let record = guarded_fs::read(self.record_file()).ok()?;
+        let mut record: Json = serde_json::from_slice(&record).ok()?;
         serde_json::from_value(record.pointer_mut("/installed/manifest")?.take()).ok()
+    }
+
+    /// Without this file, the agent takes the files on the disk for foreign ones.
+    pub fn record_file(&self) -> PathBuf {
+        self.state.join(format!("records/{}.json", self.app.name))
     }
 
     /// The complete settings of the agent. The private key of the certificate belongs to `user`.
@@ -139,6 +144,10 @@ impl Attachment {
             Some(("tcp", address)) => json!({ "tcp": address, "interval": "2s" }),
             _ => json!({ "exec": shell(health), "interval": "2s" }),
         });
+        // With failover, the guard watches the unit.
+        let unit = definition.unit.as_ref().filter(|_| !definition.failover);
+        let is_active = |unit| json!({ "exec": ["systemctl", "is-active", "--quiet", "--", unit], "interval": "2s" });
+        let health = health.or(unit.map(is_active));
         let check = definition
             .check
             .as_ref()

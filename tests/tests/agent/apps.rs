@@ -312,6 +312,11 @@ async fn data_is_named_before_anything_is_stored() {
         .app("add", &["/etc/shop/a", "--address", "192.0.2.50"])
         .await
         .fails(2, &["/24"]);
+    let of_node = ["/etc/shop/a", "--exec", "true", "--address", "127.0.0.1/8"];
+    machine
+        .app("add", &of_node)
+        .await
+        .fails(2, &["address of the node n1"]);
     assert_eq!(machine.admin.json("status").await["revision"], 0);
 }
 

@@ -61,6 +61,9 @@ pub(crate) fn run(arguments: &arguments::Copies) -> Result<ExitCode, CommandErro
             (None, None) if is_managed => {
                 Err("the agent would replace it again; add --to FILE".into())
             }
+            (None, None) if is_app => restore(copies, &id).map(|done| {
+                format!("{done} on this node; `kvctl app push {set}` gives it to the others")
+            }),
             (None, None) => restore(copies, &id),
         };
         let failed = |error: Box<dyn Error>| {

@@ -115,6 +115,9 @@ pub(crate) struct HookRun {
     /// The certificate that the service used after this attempt, if it was probed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) served: Option<CertificateSummary>,
+    /// Whether the service was not reloaded, as after a change that its own node has captured.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_skipped: bool,
 }
 
 /// The file of a record, locked while this exists.

@@ -33,6 +33,10 @@ pub(super) struct LocalFiles {
     pub(super) discards_changes: bool,
     /// The [echoes](holdfast_app::Entry::echoes) of the files that the service was last told to load.
     pub(super) echoes: Option<u8>,
+    /// Whether changes may be left from a time as the holder, rather than made on a standby.
+    pub(super) may_be_leftovers: bool,
+    /// The digest of the files that the service had when an installation began.
+    loaded: Option<String>,
     is_outdated: bool,
     /// Whether the service had loaded the last good files when others were installed.
     was_up_to_date: bool,
@@ -53,6 +57,8 @@ impl LocalFiles {
             note: None,
             discards_changes: false,
             echoes: None,
+            may_be_leftovers: true,
+            loaded: None,
             is_outdated: false,
             was_up_to_date: false,
         })
@@ -100,6 +106,12 @@ impl Reconciler {
             .local
             .as_mut()
             .expect("the settings of an app were checked");
+        if was_whole {
+            let loaded = before.as_ref().filter(|_| is_loaded);
+            local.loaded = loaded.map(|it| it.digest.clone());
+        }
+        // A full disk must not restart the service at each attempt.
+        let is_undone = !was_whole && local.loaded.as_ref() == Some(&desired.digest);
         let merges = !std::mem::take(&mut local.discards_changes) && (captures || is_repair);
         let (scope, files, copies) = (Arc::clone(&local.scope), files.clone(), self.copies.clone());
         let node = self.place.node_name().unwrap_or_default().to_owned();
@@ -140,7 +152,8 @@ impl Reconciler {
             } else {
                 captures
             };
-        self.skips_reload = is_loaded && was_whole && (is_known || echoes >= Some(MAX_ECHOES));
+        let is_needless = was_whole && (is_known || echoes >= Some(MAX_ECHOES));
+        self.skips_reload = is_loaded && (is_needless || is_undone);
         if let Some(local) = &mut self.local {
             // A fallback keeps what the failed installation has found.
             if !is_fallback {

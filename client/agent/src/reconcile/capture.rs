@@ -110,6 +110,11 @@ impl Reconciler {
 
     /// Returns a note if they stay unpublished.
     async fn handle_changes(&mut self, feed: &Feed, found: Local) -> Option<String> {
+        let is_holder = self.usage().facts().fence.is_some();
+        let local = self.local.as_mut()?;
+        local.may_be_leftovers = is_holder || (local.may_be_leftovers && !found.changes.is_empty());
+        let is_standby = !is_holder && self.statuses.is_needed(self.settings.name.as_str());
+        let is_edited_on_standby = is_standby && !local.may_be_leftovers;
         if found.changes.is_empty() {
             return None;
         }
@@ -117,15 +122,15 @@ impl Reconciler {
             self.settings.name.clone(),
             summarize(&Vec::from_iter(found.changes.keys().cloned())),
         );
-        if !self.settings.captures() {
+        if !self.settings.captures() || is_edited_on_standby {
             return Some(format!(
                 "local changes were not pushed: {paths}; publish them with `kvctl app push {name}`"
             ));
         }
-        let published = match self.usage().facts().fence {
+        let published = match is_standby {
             _ if feed.is_offline() => Err(Delay::Briefly("no server answers".to_owned())),
-            None if self.statuses.is_needed(name.as_str()) => self.yield_to_holder().await,
-            _ => self.capture(found, false).await,
+            true => self.yield_to_holder().await,
+            false => self.capture(found, false).await,
         };
         match published.err()? {
             Delay::Briefly(why) => {
@@ -140,7 +145,7 @@ impl Reconciler {
         }
     }
 
-    /// On a standby, changes wait for a takeover by this node. If another node runs the service, they are a conflict.
+    /// What a holder has left waits for its return. If another node runs the service, they are a conflict.
     async fn yield_to_holder(&mut self) -> Result<(), Delay> {
         let waits = || Delay::Briefly("this node does not run the service".to_owned());
         let name = self.settings.name.as_str().parse().map_err(|_| waits())?;

@@ -27,6 +27,7 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Attempt {
     failure: Option<String>,
+    was_skipped: bool,
     /// Whether the hook itself has failed.
     is_refused: bool,
     /// Whether the check of an app has failed, so that the service has not seen the files.
@@ -143,6 +144,7 @@ impl Reconciler {
             failure: attempt.failure.clone(),
             at_ms: install::now_ms(),
             served: attempt.served.clone(),
+            was_skipped: attempt.was_skipped,
         });
         let has_fallen_back = attempt.failure.is_none() && !self.is_failed_set_installed();
         if let Some(failed) = &mut self.record.failed {
@@ -173,6 +175,7 @@ impl Reconciler {
             (attempt.failure, attempt.is_refused, attempt.is_invalid) = (Some(why), true, true);
             return Some(attempt);
         }
+        attempt.was_skipped = skips_reload;
         if let Some(hook) = self.settings.hook.as_ref().filter(|_| !skips_reload) {
             let folder = install::current_folder(&self.settings);
             let context = self.hook_context(folder, installed.revision);

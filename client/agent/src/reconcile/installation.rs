@@ -36,7 +36,11 @@ impl Reconciler {
                 false
             }
             Err(InstallFailure::Failed(why)) => {
+                let previous = self.rejected.take();
                 self.report_problem(revision, why);
+                // Each attempt may change files that the service uses.
+                self.rejected = (desired.app.is_some())
+                    .then(|| RejectedSet::new(previous, &desired.digest, MAX_RETRY_DELAY));
                 false
             }
         }

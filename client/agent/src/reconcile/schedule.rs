@@ -162,6 +162,7 @@ mod tests {
             failure: failure.map(str::to_owned),
             at_ms: 0,
             served: None,
+            was_skipped: false,
         };
         Record {
             installed: Some(installed),

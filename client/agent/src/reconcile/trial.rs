@@ -28,6 +28,10 @@ pub(super) struct GoodFiles {
 impl Reconciler {
     /// Returns whether the set must be reconciled now.
     pub(super) async fn follow_trial(&mut self, feed: &mut Feed) -> bool {
+        let is_holder = self.usage().facts().fence.is_some();
+        if let Some(local) = &mut self.local {
+            local.may_be_leftovers |= is_holder;
+        }
         if let Some((remedy, answer)) = self.usage().take_request() {
             // Fails only if the service no longer waits.
             let _ = answer.send(self.apply(feed, remedy).await);
@@ -243,7 +247,12 @@ impl Reconciler {
             Action::Signal(_) => is_verified,
             _ => true,
         };
-        settings.watched || settings.hook.as_ref().is_some_and(is_taken)
+        let was_skipped = self
+            .record
+            .hook_run
+            .as_ref()
+            .is_some_and(|it| it.was_skipped);
+        settings.watched || (!was_skipped && settings.hook.as_ref().is_some_and(is_taken))
     }
 
     /// Whether anything tells how the service does after the hook.

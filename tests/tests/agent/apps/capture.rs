@@ -4,7 +4,7 @@ use std::{fs, io::Write as _, path::Path, process::Command};
 
 use holdfast_tests::harness::cluster::succeed;
 
-use super::{attached, tree};
+use super::{Machine, attached, tree};
 use crate::until;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -113,6 +113,24 @@ async fn services_that_rewrite_a_file_at_each_reload_come_to_rest() {
         since.elapsed().as_secs() >= 3 && first.read("stamp") == second.read("stamp")
     };
     until("the end of the reloads", is_at_rest).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_has_changed_on_a_detached_node_is_not_published() {
+    let (cluster, first, mut second) = attached(&["--capture"]).await;
+    let mut clone = Machine::new(&cluster, "clone");
+    clone.name = "n2";
+    clone.app("attach", &[]).await.fails(1, &["--node"]);
+
+    second.agent = None;
+    second.app("detach", &[]).await.success();
+    second.write("a", "the default");
+    let shown = second.app("attach", &[]).await.stderr;
+    assert!(shown.contains("changed /etc/shop/a"), "{shown}");
+    second.start();
+    second.until_file("a", "1").await;
+    assert_eq!(second.kept().await[0].1, "the default");
+    assert_eq!(first.read("a"), "1");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -72,6 +72,9 @@ async fn files_that_fail_on_the_first_node_reach_no_service() {
         machine.until_status("last good files").await;
         assert_eq!(machine.read("a"), "1");
     }
+    first.write("b", "2");
+    first.app("push", &[]).await.fails(1, &["has rejected"]);
+    first.write("b", "1");
     first.admin.ok("app rollback shop --now").await;
     first.until_status("").await;
 }
@@ -180,4 +183,22 @@ async fn an_app_holds_a_thousand_files_and_16_mib() {
         .app("push", &["--force"])
         .await
         .fails(1, &["at most 2500"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn files_that_cannot_be_written_reload_no_service() {
+    let (_cluster, first, second) = attached(&[]).await;
+    // A file cannot replace a folder that has an ignored file.
+    second.write("c/.ignored.swp", "");
+    first.write("a", "2");
+    first.write("c", "");
+    first.app("push", &["--now"]).await.success();
+    until("two attempts", || {
+        second.log().matches("installed a set").count() > 2
+    })
+    .await;
+    assert_eq!(second.reloads(), ["11"]);
+
+    std::fs::remove_dir_all(second.path("c")).unwrap();
+    until("the reload", || second.reloads() == ["11", "21"]).await;
 }

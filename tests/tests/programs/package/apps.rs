@@ -92,7 +92,7 @@ const THE_SETTINGS: &str = r#"
 "#;
 
 /// With the index of their machine.
-const BEFORE_THE_LOSS: [(usize, &str); 9] = [
+const BEFORE_THE_LOSS: [(usize, &str); 10] = [
     (
         0,
         "eventually on n1; eventually ready n2; eventually ready n3",
@@ -103,6 +103,7 @@ const BEFORE_THE_LOSS: [(usize, &str); 9] = [
         "kvctl app add web /etc/nginx --unit nginx --check 'nginx -t' --health http://127.0.0.1/",
     ),
     (1, "kvctl app attach web"),
+    (2, A_CHANGE_THAT_ENDS_THE_UNIT_IS_REVERTED),
     (1, A_CHANGE_THAT_FAILS_THE_CHECK_IS_REVERTED),
     (0, THE_SERVICE_MAY_CHANGE_ITS_FILES),
     (1, "kvctl app attach shop --yes"),
@@ -140,6 +141,18 @@ const A_CHANGE_THAT_FAILS_THE_CHECK_IS_REVERTED: &str = r#"
     echo nonsense >/etc/nginx/conf.d/new.conf
     fails kvctl app push web
     for node in 1 2; do curl -sf http://192.0.2.$node:81/; done
+    rm -r /etc/nginx
+    eventually grep listen /etc/nginx/conf.d/new.conf
+"#;
+
+const A_CHANGE_THAT_ENDS_THE_UNIT_IS_REVERTED: &str = r#"
+    printf '[Service]\nExecStart=sh -c "sleep 1; grep -q good /etc/job && exec sleep infinity"\n' >/etc/systemd/system/job.service
+    echo good >/etc/job
+    kvctl app add job /etc/job --unit job
+    echo bad >/etc/job
+    fails kvctl app push job
+    eventually grep good /etc/job
+    eventually systemctl is-active job
 "#;
 
 const THE_SERVICE_MAY_CHANGE_ITS_FILES: &str = r#"

@@ -92,6 +92,7 @@ impl Add {
             self.setup.check(name, &definition)?;
         }
         let app = self.app.connect(session).await?;
+        check_addresses(&app, &definition).await?;
         let stored = app.client().get(name.definition_key()).await?;
         let stored = stored.map(|found| Definition::read(found.value()).ok());
         if stored
@@ -230,6 +231,23 @@ impl Add {
         }
         Ok(())
     }
+}
+
+/// The holder would take the address from a node, and so cut it off.
+async fn check_addresses(app: &App, definition: &Definition) -> Result<(), CommandError> {
+    for address in &definition.addresses {
+        let floating = address.split('/').next().and_then(|it| it.parse().ok());
+        for member in app.client().cluster().member_list().await?.members {
+            let own = tokio::net::lookup_host(&member.address).await;
+            if own.is_ok_and(|mut own| own.any(|it| Some(it.ip()) == floating)) {
+                return Err(CommandError::usage(format!(
+                    "{address} is the address of the node {}; nothing was stored, choose one that no machine has",
+                    member.name
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// A certificate of the same name that exists already is used as it is.

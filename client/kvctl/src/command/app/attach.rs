@@ -9,7 +9,7 @@ use std::{
 
 use holdfast_app::{App, AppName, Attachment, Definition, Kind, Manifest, Owners, scan};
 use holdfast_client::{
-    Client, Context, ReportState, guarded_fs,
+    Client, Context, ReportState, Standing, guarded_fs,
     identity::{Enrolment, TokenOptions},
 };
 use holdfast_model::rollout::NOT_RUN;
@@ -164,7 +164,13 @@ impl Setup {
         let earlier = self.machine.attachment(name)?;
         describe(session, name, definition);
         let stored = app.files().await?.manifest.within(&attachment.app.scope()?);
-        let differs = show_differences(session, &attachment, &stored)?;
+        // The agent of an attached app may follow the store already.
+        let installed = earlier.as_ref().and_then(Attachment::installed);
+        let differs = installed.is_none_or(|it| it.entries != stored.entries)
+            && show_differences(session, &attachment, &stored)?;
+        if grants && !attachment.context().exists() {
+            check_name_is_free(app, &attachment.node).await?;
+        }
         if self.dry_run {
             session.output.info("dry run, nothing was written");
             return report(session, json!({ "app": name, "dry_run": true }));
@@ -184,13 +190,18 @@ impl Setup {
         if grants {
             give_identity(session, app.client(), &attachment).await?;
         }
+        // What has happened to the files while the app was detached is no change to publish.
+        let record = attachment.record_file();
+        if earlier.is_none() && record.exists() {
+            fs::remove_file(&record).map_err(|error| file_error(&record, &error))?;
+        }
         if self.machine.uses_systemd() {
             let began = app.client().fleet().list(name.prefix()).await?.now;
-            systemd::attach(&attachment, definition, &stored, &file)?;
+            systemd::attach(&attachment, definition, &file)?;
             until_installed(app, &attachment, began).await?;
             systemd::start_service(definition)?;
             session.output.info(format_args!(
-                "{name} is attached. Next, run `kvctl app attach {name}` on the other nodes; `kvctl app status {name}` shows all"
+                "{name} is attached. `kvctl app attach {name}` attaches further nodes, and `kvctl app status {name}` shows all"
             ));
         } else {
             let earlier = guarded_fs::read(&file).ok();
@@ -270,13 +281,6 @@ fn show_differences(
     for (path, entry) in &stored.entries {
         owners.of(path, entry)?;
     }
-    // The agent follows the store already.
-    if attachment
-        .installed()
-        .is_some_and(|installed| installed.entries == stored.entries)
-    {
-        return Ok(false);
-    }
     let present = scan(&attachment.app.scope()?, stored)?.manifest;
     let changes = present.changes_to(stored);
     let (lost, new): (Vec<_>, Vec<_>) = changes
@@ -300,6 +304,21 @@ fn show_differences(
         ));
     }
     Ok(!lost.is_empty())
+}
+
+/// Two machines with one name would stop each other's service.
+async fn check_name_is_free(app: &App, node: &str) -> Result<(), CommandError> {
+    let is_running = |it: &status::Node| {
+        it.node.eq_ignore_ascii_case(node) && it.state != Standing::Stale.as_str()
+    };
+    match status::nodes(app).await?.iter().any(is_running) {
+        true => Err(CommandError::failed(format!(
+            "another machine has attached {} as {node}; nothing was changed, choose another name with --node. If this machine \
+             replaces it, repeat the command three minutes after its end",
+            app.name()
+        ))),
+        false => Ok(()),
+    }
 }
 
 /// An agent that was detached keeps its identity, whose key opens its copies.

@@ -105,6 +105,17 @@ impl Push {
                 )));
             }
         };
+        let has_rejected = |it: &status::Node| {
+            it.node == attachment.node && it.state == Standing::Rejected.as_str()
+        };
+        if base.entries != stored.manifest.within(&scope).entries
+            && status::nodes(&app).await?.iter().any(has_rejected)
+        {
+            return Err(CommandError::failed(format!(
+                "this node has rejected the stored files; nothing was published. Add --force to replace them with the files here, or \
+                 use `kvctl app rollback {name}` first"
+            )));
+        }
         let mut local = scan(&scope, &base)?;
         if let Some(why) = local.refusal() {
             session
@@ -298,7 +309,10 @@ impl Publication {
             return report(session, result);
         }
         let is_running = |entry: &holdfast_client::FleetEntry| entry.standing() != Standing::Stale;
-        if self.now || !status::reports(app).await?.iter().any(is_running) {
+        // A service that is down cannot try the files, and may be waiting for them.
+        let service = status::service(app).await?;
+        let is_down = service.is_some_and(|it| it.condition() != "running");
+        if self.now || is_down || !status::reports(app).await?.iter().any(is_running) {
             app.switch(stored, &manifest, Transaction::new(), note)
                 .await?;
         } else {
@@ -365,7 +379,7 @@ impl Publication {
             .find(|it| !it.deleted)
             .map_or(0, |it| it.entry.modified.get());
         Err(CommandError::failed(format!(
-            "the change was reverted: {}. The details are in `journalctl -u kvagent@{name}` on the node, and `kvctl app export {name} --revision {tried} --root DIR` saves the files that were tried",
+            "the change was reverted: {}. The details are in `journalctl -u kvagent@{name}` on the node, and `kvctl app export {name} --revision {tried} --root DIR` saves the files that were tried. If the service was down before, add --now",
             ended.reason
         )))
     }

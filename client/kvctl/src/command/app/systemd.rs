@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use holdfast_app::{AppName, Attachment, Definition, Manifest};
+use holdfast_app::{AppName, Attachment, Definition};
 use holdfast_client::guarded_fs;
 
 use super::attach::{check_settings, restore_file, write_file};
@@ -36,7 +36,24 @@ pub(super) fn check(name: &AppName, definition: &Definition) -> Result<(), Comma
                 property(unit, "Id")?
             )))
         }
-        _ => Ok(()),
+        Some(unit) => check_unit_is_free(unit, name, definition.failover),
+        None => Ok(()),
+    }
+}
+
+/// Failover of one app would stop the service of another.
+fn check_unit_is_free(unit: &str, name: &AppName, fails_over: bool) -> Result<(), CommandError> {
+    let files = fs::read_dir(drop_in(unit, name).with_file_name(""));
+    let mut apps = files.into_iter().flatten().flatten().filter_map(|file| {
+        let file = file.file_name().into_string().ok()?;
+        let app = file.strip_prefix("holdfast-app-")?.strip_suffix(".conf")?;
+        app.parse::<AppName>().ok()
+    });
+    match apps.find(|other| other != name && (fails_over || is_bound(unit, other))) {
+        Some(other) => Err(CommandError::failed(format!(
+            "{unit} belongs to the app {other} on this machine; nothing was changed, add the paths to that app with --replace"
+        ))),
+        None => Ok(()),
     }
 }
 
@@ -44,7 +61,6 @@ pub(super) fn check(name: &AppName, definition: &Definition) -> Result<(), Comma
 pub(super) fn attach(
     attachment: &Attachment,
     definition: &Definition,
-    stored: &Manifest,
     file: &Path,
 ) -> Result<(), CommandError> {
     let (name, unit) = (&attachment.app.name, definition.unit.as_deref());
@@ -56,10 +72,7 @@ pub(super) fn attach(
             file.to_owned(),
             attachment.settings(definition, user.as_deref())?,
         ),
-        (
-            drop_in(&agent_unit(name), name),
-            sandbox(definition, stored)?,
-        ),
+        (drop_in(&agent_unit(name), name), sandbox(definition)?),
     ];
     let order = format!("[Unit]\nWants={0}\nAfter={0}\n", agent_unit(name));
     let binding = if definition.failover {
@@ -133,18 +146,12 @@ pub(super) fn detach(name: &AppName, keeps_service: bool) -> Result<Vec<String>,
     Ok(bound.into_iter().cloned().collect())
 }
 
-/// Lets the agent write the paths of the app. A file is replaced through its folder.
-fn sandbox(definition: &Definition, stored: &Manifest) -> Result<String, CommandError> {
+/// Lets the agent write the folders that contain the paths of the app, because a path itself may be replaced or lost.
+fn sandbox(definition: &Definition) -> Result<String, CommandError> {
     let mut text = "[Service]\n".to_owned();
-    for path in &definition.paths {
-        let is_folder = stored
-            .entries
-            .get(path)
-            .is_some_and(|entry| entry.is_folder());
-        let folder = Path::new(path)
-            .ancestors()
-            .nth(usize::from(!is_folder))
-            .unwrap_or(Path::new(path));
+    for path in definition.paths.iter().map(Path::new) {
+        let parent = path.parent().filter(|it| *it != Path::new("/"));
+        let folder = parent.unwrap_or(path);
         // systemd makes only existing paths writable.
         guarded_fs::create_dir_all(folder, 0o755).map_err(|error| file_error(folder, &error))?;
         let quoted = folder
