@@ -163,7 +163,11 @@ impl Reconciler {
             return Err(waits());
         };
         local.discards_changes = true;
-        self.try_install(&desired).await.map_err(|_| waits())
+        self.try_install(&desired).await.map_err(|_| waits())?;
+        if let Some(local) = &mut self.local {
+            local.may_be_leftovers = false;
+        }
+        Ok(())
     }
 
     /// Merges the changes into the stored files. Conflicts are resolved when the other side's change is installed here.
