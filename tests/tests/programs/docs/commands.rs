@@ -107,10 +107,13 @@ fn calls(line: &str) -> Vec<Result<String, String>> {
 /// Follows the words of one call through the help.
 fn call(words: &[&str]) -> Result<String, String> {
     let mut command = words[0].to_owned();
-    let mut is_value = false;
+    let (mut is_value, mut is_quoted) = (false, false);
     for word in &words[1..] {
         let help = &help::all()[&command];
-        if std::mem::take(&mut is_value) {
+        if is_value {
+            // A value in quotes may have several words.
+            is_quoted ^= word.matches('\'').count() % 2 == 1;
+            is_value = is_quoted;
             continue;
         }
         if ["--", "|", ">", "&&", "#", "<"].contains(word) {

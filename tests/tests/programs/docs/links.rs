@@ -171,7 +171,8 @@ fn anchors(page: &Page) -> String {
 
 /// Whether it names something in the repository.
 fn is_path(span: &str) -> bool {
-    const FOLDERS: [&str; 10] = [
+    const FOLDERS: [&str; 11] = [
+        "client/app/",
         "client/formats/",
         ".ci/",
         "client/agent/",
