@@ -23,7 +23,7 @@ pub(crate) async fn measure(rounds: usize) -> anyhow::Result<()> {
     let cluster = Cluster::start().await?;
     wait::until_upgraded(&cluster).await?;
     recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares")).await?;
-    let roots = ["n1", "n2", "n3"].map(|name| cluster.folder().join(&format!("machine-{name}")));
+    let roots = ["n1", "n2", "n3"].map(|name| cluster.folder().join(format!("machine-{name}")));
     let folders = roots.clone().map(|root| root.join("etc/shop"));
     fs::create_dir_all(&folders[0])?;
     for number in 0..FILES {
