@@ -19,10 +19,10 @@ async fn a_lease_is_renewed_before_it_expires() {
     let started = Instant::now();
     wait_until("several renewals have arrived", async || {
         assert!(lease.is_alive(), "lost after {:?}", started.elapsed());
-        cluster.shared.state().renewals >= 6
+        // A renewal that is answered late is repeated, so their number does not tell the time.
+        cluster.shared.state().renewals >= 6 && started.elapsed() > lease.ttl()
     })
     .await;
-    assert!(started.elapsed() > lease.ttl());
 }
 
 #[tokio::test]
