@@ -78,7 +78,8 @@ impl Copies {
             let id = format!("{of_path}{}{suffix}", &of_content[..10]);
             let sealed = self.client.seal_local_data(&plaintext)?;
             replace_file(guarded_fs::entry(self.folder.join(&id))?, &sealed, 0o600)?;
-            tracing::warn!(path = %original.path.display(), id, "kept a copy of a file that is replaced; see `kvagent copies`");
+            // The id stays out of the log, because a password in a known file could be guessed from it.
+            tracing::warn!(path = %original.path.display(), "kept a copy of a file that is replaced; see `kvagent copies`");
             self.prune(of_path)
         };
         write().map_err(|cause| CopyError {
