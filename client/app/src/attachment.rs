@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 
 use crate::{AppError, AppName, Definition, Manifest, Scope};
 
-/// Each app has an agent of its own, so that its rights and its sandbox cover nothing else.
+/// Each app has an agent of its own, so that its rights cover no other app.
 #[derive(Clone, Debug)]
 pub struct Attachment {
     /// What the agent's set contains.

@@ -1,4 +1,4 @@
-//! The agent once overwrote the original of a file that it took over, and local edits, without a trace.
+//! The agent keeps the original of a file that it takes over, and local edits that it replaces.
 
 use std::fs;
 

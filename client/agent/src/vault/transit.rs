@@ -279,7 +279,6 @@ fn new_data_key(item: &Map<String, Json>) -> Result<Zeroizing<Vec<u8>>, Failure>
     Ok(key)
 }
 
-/// Vault's command line sends numbers as text.
 fn failed(error: TransitError) -> Failure {
     Failure::new(status(&error), chain(&error))
 }
