@@ -148,8 +148,8 @@ async fn a_revoked_permission_ends_on_every_node_and_open_watch() {
     let mirror = service.mirror("shop/").await.unwrap();
     assert!(mirror.get("shop/a").is_some());
     done(&admin, &["put", "shop/b", "1"]).await;
-    let seen = watch.next().await.unwrap();
-    assert!(matches!(seen, WatchItem::Events { .. }), "{seen:?}");
+    // A watch also reports its progress, so the event need not be the first item.
+    while !matches!(watch.next().await.unwrap(), WatchItem::Events { .. }) {}
     done(&admin, &["grant", "remove", "shop", "shop"]).await;
     done(&admin, &["put", "shop/c", "1"]).await;
     let ended = loop {
