@@ -141,4 +141,6 @@ pub const UNCHECKED: &str = "not checked yet";
 pub const STANDBY: &str = "not needed: the service does not run here";
 /// The result of the item `hook` until the hook has ended with the present files.
 pub const NOT_RUN: &str = "not run yet";
+/// An instance that has not reported for this time, in ms, has ended. Reports are repeated every minute.
+pub const SILENT_MS: u64 = holdfast_proto::limits::FLEET_REPEAT_MS * 3 / 2;
 const STAGED: &str = "@role:rollout";

@@ -1,13 +1,15 @@
 //! What happens next in a rollout. A pure function of the reports of the services.
 //!
 //! A report may be that of a process which has ended since. So before each step and before the end, every instance must report
-//! again or become silent.
+//! again or become silent. One that has never answered, although others have, is left out after the rollout's waiting time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::{Report, State};
-use holdfast_model::rollout::{HEALTH_ITEM, NOT_RUN, Rollout, RolloutState, STANDBY, UNCHECKED};
-use holdfast_proto::{KeyRange, limits, v1::FleetState};
+use holdfast_model::rollout::{
+    HEALTH_ITEM, NOT_RUN, Rollout, RolloutState, SILENT_MS, STANDBY, UNCHECKED,
+};
+use holdfast_proto::{KeyRange, v1::FleetState};
 
 /// The next step of the leader.
 #[derive(Debug, PartialEq, Eq)]
@@ -55,18 +57,27 @@ impl Instances {
     pub(super) fn of(state: &State, rollout: &Rollout, now_ms: u64) -> Self {
         let selected = KeyRange::prefix(rollout.instances_key());
         let selected_at = state.last_change(&selected);
-        let written = rollout.staged_keys().chain([rollout.instances_key()]);
-        let asked_at = written
-            .filter_map(|key| Some(state.get(key.as_bytes())?.meta.at))
-            .max();
+        let written_at = |key: String| Some(state.get(key.as_bytes())?.meta.at);
+        let began_at = rollout.staged_keys().filter_map(written_at).max();
+        let asked_at = began_at.max(written_at(rollout.instances_key()));
+        let reports = state.fleet().reports(rollout.prefix.as_bytes());
+        let reports = Vec::from_iter(reports.filter(|(key, stored)| {
+            let takes_part = stored
+                .report
+                .items()
+                .iter()
+                .any(|item| item.name == Rollout::ITEM);
+            key.prefix[..] == *rollout.prefix.as_bytes() && takes_part
+        }));
+        let answer_ms = rollout.wait_ms.max(MIN_ANSWER_MS);
+        let is_answer_due = began_at
+            .is_some_and(|at| now_ms.saturating_sub(at.as_millis()) > answer_ms)
+            && reports
+                .iter()
+                .any(|(_, stored)| Some(stored.received_at) >= began_at);
         let (mut awaits_report, mut standbys) = (false, BTreeSet::new());
         let (mut instances, mut overridden) = (BTreeMap::new(), BTreeMap::new());
-        for (key, stored) in state.fleet().reports(rollout.prefix.as_bytes()) {
-            let mut items = stored.report.items().iter();
-            let takes_part = items.any(|item| item.name == Rollout::ITEM);
-            if key.prefix[..] != *rollout.prefix.as_bytes() || !takes_part {
-                continue;
-            }
+        for (key, stored) in reports {
             if stored
                 .report
                 .items()
@@ -76,7 +87,8 @@ impl Instances {
                 standbys.insert(key.instance.to_string());
             }
             let silent_ms = now_ms.saturating_sub(stored.received_at.as_millis());
-            let instance = match silent_ms > SILENT_MS {
+            let is_absent = is_answer_due && Some(stored.received_at) < began_at;
+            let instance = match silent_ms > SILENT_MS || is_absent {
                 true => Instance::Silent,
                 false => Instance::of(&stored.report, selected_at),
             };
@@ -219,8 +231,8 @@ pub(super) fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Dec
     Decision::Begin(index + 1, next)
 }
 
-/// Reports are repeated every minute.
-const SILENT_MS: u64 = limits::FLEET_REPEAT_MS * 3 / 2;
+/// Instances answer within a second or two.
+const MIN_ANSWER_MS: u64 = 10_000;
 /// For services that reveal secrets or run hooks before they report.
 const MIN_PATIENCE_MS: u64 = 60_000;
 /// Services choose the interval of their checks.
