@@ -206,10 +206,10 @@ fn write_file(
         file.write_all(&content[half..])?;
         file.sync_all()
     });
-    written.map_err(|source| InstallError::Io {
+    written.map_err(|cause| InstallError::Io {
         path: folder.path().join(name),
         action: "write",
-        source,
+        cause,
     })
 }
 

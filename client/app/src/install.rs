@@ -163,10 +163,10 @@ fn stage<'a>(
             let mut file = folder.create_file(&new, access)?;
             folder.copy_labels(name, &file)?;
             let written = file.write_all(content).and_then(|()| file.sync_all());
-            written.map_err(|source| DirectoryError::Io {
+            written.map_err(|cause| DirectoryError::Io {
                 path,
                 action: "write",
-                source,
+                cause,
             })?;
         }
         Kind::Folder => {}

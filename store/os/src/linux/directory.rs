@@ -39,11 +39,11 @@ pub struct Entry {
 #[expect(missing_docs, reason = "the messages show what the fields are")]
 pub enum DirectoryError {
     /// A system call failed.
-    #[error("could not {action} {}: {source}", path.display())]
+    #[error("could not {action} {}: {cause}", path.display())]
     Io {
         path: PathBuf,
         action: &'static str,
-        source: io::Error,
+        cause: io::Error,
     },
     /// The path cannot be used in its current state.
     #[error("{} {why}", path.display())]
@@ -374,7 +374,7 @@ impl Entry {
 impl DirectoryError {
     /// Whether the path does not exist.
     pub fn is_not_found(&self) -> bool {
-        matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
+        matches!(self, Self::Io { cause, .. } if cause.kind() == io::ErrorKind::NotFound)
     }
 }
 
@@ -385,7 +385,7 @@ fn failed<E: Into<io::Error>>(
     move |error| DirectoryError::Io {
         path: path.to_owned(),
         action,
-        source: error.into(),
+        cause: error.into(),
     }
 }
 
