@@ -124,7 +124,7 @@ impl Reconciler {
         );
         if !self.settings.captures() || is_edited_on_standby {
             return Some(format!(
-                "local changes were not pushed: {paths}; publish them with `kvctl app push {name}`"
+                "local changes were not pushed; `kvctl app push {name}` publishes them: {paths}"
             ));
         }
         let published = match is_standby {

@@ -162,6 +162,10 @@ impl Report {
         let name = |text: &str| cut(text, limits::FLEET_NAME_BYTES);
         let roles = self.roles.iter().take(limits::FLEET_ROLES);
         let items = self.items.iter().take(limits::FLEET_ITEMS);
+        let item = |(index, item): (usize, &ReportItem)| match index < DETAILED_ITEMS {
+            true => item.to_wire(limits::FLEET_DETAIL_BYTES),
+            false => item.to_wire(limits::FLEET_NAME_BYTES),
+        };
         v1::FleetReport {
             prefix: self.subject.prefix.clone(),
             set: self.subject.set.clone(),
@@ -174,7 +178,7 @@ impl Report {
             age_ms: millis(self.age.unwrap_or_default()),
             node: self.node.as_deref().map(name).unwrap_or_default(),
             roles: roles.map(|role| name(role)).collect(),
-            items: items.map(ReportItem::to_wire).collect(),
+            items: items.enumerate().map(item).collect(),
             r#override: self.override_in_use.as_ref().map(|one| v1::FleetOverride {
                 signer: name(&one.signer),
                 expires_at_ms: one.expires.duration_since(UNIX_EPOCH).map_or(0, millis),
@@ -237,12 +241,12 @@ impl ReportState {
 }
 
 impl ReportItem {
-    fn to_wire(&self) -> v1::FleetItem {
+    fn to_wire(&self, result_bytes: usize) -> v1::FleetItem {
         let digest = &self.digest[..self.digest.len().min(limits::FLEET_NAME_BYTES)];
         v1::FleetItem {
             name: cut(&self.name, limits::FLEET_NAME_BYTES),
             digest: Bytes::copy_from_slice(digest),
-            result: cut(&self.result, limits::FLEET_NAME_BYTES),
+            result: cut(&self.result, result_bytes),
             failed: self.failed,
         }
     }
@@ -286,6 +290,8 @@ pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
+/// The first items have room for advice. If all had, a report could exceed its limit.
+const DETAILED_ITEMS: usize = 8;
 const ELLIPSIS: &str = "…";
 
 #[cfg(test)]
