@@ -67,19 +67,28 @@ impl Copies {
         is_conflict: bool,
     ) -> Result<(), CopyError> {
         let of_path = digest(original.path.as_os_str().as_encoded_bytes());
-        let of_content =
-            digest(format!("{of_path} {:?} {}", original.link, digest(content)).as_bytes());
         let (of_path, suffix) = (&of_path[..6], if is_conflict { CONFLICT } else { "" });
         let write = || {
             let head = serde_json::to_vec(original)?;
             let plaintext = Zeroizing::new([&head[..], b"\n", content].concat());
             modes::create_private_folder(self.folder.parent().unwrap_or(&self.folder))?;
             modes::create_private_folder(&self.folder)?;
-            let id = format!("{of_path}{}{suffix}", &of_content[..10]);
+            // A password in a known file could be guessed from a hash of the content.
+            let mut random = [0; 5];
+            getrandom::fill(&mut random).map_err(io::Error::other)?;
+            let new_id = || format!("{of_path}{}{suffix}", hex::encode(random));
+            let is_same = |id: &String| {
+                id.starts_with(of_path)
+                    && id.ends_with(CONFLICT) == is_conflict
+                    && self.read(id).is_ok_and(|(other, kept)| {
+                        (&other.path, &other.link) == (&original.path, &original.link)
+                            && kept.expose()[..] == *content
+                    })
+            };
+            let id = self.ids().into_iter().find(is_same).unwrap_or_else(new_id);
             let sealed = self.client.seal_local_data(&plaintext)?;
             replace_file(guarded_fs::entry(self.folder.join(&id))?, &sealed, 0o600)?;
-            // The id stays out of the log, because a password in a known file could be guessed from it.
-            tracing::warn!(path = %original.path.display(), "kept a copy of a file that is replaced; see `kvagent copies`");
+            tracing::warn!(path = %original.path.display(), id, "kept a copy of a file that is replaced; see `kvagent copies`");
             self.prune(of_path)
         };
         write().map_err(|cause| CopyError {
