@@ -219,7 +219,8 @@ impl Kind {
     /// The part of a mode that an app has.
     pub(crate) fn allowed(&self, mode: u32) -> u32 {
         match self {
-            Self::Folder => mode & 0o1777,
+            // On a folder, set-group-id only chooses the group of new files.
+            Self::Folder => mode & 0o3777,
             Self::File(..) => mode & 0o777,
             Self::Link(_) => 0o777,
         }

@@ -127,6 +127,11 @@ impl Output {
         }
     }
 
+    /// Prints what the user is asked to approve to standard error, in every format.
+    pub(crate) fn notice(&self, message: impl std::fmt::Display) {
+        anstream::eprintln!("{}", escape_line(&message.to_string()));
+    }
+
     /// Prints a warning to standard error, in every format.
     pub(crate) fn warn(&self, warning: impl std::fmt::Display) {
         let warning = escape_line(&warning.to_string());

@@ -224,6 +224,7 @@ async fn files_arrive_byte_for_byte_and_the_ones_that_they_replace_are_kept() {
     first.write("conf.d/large", vec![7; 1 << 20]);
     first.write("nothing", "");
     fs::create_dir(first.path("empty")).unwrap();
+    fs::set_permissions(first.path("empty"), fs::Permissions::from_mode(0o2750)).unwrap();
     symlink("/usr/share/missing", first.path("link")).unwrap();
     fs::set_permissions(first.path("web.config"), fs::Permissions::from_mode(0o640)).unwrap();
     let expected = tree(&first.path(""));
@@ -240,7 +241,7 @@ async fn files_arrive_byte_for_byte_and_the_ones_that_they_replace_are_kept() {
     second.write("web.config", "the default");
     second.write("old/site", "an old site");
     second.write("node-id", "n2");
-    let shown = second.app("attach", &["--dry-run"]).await.stderr;
+    let shown = second.app("attach", &["--dry-run", "-q"]).await.stderr;
     assert!(
         shown.contains("changed /etc/shop/web.config") && shown.contains("privileges"),
         "{shown}"
@@ -249,6 +250,10 @@ async fn files_arrive_byte_for_byte_and_the_ones_that_they_replace_are_kept() {
     for _ in ["first", "repeated"] {
         second.app("attach", &[]).await.success();
     }
+    assert_eq!(
+        second.settings().metadata().unwrap().permissions().mode() & 0o777,
+        0o600
+    );
     second.start();
     second.until_status("").await;
     assert_eq!(second.read("node-id"), "n2");

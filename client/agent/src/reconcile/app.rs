@@ -99,7 +99,13 @@ impl Reconciler {
     ) -> Result<(), InstallFailure> {
         let (is_repair, is_loaded) = (self.is_installed(desired), !self.is_hook_pending());
         let (before, had_good_files) = (self.record.installed.clone(), self.has_good_files());
-        let (is_first, captures) = (before.is_none(), self.settings.captures());
+        let captures = self.settings.captures();
+        // Whether the service uses what is on the disk. An interrupted first installation may have changed that.
+        let is_in_use = if before.is_none() {
+            self.record.serial == 0
+        } else {
+            captures
+        };
         let is_fallback = self.is_failed_set_installed();
         let was_whole = before.iter().all(|it| it.interrupted.is_empty());
         let local = self
@@ -145,14 +151,8 @@ impl Reconciler {
             .flatten()
             .map(|entry| entry.echoes.unwrap_or(0))
             .min();
-        // The first attempt of an interrupted first installation may have written them.
-        let is_known = written.is_empty()
-            && if is_first {
-                self.record.serial == 1
-            } else {
-                captures
-            };
-        let is_needless = was_whole && (is_known || echoes >= Some(MAX_ECHOES));
+        let is_needless =
+            was_whole && (echoes >= Some(MAX_ECHOES) || (written.is_empty() && is_in_use));
         self.skips_reload = is_loaded && (is_needless || is_undone);
         if let Some(local) = &mut self.local {
             // A fallback keeps what the failed installation has found.

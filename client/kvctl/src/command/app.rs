@@ -2,12 +2,15 @@
 
 mod add;
 mod attach;
-mod change;
 mod detach;
 pub(crate) mod diff;
 mod discard;
+mod edit;
 mod export;
 mod machine;
+mod publication;
+mod push;
+mod rollback;
 pub(crate) mod status;
 mod systemd;
 
@@ -35,11 +38,11 @@ enum Action {
     #[command(visible_alias = "show")]
     Status(status::Status),
     Diff(diff::Diff),
-    Push(change::Push),
+    Push(push::Push),
     Discard(discard::Discard),
-    Edit(change::Edit),
+    Edit(edit::Edit),
     History(status::History),
-    Rollback(change::Rollback),
+    Rollback(rollback::Rollback),
     Export(export::Export),
     Detach(detach::Detach),
     Remove(detach::Remove),

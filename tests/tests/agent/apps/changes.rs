@@ -67,7 +67,11 @@ async fn files_that_fail_on_the_first_node_reach_no_service() {
     assert!(second.read("a") == "1" && !second.path("new").exists());
 
     second.write("a", "bad");
-    second.app("push", &["--now"]).await.success();
+    let pushed = second.app("push", &["--now"]).await;
+    pushed.fails(
+        1,
+        &["has rejected them", "the check failed", "app rollback shop"],
+    );
     for machine in [&first, &second] {
         machine.until_status("last good files").await;
         assert_eq!(machine.read("a"), "1");
@@ -77,6 +81,27 @@ async fn files_that_fail_on_the_first_node_reach_no_service() {
     first.write("b", "1");
     first.admin.ok("app rollback shop --now").await;
     first.until_status("").await;
+
+    first.app("remove", &["--force", "--yes"]).await.success();
+    let findings = first.admin.run("check").await.stdout;
+    assert!(!findings.contains("rollout"), "{findings}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_push_leaves_out_a_node_that_was_just_lost() {
+    let (_cluster, mut first, second) = attached(&[]).await;
+    // It would be the first to be selected.
+    first.agent = None;
+    second.write("a", "2");
+    second.app("push", &["--wait", "100ms"]).await.success();
+    let status = second.admin.json("app status shop").await;
+    assert_eq!(
+        status["nodes"][0]["state"], "behind",
+        "the push has waited until it was silent"
+    );
+    first.start();
+    first.until_file("a", "2").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -192,7 +217,8 @@ async fn files_that_cannot_be_written_reload_no_service() {
     second.write("c/.ignored.swp", "");
     first.write("a", "2");
     first.write("c", "");
-    first.app("push", &["--now"]).await.success();
+    // Its result depends on how soon the second node reports.
+    first.app("push", &["--now"]).await;
     until("two attempts", || {
         second.log().matches("installed a set").count() > 2
     })

@@ -57,6 +57,7 @@ async fn a_move_publishes_the_last_changes_and_a_lost_holder_keeps_its_own_as_a_
     lose_power(&mut second).await;
     second.write("a", "unpublished");
     until_running_on(&first).await;
+    second.until_status("does not report").await;
     second.start();
     second.until_file("a", "1").await;
     second.until_status("1 local change").await;

@@ -59,6 +59,7 @@ async fn six_commands_put_a_service_on_three_nodes() {
     first
         .run("eventually kvctl app detach shop; fails pgrep redis-server")
         .await;
+    first.run(A_PURGE_LEAVES_THE_SERVICES_ALONE).await;
 }
 
 const FUNCTIONS: &str = r#"
@@ -88,6 +89,7 @@ const THE_SETTINGS: &str = r#"
     mkdir /etc/shop
     printf 'protected-mode no\nsave ""\nmaxclients 100\n' >/etc/shop/shop.conf
     chown -R redis: /etc/shop
+    chmod g+s /etc/shop
     systemctl enable --now shop
 "#;
 
@@ -127,6 +129,9 @@ const A_STANDBY_HAS_EVERYTHING_AND_PUSHES: &str = r#"
     fails systemctl start shop
     runuser -u redis -- cat /var/lib/kvagent/apps/shop/certificate/current/key.pem >/dev/null
     test "$(stat -c %U /etc/shop/shop.conf)" = redis
+    test -g /etc/shop
+    echo other >/etc/other
+    fails kvctl app add other /etc/other --unit shop.service
     sed -i s/100/200/ /etc/shop/shop.conf
     kvctl app push shop
     kvctl app status shop
@@ -173,4 +178,11 @@ const THE_SERVICE_OUTLIVES_ITS_APP: &str = r#"
     kvctl app remove shop --force --yes
     systemctl is-enabled shop
     redis-cli config get maxclients | grep -x 300
+"#;
+
+const A_PURGE_LEAVES_THE_SERVICES_ALONE: &str = r#"
+    systemctl cat nginx | grep kvagent
+    dpkg --purge holdfast
+    test -z "$(find /etc/systemd/system -name '*holdfast*' -o -name 'kvagent@*.service')"
+    systemctl restart nginx
 "#;

@@ -195,18 +195,24 @@ impl Setup {
         if earlier.is_none() && record.exists() {
             fs::remove_file(&record).map_err(|error| file_error(&record, &error))?;
         }
+        let began = app.client().fleet().list(name.prefix()).await?.now;
+        let written = match self.machine.uses_systemd() {
+            true => systemd::attach(&attachment, definition, &file),
+            false => write_settings(&attachment, definition, &file),
+        };
+        if written.is_err() && grants && !file.exists() {
+            // Otherwise the app would count as attached here. The first error is the one to report.
+            let (access, agent) = (app.client().access(), grantee(name, &attachment.node));
+            drop(access.change_grant(agent, &[], &[&name.role()]).await);
+        }
+        written?;
         if self.machine.uses_systemd() {
-            let began = app.client().fleet().list(name.prefix()).await?.now;
-            systemd::attach(&attachment, definition, &file)?;
             until_installed(app, &attachment, began).await?;
             systemd::start_service(definition)?;
             session.output.info(format_args!(
                 "{name} is attached. `kvctl app attach {name}` attaches further nodes, and `kvctl app status {name}` shows all"
             ));
         } else {
-            let earlier = guarded_fs::read(&file).ok();
-            write_file(&file, attachment.settings(definition, None)?.as_bytes())?;
-            check_settings(&file, None).inspect_err(|_| restore_file(&file, earlier.as_deref()))?;
             session.output.info(format_args!(
                 "next, start the agent: kvagent run --config {}",
                 file.display()
@@ -247,16 +253,26 @@ impl Token {
     }
 }
 
-/// All that takes effect on a machine.
+/// All that takes effect on a machine. Its root approves this, so no option hides it.
 pub(super) fn describe(session: &Session, name: &AppName, definition: &Definition) {
     let output = &session.output;
-    output.info(format_args!("the app {name}:"));
+    output.notice(format_args!("the app {name}:"));
     for (what, value) in status::properties(definition) {
-        output.info(format_args!("  {what:8} {value}"));
+        output.notice(format_args!("  {what:8} {value}"));
     }
-    output.info(
-        "Commands run as root. Whoever may write these files in the store gains the privileges of the service.",
-    );
+    output
+        .notice("Whoever may write these files in the store gains the privileges of the service.");
+    let commands = [
+        &definition.check,
+        &definition.reload,
+        &definition.health,
+        &definition.exec,
+    ];
+    if commands.iter().any(|command| command.is_some()) {
+        output.notice(
+            "The commands run as root, and so does any code that these files make them load.",
+        );
+    }
 }
 
 /// The agent of a node, as grants and reports name it.
@@ -287,7 +303,7 @@ fn show_differences(
         .iter()
         .partition(|(path, _)| present.entries.contains_key(*path));
     for (path, change) in &lost {
-        session.output.info(format_args!(
+        session.output.notice(format_args!(
             "  {}",
             diff::headline(path, present.entries.get(*path), change.as_ref())
         ));
@@ -298,7 +314,7 @@ fn show_differences(
         .count();
     if !changes.is_empty() {
         let name = &attachment.app.name;
-        session.output.info(format_args!(
+        session.output.notice(format_args!(
             "new files: {files}; changed or deleted here: {}. The agent keeps copies of those, see `kvagent copies --app {name}`",
             lost.len()
         ));
@@ -314,7 +330,7 @@ async fn check_name_is_free(app: &App, node: &str) -> Result<(), CommandError> {
     match status::nodes(app).await?.iter().any(is_running) {
         true => Err(CommandError::failed(format!(
             "another machine has attached {} as {node}; nothing was changed, choose another name with --node. If this machine \
-             replaces it, repeat the command three minutes after its end",
+             replaces it, repeat the command 90 seconds after its end",
             app.name()
         ))),
         false => Ok(()),
@@ -409,18 +425,33 @@ async fn until_installed(
     )))
 }
 
-pub(super) fn write_file(file: &Path, content: &[u8]) -> Result<(), CommandError> {
+/// For an agent that the user starts. If the check fails, the file is as before.
+fn write_settings(
+    attachment: &Attachment,
+    definition: &Definition,
+    file: &Path,
+) -> Result<(), CommandError> {
+    let (earlier, settings) = (
+        guarded_fs::read(file).ok(),
+        attachment.settings(definition, None)?,
+    );
+    write_file(file, settings.as_bytes(), SETTINGS_MODE)?;
+    check_settings(file, None)
+        .inspect_err(|_| restore_file(file, earlier.as_deref(), SETTINGS_MODE))
+}
+
+pub(super) fn write_file(file: &Path, content: &[u8], mode: u32) -> Result<(), CommandError> {
     let write = || {
         modes::create_public_parents(file)?;
-        replace_file(guarded_fs::entry(file)?, content, 0o644)
+        replace_file(guarded_fs::entry(file)?, content, mode)
     };
     write().map_err(|error| file_error(file, &error))
 }
 
 /// Undoes [`write_file`] after another error, which is the one to report.
-pub(super) fn restore_file(file: &Path, earlier: Option<&[u8]>) {
+pub(super) fn restore_file(file: &Path, earlier: Option<&[u8]>, mode: u32) {
     match earlier {
-        Some(content) => drop(write_file(file, content)),
+        Some(content) => drop(write_file(file, content, mode)),
         None => drop(fs::remove_file(file)),
     }
 }
@@ -440,5 +471,7 @@ pub(super) fn check_settings(file: &Path, unit: Option<&str>) -> Result<(), Comm
         .map_err(|why| why.context("nothing was attached"))
 }
 
+/// The commands in them may contain credentials.
+pub(super) const SETTINGS_MODE: u32 = 0o600;
 const START_TIMEOUT: Duration = Duration::from_secs(45);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -6,6 +6,7 @@ use holdfast_app::{App, AppName, Attachment};
 use holdfast_client::{Context, ForgetOptions, KeyRange, Operation, Transaction, guarded_fs};
 use holdfast_model::{
     finding::AGENTS,
+    rollout,
     service::{Event, Service, ServiceName},
 };
 use serde_json::json;
@@ -196,6 +197,16 @@ impl Remove {
             .any(|role| role.name == name.role())
         {
             client.access().remove_role(name.role()).await?;
+        }
+        // The record of its last rollout would remain a finding.
+        if let Ok(rollout) = rollout::record_key(&name.prefix()) {
+            drop(
+                client
+                    .rollouts()
+                    .revert(&name.prefix(), "the app was removed")
+                    .await,
+            );
+            client.delete(rollout).await?;
         }
         delete(&app, KeyRange::prefix(name.prefix())).await?;
         session.output.info(format_args!(

@@ -1,12 +1,15 @@
 //! `app list`, `app status` and `app history`. They show no content, so they need no right to reveal.
 
-use std::process::ExitCode;
+use std::{process::ExitCode, time::Duration};
 
 use holdfast_app::{App, AppName, Definition, NOTE_ITEM};
 use holdfast_client::{
     Entry, FleetEntry, HistoryOptions, ReadError, Standing, services::ServiceError,
 };
-use holdfast_model::service::Service;
+use holdfast_model::{
+    rollout::{NOT_RUN, SILENT_MS},
+    service::Service,
+};
 use serde::Serialize;
 use serde_json::json;
 
@@ -42,6 +45,12 @@ pub(crate) struct Node {
     pub(crate) state: &'static str,
     pub(crate) runs_service: bool,
     pub(crate) problems: Vec<String>,
+    /// The revision that it has rejected.
+    #[serde(skip)]
+    pub(super) rejected: Option<u64>,
+    /// Whether it is about to install or to load newer files.
+    #[serde(skip)]
+    pub(super) is_busy: bool,
 }
 
 pub(super) async fn list(session: &Session) -> Result<(), CommandError> {
@@ -201,10 +210,26 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
 }
 
 pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
-    let holder = service(app).await?.and_then(|service| service.holder);
+    let service = service(app).await?;
+    let holder = service.as_ref().and_then(|service| service.holder.as_ref());
     let describe = |entry: FleetEntry| {
-        let (standing, report) = (entry.standing(), entry.report);
-        let node = report.node.unwrap_or(entry.instance);
+        let node = entry
+            .report
+            .node
+            .clone()
+            .unwrap_or_else(|| entry.instance.clone());
+        // With failover, the lease of its agent shows the loss of a node within seconds.
+        let has_no_lease = service
+            .as_ref()
+            .is_some_and(|it| it.nodes.get(&node).is_some_and(Option::is_none));
+        let is_silent = has_no_lease || entry.heard > Duration::from_millis(SILENT_MS);
+        let standing = if is_silent {
+            Standing::Stale
+        } else {
+            entry.standing()
+        };
+        let report = entry.report;
+        let awaits_hook = !is_silent && report.items.iter().any(|item| item.result == NOT_RUN);
         let items = report
             .items
             .into_iter()
@@ -216,8 +241,10 @@ pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
             .chain([report.detail])
             .chain(items.map(|item| item.result));
         Node {
-            runs_service: holder.as_ref().is_some_and(|holder| holder.node == node),
+            runs_service: holder.is_some_and(|holder| holder.node == node),
             state: standing.as_str(),
+            rejected: (standing == Standing::Rejected).then_some(report.offered),
+            is_busy: awaits_hook || matches!(standing, Standing::Behind | Standing::Pending),
             problems: problems.filter(|problem| !problem.is_empty()).collect(),
             node,
         }

@@ -9,7 +9,7 @@ use std::{
 use holdfast_app::{AppName, Attachment, Definition};
 use holdfast_client::guarded_fs;
 
-use super::attach::{check_settings, restore_file, write_file};
+use super::attach::{SETTINGS_MODE, check_settings, restore_file, write_file};
 use crate::{command::kv::edit::file_error, error::CommandError};
 
 /// Fails unless this process can change the units, and they exist.
@@ -71,8 +71,13 @@ pub(super) fn attach(
         (
             file.to_owned(),
             attachment.settings(definition, user.as_deref())?,
+            SETTINGS_MODE,
         ),
-        (drop_in(&agent_unit(name), name), sandbox(definition)?),
+        (
+            drop_in(&agent_unit(name), name),
+            sandbox(definition)?,
+            DROP_IN_MODE,
+        ),
     ];
     let order = format!("[Unit]\nWants={0}\nAfter={0}\n", agent_unit(name));
     let binding = if definition.failover {
@@ -80,23 +85,23 @@ pub(super) fn attach(
     } else {
         order
     };
-    files.extend(unit.map(|unit| (drop_in(unit, name), binding)));
+    files.extend(unit.map(|unit| (drop_in(unit, name), binding, DROP_IN_MODE)));
     let was_running = unit.filter(|unit| is_running(unit));
     let was_bound = unit.is_some_and(|unit| is_bound(unit, name));
     let earlier: Vec<_> = files
         .iter()
-        .map(|(path, _)| guarded_fs::read(path).ok())
+        .map(|(path, ..)| guarded_fs::read(path).ok())
         .collect();
     let write = || {
         files
             .iter()
-            .try_for_each(|(path, text)| write_file(path, text.as_bytes()))?;
+            .try_for_each(|(path, text, mode)| write_file(path, text.as_bytes(), *mode))?;
         systemctl(&["daemon-reload"])?;
         check_settings(file, Some(&agent_unit(name)))
     };
     write().inspect_err(|_| {
-        for ((path, _), earlier) in files.iter().zip(&earlier) {
-            restore_file(path, earlier.as_deref());
+        for ((path, _, mode), earlier) in files.iter().zip(&earlier) {
+            restore_file(path, earlier.as_deref(), *mode);
         }
         drop(systemctl(&["daemon-reload"]));
         // Its binding to the guard may have stopped it.
@@ -148,7 +153,8 @@ pub(super) fn detach(name: &AppName, keeps_service: bool) -> Result<Vec<String>,
 
 /// Lets the agent write the folders that contain the paths of the app, because a path itself may be replaced or lost.
 fn sandbox(definition: &Definition) -> Result<String, CommandError> {
-    let mut text = "[Service]\n".to_owned();
+    // Folders keep their set-group-id bit.
+    let mut text = "[Service]\nRestrictSUIDSGID=no\n".to_owned();
     for path in definition.paths.iter().map(Path::new) {
         let parent = path.parent().filter(|it| *it != Path::new("/"));
         let folder = parent.unwrap_or(path);
@@ -233,6 +239,7 @@ pub(super) fn output_of(command: &mut Command) -> Result<String, CommandError> {
     }
 }
 
+const DROP_IN_MODE: u32 = 0o644;
 const UNITS: &str = "/etc/systemd/system";
 /// As in `failover.conf` of the package.
 const FAILOVER: &str = "[Unit]

@@ -1,0 +1,102 @@
+//! `app edit`: changes one stored file in an editor.
+
+use std::{fs, path::PathBuf};
+
+use holdfast_app::{Contents, Kind};
+use holdfast_client::limits;
+use holdfast_os::interactive;
+
+use super::{Named, publication::Publication};
+use crate::{
+    command::kv::edit::{file_error, run_editor},
+    error::CommandError,
+    session::Session,
+};
+
+/// Change a stored file in your editor ($VISUAL or $EDITOR). Works on any machine
+#[derive(Debug, clap::Args)]
+pub(super) struct Edit {
+    #[command(flatten)]
+    app: Named,
+
+    /// Path of the file, or its end
+    path: PathBuf,
+
+    #[command(flatten)]
+    publication: Publication,
+}
+
+impl Edit {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let app = self.app.connect(session).await?;
+        app.definition().await?;
+        let stored = app.files().await?;
+        let matching = stored
+            .manifest
+            .files()
+            .filter(|(path, ..)| std::path::Path::new(path).ends_with(&self.path));
+        let [(path, ..)] = matching.collect::<Vec<_>>()[..] else {
+            return Err(CommandError::usage(format!(
+                "not exactly one stored file ends with {}; give its whole path. To add a file, use `kvctl app push`",
+                self.path.display()
+            )));
+        };
+        let before = app
+            .contents(&stored, |other, _| other == path)
+            .await?
+            .pop_first()
+            .unwrap_or_default()
+            .1;
+        let mut folder = tempfile::Builder::new();
+        let folder = folder
+            .permissions(interactive::private_folder_permissions())
+            .prefix("kvctl-edit-")
+            .tempdir();
+        let folder = folder.map_err(|error| file_error(&std::env::temp_dir(), &error))?;
+        let file = folder
+            .path()
+            .join(self.path.file_name().unwrap_or_default());
+        fs::write(&file, &before).map_err(|error| file_error(&file, &error))?;
+        run_editor(&file)?;
+        let edited = fs::read(&file).map_err(|error| file_error(&file, &error))?;
+        let publish = async {
+            if edited.len() > limits::VALUE_BYTES {
+                return Err(CommandError::failed(
+                    "a file has at most 1 MiB; nothing was published",
+                ));
+            }
+            // Other files may have changed during the edit.
+            let (now, mut changed) = (app.files().await?, stored.manifest.clone());
+            changed
+                .entries
+                .entry(path.to_owned())
+                .and_modify(|entry| entry.kind = Kind::of(&edited));
+            let merged = now.manifest.merge(
+                &stored.manifest,
+                &stored.manifest.changes_to(&changed),
+                None,
+            );
+            if !merged.conflicts.is_empty() {
+                return Err(CommandError::failed(format!(
+                    "someone else has changed {path} meanwhile; nothing was published"
+                )));
+            }
+            let contents = Contents::from([(holdfast_app::digest(&edited), edited.clone().into())]);
+            self.publication
+                .publish(
+                    session,
+                    &app,
+                    &now,
+                    merged.manifest,
+                    &contents,
+                    "edited".to_owned(),
+                )
+                .await
+        };
+        publish.await.map_err(|error| {
+            // The file keeps its name in the kept folder.
+            drop(folder.keep());
+            error.context(format_args!("the edited text is in {}", file.display()))
+        })
+    }
+}

@@ -1,0 +1,95 @@
+//! `app push`: publishes the files of this machine.
+
+use holdfast_app::{Manifest, scan};
+use holdfast_client::Standing;
+
+use super::{Named, machine::Machine, publication::Publication, status};
+use crate::{error::CommandError, session::Session};
+
+/// Publish the changes that were made to the files on this machine
+///
+/// Refuses if someone else has changed the same files meanwhile.
+#[derive(Debug, clap::Args)]
+pub(super) struct Push {
+    #[command(flatten)]
+    app: Named,
+
+    /// Make the stored files the same as those on this machine, whoever has changed them
+    #[arg(long)]
+    force: bool,
+
+    #[command(flatten)]
+    publication: Publication,
+
+    #[command(flatten)]
+    machine: Machine,
+}
+
+impl Push {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let (attachment, scope) = self.machine.attached_scope(&self.app.name)?;
+        let (app, name) = (self.app.connect(session).await?, &self.app.name);
+        app.definition().await?;
+        let stored = app.files().await?;
+        let base = match attachment.installed() {
+            _ if self.force => stored.manifest.within(&scope),
+            Some(installed) => installed.within(&scope),
+            None => {
+                return Err(CommandError::failed(format!(
+                    "the agent has not installed {name} here, so it is unknown what you have changed; start it, or add --force"
+                )));
+            }
+        };
+        let has_rejected = |it: &status::Node| {
+            it.node == attachment.node && it.state == Standing::Rejected.as_str()
+        };
+        if base.entries != stored.manifest.within(&scope).entries
+            && status::nodes(&app).await?.iter().any(has_rejected)
+        {
+            return Err(CommandError::failed(format!(
+                "this node has rejected the stored files; nothing was published. Add --force to replace them with the files here, or \
+                 use `kvctl app rollback {name}` first"
+            )));
+        }
+        let mut local = scan(&scope, &base)?;
+        if let Some(why) = local.refusal() {
+            session
+                .output
+                .warn(format_args!("{why}, so that is left out"));
+        }
+        if let Some(path) = scope
+            .paths()
+            .iter()
+            .find(|it| base.count_within(it) > 0 && local.manifest.count_within(it) == 0)
+        {
+            return Err(CommandError::failed(format!(
+                "{path} is missing or empty; nothing was published, mount or restore it"
+            )));
+        }
+        let changes = base.changes_to(&local.manifest);
+        let mut merged = stored.manifest.merge(&base, &changes, None);
+        if !merged.conflicts.is_empty() {
+            return Err(CommandError::failed(format!(
+                "someone else has changed {} meanwhile; nothing was published. `kvctl app diff {name}` shows the differences, and \
+                 --force replaces their changes",
+                merged.conflicts.join(", ")
+            )));
+        }
+        merged.manifest.restore_folders(&[&local.manifest]);
+        // The store may have lost contents that did not change.
+        local
+            .contents
+            .extend(scan(&scope, &Manifest::default())?.contents);
+        let note = format!("pushed from {}", attachment.node);
+        self.publication
+            .publish(
+                session,
+                &app,
+                &stored,
+                merged.manifest,
+                &local.contents,
+                note,
+            )
+            .await
+    }
+}

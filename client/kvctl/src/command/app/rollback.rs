@@ -1,0 +1,56 @@
+//! `app rollback`: publishes the files of an earlier revision again.
+
+use holdfast_app::{Files, Manifest};
+use holdfast_client::Revision;
+
+use super::{Named, publication::Publication, status};
+use crate::{convert::arguments::parse_revision, error::CommandError, session::Session};
+
+/// Return to the files of an earlier revision, as a new revision
+#[derive(Debug, clap::Args)]
+pub(super) struct Rollback {
+    #[command(flatten)]
+    app: Named,
+
+    /// Revision from `kvctl app history` [default: the one before the newest]
+    #[arg(long, value_name = "REVISION", value_parser = parse_revision)]
+    to: Option<Revision>,
+
+    #[command(flatten)]
+    publication: Publication,
+}
+
+impl Rollback {
+    pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let app = self.app.connect(session).await?;
+        app.definition().await?;
+        let revisions = status::revisions(&app, 2).await?;
+        let to = self.to.or(revisions.get(1).map(|entry| entry.modified));
+        let to = to.ok_or_else(|| {
+            CommandError::failed("the history has no earlier files; nothing was changed")
+        })?;
+        // A rollback also repairs a manifest that cannot be read.
+        let damaged = Files {
+            written: revisions.first().map_or(0, |entry| entry.modified.get()),
+            ..Files::default()
+        };
+        let stored = match app.files().await {
+            Err(holdfast_app::AppError::Invalid(_)) => damaged,
+            stored => stored?,
+        };
+        let earlier = app.files_at(to).await?;
+        let contents = app.contents(&earlier, |_, _| true).await;
+        let contents = contents.map_err(|error| {
+            CommandError::from(error)
+                .context(format_args!("cannot read the files of revision {to}"))
+        })?;
+        let manifest = Manifest {
+            entries: earlier.manifest.entries,
+            contents: stored.manifest.contents.clone(),
+        };
+        let note = format!("rolled back to revision {to}");
+        self.publication
+            .publish(session, &app, &stored, manifest, &contents, note)
+            .await
+    }
+}
