@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::{
-    Client, Condition, Entry, Key, KeyRange, Operation, RangeOptions, ReadError, Reason,
-    RevealOptions, Revision, Secret, Transaction, limits,
+    Client, Condition, Entry, HistoryOptions, Key, KeyRange, Operation, RangeOptions, ReadError,
+    Reason, RevealOptions, Revision, Secret, Transaction, limits,
 };
 use holdfast_model::rollout::staged_key;
 
@@ -242,6 +242,19 @@ impl App {
                 .await?;
         }
         Ok(())
+    }
+
+    /// Whether the store has a content, at least in its history. A restore from an older backup loses it.
+    pub async fn remembers(&self, content_name: &str) -> Result<bool, ReadError> {
+        let options = HistoryOptions {
+            limit: 1,
+            values: false,
+            ..HistoryOptions::default()
+        };
+        let history = self
+            .client
+            .history(self.name.content_key(content_name), options);
+        Ok(!history.await?.versions.is_empty())
     }
 
     async fn reveal(&self, key: Key, revision: u64) -> Result<Secret, ReadError> {

@@ -1,10 +1,13 @@
 //! Installs the files of an app, and tells local changes from them.
 //!
 //! Invariants:
-//! 1. Content that the store has not provided is [copied](Copies) before it is replaced or deleted.
+//! 1. Content that the store has not provided, or has [`Lost`], is [copied](Copies) before it is replaced or deleted.
 //! 2. What an interrupted installation has written, or a lost folder lacks, is no local change.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use holdfast_app::{
     AppError, AppSettings, Changes, Kind, Manifest, Owners, Scope, digest, install, scan,
@@ -27,6 +30,21 @@ pub(crate) enum LocalChanges<'a> {
     /// They stay unless the store has changed the same file. With the name of this node.
     Merge(&'a str),
     Replace,
+}
+
+/// The digests of installed contents that an installation replaces, and that no rollback could bring back.
+#[derive(Default)]
+pub(crate) struct Lost {
+    /// The store does not know them, as after a restore from an older backup.
+    pub(crate) certainly: BTreeSet<String>,
+    /// The store could not be asked.
+    pub(crate) perhaps: BTreeSet<String>,
+}
+
+impl Lost {
+    fn has(digests: &BTreeSet<String>, kind: &Kind) -> bool {
+        matches!(kind, Kind::File(digest, _) if digests.contains(digest))
+    }
 }
 
 impl AppFiles {
@@ -81,6 +99,21 @@ impl AppFiles {
                 .or_insert_with(|| entry.clone());
         }
         self.manifest.restore_folders(&[installed]);
+        let needed: BTreeSet<_> = self
+            .manifest
+            .files()
+            .map(|(_, digest, _)| digest.to_owned())
+            .collect();
+        for (digest, name) in installed
+            .contents
+            .iter()
+            .filter(|(digest, _)| needed.contains(*digest))
+        {
+            self.manifest
+                .contents
+                .entry(digest.clone())
+                .or_insert_with(|| name.clone());
+        }
         self.contents
             .extend(source.iter().flat_map(|it| it.contents.clone()));
         self
@@ -111,6 +144,7 @@ impl AppFiles {
         scope: &Scope,
         installed: Option<&Installed>,
         local: LocalChanges<'_>,
+        lost: &Lost,
         copies: &Copies,
     ) -> Result<Changes, AppError> {
         let base = installed.and_then(|it| it.manifest.as_ref());
@@ -119,6 +153,19 @@ impl AppFiles {
             (LocalChanges::Merge(node), Some((installed, base))) => {
                 let changes = local_changes(scope, installed, &present);
                 let mut merged = self.manifest.merge(base, &changes, Some(node)).manifest;
+                // Such a file may be a key in use. As a local change, it is published again.
+                for (path, entry) in &present.entries {
+                    let is_captured = base
+                        .entries
+                        .get(path)
+                        .is_some_and(|it| it.captured_by.is_some());
+                    if is_captured && Lost::has(&lost.certainly, &entry.kind) {
+                        merged
+                            .entries
+                            .entry(path.clone())
+                            .or_insert_with(|| entry.clone());
+                    }
+                }
                 merged.restore_folders(&[&present]);
                 merged
             }
@@ -138,18 +185,20 @@ impl AppFiles {
             content,
             |path, kind, access, content| {
                 crate::fault::crash_at("a file replaced");
-                if stored.iter().any(|it| {
+                let has_it = |it: &&Manifest| {
                     it.entries
                         .get(path)
                         .is_some_and(|entry| entry.kind == *kind)
-                }) {
+                };
+                let is_stored = stored.iter().any(has_it) && !Lost::has(&lost.certainly, kind);
+                if is_stored && !Lost::has(&lost.perhaps, kind) {
                     return Ok(());
                 }
                 copies.keep_entry(
                     Original::new(scope.on_disk(path), access),
                     kind,
                     content,
-                    base.is_some(),
+                    base.is_some() && !is_stored,
                 )
             },
         )?;

@@ -2,7 +2,8 @@
 
 use std::{future::pending, sync::Arc, time::Duration};
 
-use holdfast_app::{Changes, Definition, Scope};
+use futures::{StreamExt as _, stream};
+use holdfast_app::{App, Changes, Definition, Scope};
 use holdfast_os::FolderWatcher;
 use tokio::time::{Instant, sleep_until};
 
@@ -11,7 +12,7 @@ use crate::{
     error::chain,
     install::{
         DesiredSet, Installed,
-        app::{AppFiles, LocalChanges},
+        app::{AppFiles, LocalChanges, Lost},
     },
     settings::SetSettings,
     values::Values,
@@ -106,7 +107,10 @@ impl Reconciler {
         } else {
             captures
         };
-        let is_fallback = self.is_failed_set_installed();
+        let (is_fallback, lost) = (
+            self.is_failed_set_installed(),
+            self.lost_contents(files).await,
+        );
         let was_whole = before.iter().all(|it| it.interrupted.is_empty());
         let local = self
             .local
@@ -136,7 +140,7 @@ impl Reconciler {
             } else {
                 LocalChanges::Replace
             };
-            files.install(&scope, before.as_ref(), local, &copies)
+            files.install(&scope, before.as_ref(), local, &lost, &copies)
         });
         let written = written.await;
         crate::fault::crash_at("installed");
@@ -166,6 +170,42 @@ impl Reconciler {
         let saved = self.save_record().await;
         crate::fault::crash_at("recorded");
         Ok(saved?)
+    }
+
+    /// Asks the store about the installed contents that `next` does not have.
+    async fn lost_contents(&self, next: &AppFiles) -> Lost {
+        let installed = self
+            .record
+            .installed
+            .as_ref()
+            .and_then(|it| it.manifest.as_ref());
+        let (Some(installed), Some(settings)) = (installed, &self.settings.app) else {
+            return Lost::default();
+        };
+        let mut replaced = installed.contents.clone();
+        replaced.retain(|digest, _| !next.manifest.contents.contains_key(digest));
+        let mut lost = Lost {
+            perhaps: replaced.keys().cloned().collect(),
+            ..Lost::default()
+        };
+        if self.status.is_offline {
+            return lost;
+        }
+        let app = &App::new(
+            &self.mirrors.client().with_timeout(HISTORY_TIMEOUT),
+            &settings.name,
+            "",
+        );
+        let ask =
+            |(digest, name): (String, String)| async move { (app.remembers(&name).await, digest) };
+        let mut answers = stream::iter(replaced)
+            .map(ask)
+            .buffer_unordered(HISTORY_REQUESTS);
+        while let Some((Ok(is_remembered), digest)) = answers.next().await {
+            lost.perhaps.remove(&digest);
+            lost.certainly.extend((!is_remembered).then_some(digest));
+        }
+        lost
     }
 
     /// Runs the check of an app on the files as they are.
@@ -232,7 +272,7 @@ impl Reconciler {
         });
         let conflicts = Some(self.copies.conflicts()).filter(|count| *count > 0).map(|count| {
             format!(
-                "the store has replaced {count} local change(s) of {name}; `kvagent copies --app {name}` on this node lists \
+                "the store has replaced {count} local change(s) of {name} that it lacks; `kvagent copies --app {name}` on this node lists \
                  them, then restore or remove each"
             )
         });
@@ -247,3 +287,6 @@ impl Reconciler {
 const SCAN_DELAY: Duration = Duration::from_millis(50);
 /// Nodes whose services rewrite a file at each reload stop here. Such a change is installed without a reload.
 const MAX_ECHOES: u8 = 3;
+/// It delays a fallback without a quorum.
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(5);
+const HISTORY_REQUESTS: usize = 16;

@@ -5,7 +5,10 @@ use std::{fs, io::Write as _, path::Path, process::Command};
 use holdfast_tests::harness::cluster::succeed;
 
 use super::{Machine, attached, tree};
-use crate::until;
+use crate::{
+    until,
+    vault::lost_history::{back_up, restore},
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn changes_of_different_files_merge_without_a_reload_of_their_writer() {
@@ -163,4 +166,29 @@ async fn one_node_opens_what_asp_net_has_protected_on_another() {
         received.display()
     ));
     assert_eq!(opened, "a session");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_restore_of_an_older_backup_destroys_no_newer_file() {
+    let (mut cluster, first, second) = attached(&["--capture"]).await;
+    let backup = back_up(&cluster, "older").await;
+    first.write("keys/new", "a key in use");
+    first.write("a", "2");
+    for (name, content) in [("keys/new", "a key in use"), ("a", "2")] {
+        second.until_file(name, content).await;
+    }
+    first.until_status("").await;
+
+    restore(&mut cluster, &backup).await;
+    for machine in [&first, &second] {
+        machine.until_file("a", "1").await;
+        machine.until_status("1 local change").await;
+        assert_eq!(machine.kept().await[0].1, "2");
+        assert_eq!(machine.read("keys/new"), "a key in use");
+    }
+    let mut third = Machine::new(&cluster, "n3");
+    third.app("attach", &[]).await.success();
+    third.start();
+    third.until_file("keys/new", "a key in use").await;
 }
