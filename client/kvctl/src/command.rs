@@ -97,7 +97,10 @@ pub(crate) enum Command {
 
 /// Runs the command and returns the exit code of the process.
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> {
-    let session = Session::new(arguments.common);
+    let mut session = Session::new(arguments.common);
+    if matches!(arguments.command, Command::App(_)) {
+        session.prefer_root();
+    }
     let result = dispatch(arguments.command, &session).await;
     session.close().await;
     result

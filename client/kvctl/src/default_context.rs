@@ -7,6 +7,7 @@ use holdfast_client::{Context, ContextError, local_node};
 use crate::error::CommandError;
 
 /// Where a context comes from.
+#[derive(Clone)]
 pub(crate) enum Source {
     File(PathBuf),
     /// The node that runs in this folder gives root an identity.
@@ -18,8 +19,7 @@ impl Source {
     /// Only root and the service's user can see its folder. The SDK has no such fallback, so that no service becomes
     /// an administrator by accident.
     pub(crate) fn discover() -> Result<Self, ContextError> {
-        let named = std::env::var_os(NODE_VARIABLE).filter(|dir| !dir.is_empty());
-        let dir = named.map_or_else(|| NODE_DIR.into(), PathBuf::from);
+        let dir = node_dir();
         let file = dir.join("context/admin.toml");
         match Context::discover_path() {
             Err(ContextError::None { .. }) if file.is_file() => Ok(Self::File(file)),
@@ -28,6 +28,14 @@ impl Source {
             }
             found => found.map(Self::File),
         }
+    }
+
+    /// The node on this machine, if the user has no context of their own and the node gives root an identity.
+    pub(crate) fn of_root() -> Option<Self> {
+        let has_none = matches!(Context::discover_path(), Err(ContextError::None { .. }));
+        has_none
+            .then(|| Self::Node(node_dir()))
+            .filter(|node| node.load().is_ok())
     }
 
     pub(crate) fn load(&self) -> Result<Context, CommandError> {
@@ -48,6 +56,11 @@ impl Source {
             Self::Node(dir) => Ok(Some(ask(dir)?.node)),
         }
     }
+}
+
+fn node_dir() -> PathBuf {
+    let named = std::env::var_os(NODE_VARIABLE).filter(|dir| !dir.is_empty());
+    named.map_or_else(|| NODE_DIR.into(), PathBuf::from)
 }
 
 fn ask(dir: &Path) -> Result<local_node::Answer, CommandError> {

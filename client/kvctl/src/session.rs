@@ -21,6 +21,8 @@ use crate::{
 pub(crate) struct Session {
     pub(crate) common: Common,
     pub(crate) output: Output,
+    /// Replaces the default context.
+    preferred: Option<Source>,
     /// The first client, which may still be learning the members when the command ends.
     client: OnceLock<Client>,
 }
@@ -31,8 +33,19 @@ impl Session {
         Self {
             common,
             output,
+            preferred: None,
             client: OnceLock::new(),
         }
+    }
+
+    /// For commands that must reveal secrets, which the context of `kvd init` or `kvd restore` may not.
+    pub(crate) fn prefer_root(&mut self) {
+        self.preferred = self
+            .common
+            .context
+            .is_none()
+            .then(Source::of_root)
+            .flatten();
     }
 
     /// Connects to the cluster. Succeeds only if a server has responded.
@@ -126,7 +139,7 @@ impl Session {
                 "this command needs your own certificate and the servers' addresses, which an agent \
                  does not provide; select a context with --context",
             )),
-            (None, None) => Ok(Source::discover()?),
+            (None, None) => Ok(self.preferred.clone().map_or_else(Source::discover, Ok)?),
         }
     }
 

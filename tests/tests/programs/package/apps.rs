@@ -129,7 +129,7 @@ const A_STANDBY_HAS_EVERYTHING_AND_PUSHES: &str = r#"
     fails systemctl start shop
     runuser -u redis -- cat /var/lib/kvagent/apps/shop/certificate/current/key.pem >/dev/null
     test "$(stat -c %U /etc/shop/shop.conf)" = redis
-    test -g /etc/shop
+    test "$(stat -c %a:%G /etc/shop)" = 2755:redis
     echo other >/etc/other
     fails kvctl app add other /etc/other --unit shop.service
     sed -i s/100/200/ /etc/shop/shop.conf

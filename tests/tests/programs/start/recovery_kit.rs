@@ -36,6 +36,10 @@ async fn the_kit_and_a_backup_restore_the_cluster_with_its_identity() {
         .success();
     n1.node = Some(n1.spawn("kvd run --dir node", "node.log"));
     let admin = format!("kvctl --timeout 60s --context {KIT}/admin.toml");
+    n1.ok(&format!("{admin} put up 1")).await;
+    // The restored context may not reveal, so apps use root's identity.
+    let add = "mkdir -p m/etc/shop; echo 1 >m/etc/shop/a; kvctl app add shop /etc/shop --root $PWD/m --node n1";
+    n1.shell(add).await.success();
     n1.ok(&format!("{admin} grant add admin revealer")).await;
     assert_eq!(
         n1.ok(&format!("{admin} secret get shop/password")).await,

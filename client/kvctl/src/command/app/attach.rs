@@ -57,7 +57,7 @@ pub(super) struct Setup {
     #[arg(long)]
     pub(super) dry_run: bool,
 
-    /// Do not ask before files are replaced or a changed definition takes effect
+    /// Do not ask. Without a terminal, only a changed definition needs this
     #[arg(long)]
     pub(super) yes: bool,
 }
@@ -344,6 +344,16 @@ async fn give_identity(
     attachment: &Attachment,
 ) -> Result<(), CommandError> {
     let (name, access) = (&attachment.app.name, client.access());
+    if !access
+        .roles()
+        .await?
+        .iter()
+        .any(|role| role.name == name.role())
+    {
+        return Err(CommandError::failed(format!(
+            "the role of {name} is missing, as after a restore of its keys; nothing was attached, repeat `kvctl app add {name}`"
+        )));
+    }
     if let Ok(context) = Context::load(attachment.context()) {
         access
             .change_grant(grantee(name, &attachment.node), &[&name.role()], &[])

@@ -25,7 +25,9 @@ impl Rollback {
         let app = self.app.connect(session).await?;
         app.definition().await?;
         let revisions = status::revisions(&app, 2).await?;
-        let to = self.to.or(revisions.get(1).map(|entry| entry.modified));
+        let is_deleted = app.client().get(app.name().manifest_key()).await?.is_none();
+        let previous = revisions.get(usize::from(!is_deleted));
+        let to = self.to.or(previous.map(|entry| entry.modified));
         let to = to.ok_or_else(|| {
             CommandError::failed("the history has no earlier files; nothing was changed")
         })?;

@@ -234,8 +234,8 @@ pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
             .items
             .into_iter()
             .filter(|item| item.failed || item.name == NOTE_ITEM);
-        let silence =
-            (standing == Standing::Stale).then(|| "its agent does not report; start it".to_owned());
+        let silence = (standing == Standing::Stale)
+            .then(|| "its agent does not report; start the machine or the agent".to_owned());
         let problems = silence
             .into_iter()
             .chain([report.detail])

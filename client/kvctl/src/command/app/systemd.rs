@@ -154,7 +154,7 @@ pub(super) fn detach(name: &AppName, keeps_service: bool) -> Result<Vec<String>,
 /// Lets the agent write the folders that contain the paths of the app, because a path itself may be replaced or lost.
 fn sandbox(definition: &Definition) -> Result<String, CommandError> {
     // Folders keep their set-group-id bit.
-    let mut text = "[Service]\nRestrictSUIDSGID=no\n".to_owned();
+    let mut text = "[Service]\nRestrictSUIDSGID=no\nCapabilityBoundingSet=CAP_FSETID\n".to_owned();
     for path in definition.paths.iter().map(Path::new) {
         let parent = path.parent().filter(|it| *it != Path::new("/"));
         let folder = parent.unwrap_or(path);
