@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use holdfast_client::{
     Value,
-    forward::{Forwarding, Recipient, to_wire},
+    forward::{Forwarding, to_wire},
 };
 use holdfast_model::layer::{Selector, split_name};
 use holdfast_proto::{
@@ -117,7 +117,7 @@ async fn confirm(shared: Arc<Shared>, batch: Vec<(v1::FolderCopy, Waiting)>) {
     let path = PathAndQuery::from_static(METHOD);
     let how = Forwarding {
         // Each node counts repetitions by itself, so always asking the same one writes the fewest records.
-        to: Recipient::Steady,
+        to_leader: true,
         is_local: false,
         waits: false,
         is_isolated: false,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_client::forward::{Forwarding, NotForwarded, Recipient, refusal};
+use holdfast_client::forward::{Forwarding, NotForwarded, refusal};
 use holdfast_proto::{Key, KeyRange, v1};
 use http::uri::PathAndQuery;
 use prost::Message as _;
@@ -27,13 +27,8 @@ pub(super) async fn forward(
     message: Bytes,
     timeout: Duration,
 ) -> Result<Response<Bytes>, Status> {
-    let is_write = matches!(route, Route::Write | Route::WriteAndWait);
     let how = Forwarding {
-        to: if is_write {
-            Recipient::Leader
-        } else {
-            Recipient::Any
-        },
+        to_leader: matches!(route, Route::Write | Route::WriteAndWait),
         is_local: route == Route::ReadLocal,
         waits: route == Route::WriteAndWait,
         is_isolated: false,
@@ -45,7 +40,7 @@ pub(super) async fn forward(
     };
     send(shared, path, message, how)
         .await
-        .map_err(|error| failed(shared, error, is_write, String::new()))
+        .map_err(|error| failed(shared, error, how.to_leader, String::new()))
 }
 
 /// Reads a range from a server. With local consistency, the agent's mirrors answer if no server does, or if the server
@@ -235,7 +230,7 @@ async fn check_reason_is_optional(
         ..v1::CanRequest::default()
     };
     let how = Forwarding {
-        to: Recipient::Any,
+        to_leader: false,
         is_local: false,
         waits: false,
         is_isolated: false,
@@ -266,7 +261,7 @@ async fn send_unless_offline(
         return Err(NotForwarded::Unreachable(String::new()));
     }
     let how = Forwarding {
-        to: Recipient::Any,
+        to_leader: false,
         is_local,
         waits: false,
         is_isolated: false,

@@ -8,7 +8,7 @@ use std::{
 use bytes::Bytes;
 use holdfast_client::{
     Client,
-    forward::{Forwarding, NotForwarded, Recipient},
+    forward::{Forwarding, NotForwarded},
 };
 use http::uri::PathAndQuery;
 use parking_lot::Mutex;
@@ -72,7 +72,7 @@ impl Reachability {
         let mut ticks = tokio::time::interval(PROBE_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let how = Forwarding {
-            to: Recipient::Any,
+            to_leader: false,
             is_local: true,
             waits: false,
             is_isolated: false,

@@ -10,7 +10,7 @@ use std::{
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
-use holdfast_client::forward::{BytesCodec, Forwarding, NotForwarded, Recipient, refusal};
+use holdfast_client::forward::{BytesCodec, Forwarding, NotForwarded, refusal};
 use holdfast_proto::{
     limits,
     v1::{self, watch_request::Request as Asked},
@@ -149,7 +149,7 @@ impl Call {
         let rest = requests.filter_map(|message| std::future::ready(message.ok()));
         let messages = futures::stream::once(std::future::ready(first)).chain(rest);
         let how = Forwarding {
-            to: Recipient::Leader,
+            to_leader: true,
             is_local: false,
             waits: false,
             // Renewals are small and always read, so they cannot block the shared connection.

@@ -36,8 +36,8 @@ pub use holdfast_proto::bytes_codec::BytesCodec;
 /// How to forward a call.
 #[derive(Clone, Copy, Debug)]
 pub struct Forwarding {
-    /// Which server gets it.
-    pub to: Recipient,
+    /// Send it to the leader if known, otherwise to any server.
+    pub to_leader: bool,
     /// A single server can answer it without a majority.
     pub is_local: bool,
     /// The call blocks on purpose, so a silent server is not considered frozen.
@@ -46,17 +46,6 @@ pub struct Forwarding {
     pub is_isolated: bool,
     /// Limit for all attempts together.
     pub timeout: Duration,
-}
-
-/// Which server gets a forwarded call first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Recipient {
-    /// As for the client's own reads.
-    Any,
-    /// The leader, if it is known.
-    Leader,
-    /// Always the same one, which is chosen for fast linearizable reads.
-    Steady,
 }
 
 /// Why a call could not be forwarded.
@@ -170,10 +159,9 @@ async fn grpc_client(attempt: &Attempt) -> Result<tonic::client::Grpc<CheckedCha
 
 impl Forwarding {
     fn route(&self, client: &Client) -> Route {
-        match self.to {
-            Recipient::Any => client.read_call().route,
-            Recipient::Leader => Route::Leader,
-            Recipient::Steady => Route::Steady,
+        match self.to_leader {
+            true => Route::Leader,
+            false => client.read_call().route,
         }
     }
 

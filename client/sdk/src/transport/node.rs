@@ -76,7 +76,7 @@ pub(crate) struct Nodes {
     next_index: AtomicUsize,
     start: Instant,
     /// By [`Route`].
-    latencies: [Latency; 4],
+    latencies: [Latency; 3],
 }
 
 /// Where to send a call.
@@ -88,8 +88,6 @@ pub(crate) enum Route {
     Spread,
     /// Any node, round-robin.
     Anywhere,
-    /// Always the same node while it answers: the one that needs the fewest messages for a linearizable read.
-    Steady,
 }
 
 /// What must work to answer a call.
@@ -271,21 +269,8 @@ impl Nodes {
         let now = self.now_ms();
         let is_free = |node: &Arc<Node>| busy.is_none_or(|busy| !Arc::ptr_eq(node, busy));
 
-        let leader = self.leader.load(Relaxed);
-        // Of three nodes, a follower and the leader are a quorum. So a follower asks one node, and the leader two.
-        if route == Route::Steady && list.len() == 3 && leader != 0 {
-            let is_near_follower = |node: &&Arc<Node>| {
-                ![0, leader].contains(&node.member.load(Relaxed))
-                    && !node.is_witness()
-                    && !node.distant.load(Relaxed)
-            };
-            let mut followers = list.iter().filter(is_near_follower);
-            if let Some(node) = followers.find(|node| is_free(node) && node.try_acquire(needs, now))
-            {
-                return Some(Arc::clone(node));
-            }
-        }
-        if matches!(route, Route::Leader | Route::Steady) {
+        if route == Route::Leader {
+            let leader = self.leader.load(Relaxed);
             let found = list
                 .iter()
                 .find(|node| leader != 0 && node.member.load(Relaxed) == leader)

@@ -207,24 +207,3 @@ async fn members_are_fetched_after_the_first_response_and_a_leader_change() {
     });
     assert!(!nodes.apply_header(&node, &changed, Some(2)));
 }
-
-#[tokio::test]
-async fn steady_reads_stay_with_a_near_follower_and_else_with_the_leader() {
-    let nodes = three();
-    let all = nodes.all();
-    nodes.apply_header(&all[0], &header(1, 5), Some(1));
-    let picks = || {
-        [(); 3].map(|()| {
-            nodes
-                .pick(Route::Steady, Needs::Majority, None)
-                .unwrap()
-                .address
-                .clone()
-        })
-    };
-    assert_eq!(picks(), ["channel-1"; 3]);
-    nodes.record_unreachable(&all[1], Instant::now());
-    assert_eq!(picks(), ["channel-2"; 3]);
-    all[2].note_distant(true);
-    assert_eq!(picks(), ["channel-0"; 3]);
-}
