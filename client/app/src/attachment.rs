@@ -156,6 +156,8 @@ impl Attachment {
             "context": self.context().to_str(), "state": self.state.to_str(), "node": self.node,
             "set": [{
                 "name": name, "prefixes": [name.prefix()], "secrets": true, "app": self.app,
+                // One write changes all files, so there is nothing to wait for.
+                "settle": "1ms",
                 "check": check, "hook": hook, "health": health,
             }],
         });

@@ -28,6 +28,8 @@ pub(super) struct LocalFiles {
     pub(super) seen: (Changes, Option<Instant>),
     /// Since when the files are known to have had those changes.
     pub(super) seen_at: Instant,
+    /// When the watcher has last reported a change that no scan has seen yet.
+    pub(super) changed_at: Option<Instant>,
     /// Why files differ from the store.
     pub(super) note: Option<String>,
     /// Set for an installation that replaces the changes that would otherwise be captured.
@@ -55,6 +57,7 @@ impl LocalFiles {
             next_scan: Instant::now(),
             seen: Default::default(),
             seen_at: Instant::now(),
+            changed_at: None,
             note: None,
             discards_changes: false,
             echoes: None,
@@ -82,7 +85,8 @@ pub(super) async fn scan_due(local: &mut Option<LocalFiles>) {
         };
         match changed {
             Ok(files) if files.iter().any(|file| local.scope.contains_file(file)) => {
-                local.scan_within(SCAN_DELAY)
+                local.changed_at = Some(Instant::now());
+                local.scan_within(SCAN_DELAY);
             }
             Ok(_) => {}
             Err(_) => local.watcher = None,

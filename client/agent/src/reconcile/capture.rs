@@ -253,13 +253,14 @@ impl LocalFiles {
     fn settled(&mut self, changes: &Changes) -> Option<Changes> {
         let (earlier, since) = std::mem::replace(&mut self.seen, (changes.clone(), None));
         let is_recent = self.seen_at.elapsed() < SETTLE_TIME;
+        let changed_at = self.changed_at.take();
         if *changes != earlier {
-            self.seen_at = Instant::now();
+            self.seen_at = changed_at.unwrap_or_else(Instant::now).max(self.seen_at);
         }
         if changes.is_empty() || (*changes == earlier && !is_recent) {
             return Some(changes.clone());
         }
-        self.scan_within(SETTLE_TIME);
+        self.scan_within(SETTLE_TIME.saturating_sub(self.seen_at.elapsed()));
         let since = since.unwrap_or_else(Instant::now);
         self.seen.1 = Some(since).filter(|since| since.elapsed() < MAX_SETTLE_TIME);
         let agreed = changes
