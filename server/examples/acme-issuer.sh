@@ -6,7 +6,7 @@
 #           "--server", "https://ca.example/acme/directory", "--email", "admin@example", "--dns", "PROVIDER"]
 #
 # The first argument is a folder for accounts, the others are those of lego. `--dns` proves the names on any node, and
-# certificates.md shows how to pass its credentials. `--http` needs their address and port 80 on the leader. For a private CA, put
+# docs/guides/acme.md shows how to pass its credentials. `--http` needs their address and port 80 on the leader. For a private CA, put
 # "env", "LEGO_CA_CERTIFICATES=/etc/ssl/ca.pem" before the command. The packaged unit needs examples/acme.conf.
 set -eu
 folder=$1/$HOLDFAST_CERTIFICATE

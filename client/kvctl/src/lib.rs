@@ -13,7 +13,7 @@
 //! * `renewal`: the certificate of the context in use.
 //! * `prompt` and `plaintext`: secrets on their way in and out, in buffers that are wiped.
 //! * `convert`: values, entries, times and durations as text and JSON. The JSON structure is stable and
-//!   documented in `docs/kvctl.md`.
+//!   documented in `docs/reference/json.md`.
 //! * `error`: messages and exit codes.
 //! * `signals`: those that ask this process to stop.
 //!

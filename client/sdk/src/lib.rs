@@ -213,7 +213,7 @@ pub use kv::{
 
 /// Compiles the examples of the page for services.
 #[cfg(all(doctest, feature = "blocking", feature = "formats"))]
-#[doc = include_str!("../../../docs/services.md")]
+#[doc = include_str!("../../../docs/reference/services.md")]
 struct ServicesPage;
 
 /// Compiles the example of the repository's README.
@@ -228,10 +228,10 @@ struct CrateReadme;
 
 /// Compiles the examples of the page for safe changes.
 #[cfg(all(doctest, feature = "schemas"))]
-#[doc = include_str!("../../../docs/changes.md")]
+#[doc = include_str!("../../../docs/reference/changes.md")]
 struct ChangesPage;
 
 /// Compiles the examples of the page for certificates.
 #[cfg(all(doctest, feature = "envelopes"))]
-#[doc = include_str!("../../../docs/certificates.md")]
+#[doc = include_str!("../../../docs/reference/certificates.md")]
 struct CertificatesPage;

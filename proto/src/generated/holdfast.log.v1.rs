@@ -1127,7 +1127,7 @@ pub struct BackupSignature {
     /// certificate of the node
     #[prost(bytes = "bytes", tag = "2")]
     pub certificate: ::prost::bytes::Bytes,
-    /// ECDSA P-256 with SHA-256 (DER); docs/formats/backup.md describes the signed data
+    /// ECDSA P-256 with SHA-256 (DER); docs/internals/formats/backup.md describes the signed data
     #[prost(bytes = "bytes", tag = "3")]
     pub signature: ::prost::bytes::Bytes,
 }

@@ -40,7 +40,7 @@ pub struct TextList {
 /// write secrets.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Sealed {
-    /// docs/formats/seal.md; does not change during the lifetime of the version
+    /// docs/internals/formats/seal.md; does not change during the lifetime of the version
     #[prost(bytes = "bytes", tag = "1")]
     pub payload: ::prost::bytes::Bytes,
 }
@@ -3843,7 +3843,7 @@ pub struct Generation {
     #[prost(message, repeated, tag = "7")]
     pub replaced: ::prost::alloc::vec::Vec<Member>,
 }
-/// docs/formats/disk.md describes the signature.
+/// docs/internals/formats/disk.md describes the signature.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SignedGeneration {
     /// an encoded Generation

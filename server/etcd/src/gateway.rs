@@ -114,7 +114,7 @@ where
             return self.probes.metrics();
         }
         let method = routes::find(path).ok_or_else(|| {
-            Status::not_found("Not Found; docs/etcd.md lists the supported paths")
+            Status::not_found("Not Found; docs/reference/etcd.md lists the supported paths")
         })?;
         self.admit(&request)?;
         if request.method() != Method::POST {

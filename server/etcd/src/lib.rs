@@ -1,6 +1,6 @@
 //! The etcd v3 API on a listener of its own, over the same keys as Holdfast's API.
 //!
-//! docs/etcd.md lists the supported methods and the differences from etcd.
+//! docs/reference/etcd.md lists the supported methods and the differences from etcd.
 //!
 //! Invariants:
 //!

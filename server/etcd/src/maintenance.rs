@@ -36,7 +36,7 @@ impl Maintenance for MaintenanceService {
     ) -> Result<Response<AlarmResponse>, Status> {
         if request.get_ref().action() == AlarmAction::Activate {
             return Err(error::unimplemented(
-                "alarms cannot be activated; to stop writes, deny them with `kvctl role set`. See docs/etcd.md",
+                "alarms cannot be activated; to stop writes, deny them with `kvctl role set`. See docs/reference/etcd.md",
             ));
         }
         Ok(Response::new(AlarmResponse {

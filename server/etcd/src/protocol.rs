@@ -123,6 +123,6 @@ pub(super) const NEEDS_LEADER: &str = "hasleader";
 pub(super) const UNKNOWN: Method = Method::new("other", Required::Certificate);
 const HEALTH_OR_REFLECTION: Method = Method::new("other", Required::Open).uncounted();
 const NOT_SERVED: &str =
-    "this part of the etcd v3 API is not supported; docs/etcd.md lists what is";
+    "this part of the etcd v3 API is not supported; docs/reference/etcd.md lists what is";
 /// Longer than a transfer of leadership takes, and far shorter than clients' timeouts.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);

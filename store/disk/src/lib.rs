@@ -15,7 +15,7 @@
 //! 4. A snapshot with its final name is complete. Unfinished ones are removed at the next start.
 //! 5. Every folder has a marker with its kind and format. Newer formats are refused by name.
 //!
-//! `docs/formats/disk.md` describes the files byte by byte.
+//! `docs/internals/formats/disk.md` describes the files byte by byte.
 //!
 //! Not here: consensus, and decrypted secrets.
 

@@ -1,5 +1,5 @@
 //! Encryption of secrets and backups: the keyring of a cluster, the envelopes of its secrets, the keys of its
-//! nodes, and the shares from which the keyring can be recovered. `docs/formats/seal.md` describes the bytes.
+//! nodes, and the shares from which the keyring can be recovered. `docs/internals/formats/seal.md` describes the bytes.
 //!
 //! The key hierarchy, from a node's disk to a secret:
 //!

@@ -1,4 +1,4 @@
-//! Logs, snapshots and backups, as `docs/formats` describes them.
+//! Logs, snapshots and backups, as `docs/internals/formats` describes them.
 
 use std::{fs, io::Cursor, path::Path};
 

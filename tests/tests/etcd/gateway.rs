@@ -171,7 +171,11 @@ async fn refusals_name_their_cause() {
         "recursion",
     );
     refused("kv/put", json!({ "key": "not base64!" }), 400, "base64");
-    assert_refused(post(&gateway, "kv/nothing", ""), 404, "docs/etcd.md");
+    assert_refused(
+        post(&gateway, "kv/nothing", ""),
+        404,
+        "docs/reference/etcd.md",
+    );
     assert_eq!(gateway.get("/v3/kv/range").unwrap().0, 501);
     refused(
         "maintenance/alarm",

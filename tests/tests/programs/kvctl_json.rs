@@ -1,4 +1,4 @@
-//! The output of `kvctl -o json` and its description in `docs/kvctl.md` have the same fields.
+//! The output of `kvctl -o json` and its description in `docs/reference/json.md` have the same fields.
 
 use std::{
     collections::BTreeSet,
@@ -28,22 +28,21 @@ const VALUES: [&str; 9] = [
     "list",
 ];
 
-/// The content of docs/kvctl.md.
+/// The content of docs/reference/json.md.
 struct Documented(String);
 
 impl Documented {
     fn read() -> Self {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/kvctl.md");
+        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/json.md");
         let page = fs::read_to_string(path).unwrap();
-        let (_, shapes) = page.split_once("\n## JSON output\n").unwrap();
-        Self(shapes.to_owned())
+        Self(page)
     }
 
     /// The fields in the last cell of the row of a command or field.
     fn row(&self, name: &str) -> BTreeSet<&str> {
         let start = format!("| `{name}`");
         let row = self.0.lines().find(|line| line.starts_with(&start));
-        let row = row.unwrap_or_else(|| panic!("docs/kvctl.md has no row of {name}"));
+        let row = row.unwrap_or_else(|| panic!("docs/reference/json.md has no row of {name}"));
         let cell = row.trim_end_matches('|').rsplit('|').next().unwrap();
         words(cell)
     }
@@ -66,7 +65,7 @@ impl Documented {
         let unknown: Vec<_> = fields.difference(&self.all()).copied().collect();
         assert!(
             unknown.is_empty(),
-            "docs/kvctl.md does not tell of {unknown:?} of {command}: {document:#}"
+            "docs/reference/json.md does not tell of {unknown:?} of {command}: {document:#}"
         );
     }
 }

@@ -26,7 +26,7 @@ use crate::docs::page::{self, Page};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds a project with the newest dependencies"]
 async fn first_service_of_the_manual_survives_outages() {
-    let program = build_example("services").await;
+    let program = build_example("sdk").await;
     let line = |seconds: u64| format!("{seconds} s, 4 attempts, a password of 7 bytes");
     let mut cluster = Cluster::start().await.unwrap();
     let client = cluster.client().await.unwrap();
@@ -124,7 +124,7 @@ async fn first_embedded_replicas_of_the_manual_survive_outages() {
 
 /// Builds the first example of a page with the page's dependencies, and returns the program.
 async fn build_example(name: &str) -> PathBuf {
-    let page = Page::read(format!("docs/{name}.md"));
+    let page = Page::read(format!("docs/guides/{name}.md"));
     let blocks = page::blocks(&page.text);
     let first = |language| {
         let block = blocks

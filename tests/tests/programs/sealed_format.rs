@@ -1,5 +1,5 @@
 //! Another program decrypts what `store/seal` encrypts: `tests/openers/seal.py`, which was written from
-//! `docs/formats/seal.md` and uses other libraries.
+//! `docs/internals/formats/seal.md` and uses other libraries.
 //!
 //! Needs Python with `cryptography` and PyNaCl (Debian: python3-cryptography, python3-nacl).
 

@@ -1,7 +1,7 @@
 //! The last accepted state of a configuration or mirror, encrypted on this host's disk, so that a
 //! service can start while all servers are down.
 //!
-//! There is one file for each cluster and prefix, and a mark next to it. `docs/formats/cache.md`
+//! There is one file for each cluster and prefix, and a mark next to it. `docs/internals/formats/cache.md`
 //! describes the format.
 //!
 //! Invariants:

@@ -22,7 +22,7 @@ use crate::{Context, ContextError};
 
 /// A verified emergency override. `Debug` omits the values.
 ///
-/// `docs/formats/override.md` describes the format. A file is valid if:
+/// `docs/internals/formats/override.md` describes the format. A file is valid if:
 ///
 /// 1. It is signed with the key of a valid client certificate from the cluster CA. Signing needs no
 ///    server.

@@ -1,4 +1,4 @@
-//! Encodes and decodes segments: a header, then records in a hash chain. `docs/formats/audit.md`
+//! Encodes and decodes segments: a header, then records in a hash chain. `docs/internals/formats/audit.md`
 //! describes the format.
 
 use holdfast_proto::{NodeId, v1::AuditRecord};

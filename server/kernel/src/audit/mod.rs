@@ -1,7 +1,7 @@
 //! The audit log of one node: who revealed which secret, and who administered the cluster.
 //!
 //! The Raft log records changes. Acts that leave no trace there, and attempts that were denied, are recorded here: a
-//! hash chain in files of the node's folder (`docs/formats/audit.md`). The head of the chain is anchored in the replicated state,
+//! hash chain in files of the node's folder (`docs/internals/formats/audit.md`). The head of the chain is anchored in the replicated state,
 //! so whoever controls the disk can destroy the log but cannot change it unnoticed.
 //!
 //! * An [`Entry`] becomes a record in the [`format`]. [`journal`] writes [`segment`]s, and [`commit`] syncs many

@@ -180,7 +180,7 @@ fn many_findings_of_one_kind_do_not_displace_others() {
 
 #[test]
 fn every_finding_is_documented() {
-    let page = include_str!("../../../../docs/monitoring.md");
+    let page = include_str!("../../../../docs/reference/findings.md");
     for id in holdfast_model::finding::IDS {
         assert!(page.contains(&format!("| `{id}` |")), "{id}");
     }

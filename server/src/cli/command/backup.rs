@@ -139,7 +139,7 @@ impl RestoreArguments {
             true => print_consequences(&restored)?,
             false => anstream::println!(
                 "Revisions continue after {}. Nodes and contexts of the old cluster cannot connect.\n\
-                 If encryption keys were added after the backup, see \"A lost version\" in languages.md before you give\n\
+                 If encryption keys were added after the backup, see docs/guides/lost-keys.md before you give\n\
                  agents new contexts.",
                 restored.revision
             ),
@@ -175,7 +175,7 @@ fn print_consequences(restored: &Restored) -> Result<(), Box<dyn Error>> {
          Clients continue with their files if they know the address {}.\n\
          Machines that enrolled later have no roles, and their keys in escrow are lost; see `kvctl fleet`.\n\
          Agents and services keep later versions of encryption keys; `kvctl fleet return-keys` brings them back.\n\
-         Those of earlier releases delete them, so before this node starts, see \"A lost version\" in languages.md.",
+         Those of earlier releases delete them, so before this node starts, see docs/guides/lost-keys.md.",
         restored.revision,
         utc(generation.leases_from_ms),
         generation.address,

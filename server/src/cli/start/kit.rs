@@ -185,5 +185,5 @@ If all nodes are lost, run this here, on an empty machine with an address that c
   systemctl enable --now holdfast
 
 After you replace the cluster CA or the recovery shares, replace these files too.
-The manual has the details, in /usr/share/doc/holdfast/docs/recovery.md.
+The manual has the details, in /usr/share/doc/holdfast/docs/guides/recovery.md.
 ";

@@ -1,4 +1,4 @@
-//! Reads and writes the format of backups, described in `docs/formats/backup.md`.
+//! Reads and writes the format of backups, described in `docs/internals/formats/backup.md`.
 
 use std::{
     fs::File,

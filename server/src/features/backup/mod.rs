@@ -1,7 +1,7 @@
 //! Backup files: the whole state and its history in one signed file.
 //!
 //! A backup is a snapshot (`holdfast-disk`) between a header that anybody can read and a signature of the node that
-//! made it; `docs/formats/backup.md` describes the bytes. If the cluster has a keyring, the snapshot is encrypted for the
+//! made it; `docs/internals/formats/backup.md` describes the bytes. If the cluster has a keyring, the snapshot is encrypted for the
 //! members' node keys, the keyring and the recovery shares. Without a keyring there are no secrets, and only the file mode
 //! (0600) protects the file.
 //!

@@ -1,5 +1,5 @@
 //! The records of the log as bytes: type (4), body, CRC-32 of type and body (8, as a `u64`).
-//! Numbers are big-endian. `docs/formats/disk.md` lists the bodies.
+//! Numbers are big-endian. `docs/internals/formats/disk.md` lists the bodies.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 

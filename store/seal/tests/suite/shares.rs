@@ -235,7 +235,7 @@ fn letters(text: &str) -> Vec<u8> {
         .collect()
 }
 
-/// The 39 bytes of a share, parsed independently of the crate as described in `docs/formats/seal.md`.
+/// The 39 bytes of a share, parsed independently of the crate as described in `docs/internals/formats/seal.md`.
 fn content(text: &str) -> Vec<u8> {
     let mut bits = String::new();
     for group in letters(text).chunks(5) {

@@ -6,7 +6,7 @@
 //! cargo run --release -p holdfast-tests --features bench --bin bench -- compare puts gets --against OTHER_KVD
 //! ```
 //!
-//! `docs/performance.md` has the method and the results.
+//! `docs/reference/performance.md` has the method and the results.
 
 mod chart;
 mod conditions;
@@ -62,7 +62,7 @@ pub(crate) struct Arguments {
     /// Write all results to this JSON file.
     #[arg(long)]
     json: Option<PathBuf>,
-    /// Write the chart of docs/performance.md to this file.
+    /// Write the chart of docs/reference/performance.md to this file.
     #[arg(long)]
     svg: Option<PathBuf>,
 }

@@ -21,9 +21,10 @@ const BUILD_TIMEOUT: Duration = Duration::from_secs(300);
 async fn example(language: &str, file: &str, build: &str, script: &str) {
     let (cluster, operator) = prepared(1).await;
     let served = Served::on(&cluster, "n1").await;
-    let page =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/languages.md"))
-            .unwrap();
+    let page = fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/languages.md"),
+    )
+    .unwrap();
     let code = page
         .split(&format!("```{language}\n"))
         .nth(1)

@@ -145,7 +145,7 @@ async fn the_recipe_of_the_manual_copies_a_mount_with_its_types() {
         .ok("DELETE secret/data/billing/deleted", Json::Null)
         .await;
 
-    let page = include_str!("../../../../docs/vault.md");
+    let page = include_str!("../../../../docs/guides/vault-migration.md");
     let recipe = page
         .split("```")
         .find_map(|block| block.strip_prefix("bash\n"))

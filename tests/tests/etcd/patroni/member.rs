@@ -156,7 +156,7 @@ impl Drop for Member {
     }
 }
 
-/// The role, identity and settings of `docs/patroni.md`.
+/// The role, identity and settings of `docs/guides/patroni.md`.
 async fn etcd3_settings(name: &str, store: &Store, folder: &Path) -> Value {
     let urls = store.endpoints.urls.iter();
     let hosts: Vec<&str> = urls.map(|url| url.split_once("://").unwrap().1).collect();

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use super::{
     help::{self, Help},
     page::{self, Page, blocks, code_spans},
+    transcript::command_of,
 };
 
 #[test]
@@ -29,7 +30,7 @@ fn options_that_are_named_alone_exist() {
         .flat_map(|help| help.options.keys().map(String::as_str))
         .collect();
     // These pages are about cargo and the benchmarks.
-    let others = ["CONTRIBUTING.md", "docs/performance.md"];
+    let others = ["CONTRIBUTING.md", "docs/reference/performance.md"];
     for page in page::all() {
         if others.iter().any(|other| page.path.ends_with(other)) {
             continue;
@@ -56,7 +57,7 @@ fn every_command_is_in_the_manual() {
             .flatten()
             .collect()
     };
-    let kvctl = found(&Page::read("docs/kvctl.md"));
+    let kvctl = found(&Page::read("docs/reference/kvctl.md"));
     let anywhere: BTreeSet<String> = page::all().iter().flat_map(found).collect();
     for (command, help) in help::all() {
         let documented = match command.starts_with("kvctl") {
@@ -75,7 +76,7 @@ fn command_lines(page: &Page) -> Vec<String> {
     let mut lines = Vec::new();
     for block in blocks(&page.text) {
         let commands = block.lines.iter().filter_map(|line| match block.language {
-            "console" => line.strip_prefix("$ "),
+            "console" => command_of(line).map(|(_, command)| command),
             "sh" => Some(*line),
             _ => None,
         });

@@ -60,7 +60,7 @@ fn file_paths_exist() {
 
 #[test]
 fn each_guarantee_names_a_test_that_exists() {
-    let page = Page::read("docs/guarantees.md");
+    let page = Page::read("docs/internals/guarantees.md");
     let mut errors = Vec::new();
     let rows = page.text.lines().filter(|line| line.starts_with("| "));
     for row in rows.filter(|row| *row != "| guarantee | test |") {
@@ -96,7 +96,7 @@ fn every_setting_of_a_node_is_in_the_reference() {
     settings.key_protector = holdfast_seal::Protector::Passphrase;
     settings.worker_threads = Some(1);
     settings.backup.folder = Some("backups".into());
-    let page = Page::read("docs/operations.md");
+    let page = Page::read("docs/reference/node-settings.md");
     let reference = page.section("node.toml");
     let text = settings.to_toml();
     for setting in text.lines().filter_map(|line| line.split_once(" = ")) {
@@ -112,7 +112,7 @@ fn every_setting_of_a_node_is_in_the_reference() {
 #[test]
 fn every_feature_of_the_sdk_is_in_its_table() {
     let manifest: toml::Table = Page::read("client/sdk/Cargo.toml").text.parse().unwrap();
-    let page = Page::read("docs/services.md");
+    let page = Page::read("docs/reference/services.md");
     for feature in manifest["features"].as_table().unwrap().keys() {
         let is_listed = page.text.contains(&format!("\n| `{feature}` |"));
         assert!(is_listed || feature == "default", "it lacks {feature}");
@@ -134,7 +134,7 @@ fn messages_in_the_list_of_problems_are_those_of_the_programs() {
     // A string literal may go on in the next line.
     let sources = sources.replace("\\\n", " ");
     let sources = sources.split_whitespace().collect::<Vec<_>>().join(" ");
-    let page = Page::read("docs/operations.md");
+    let page = Page::read("docs/reference/findings.md");
     let section = page.section("Problems that `kvctl status` reports");
     for block in blocks(section) {
         for line in block.lines.iter().filter(|_| block.language == "text") {

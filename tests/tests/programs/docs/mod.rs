@@ -6,3 +6,4 @@ mod links;
 pub(crate) mod page;
 mod runbook;
 mod tour;
+pub(crate) mod transcript;

@@ -31,13 +31,27 @@ pub(crate) fn all() -> Vec<Page> {
         "CONTRIBUTING.md".into(),
         "SECURITY.md".into(),
     ];
-    for folder in ["docs", "docs/formats"] {
+    for folder in [
+        "docs",
+        "docs/guides",
+        "docs/reference",
+        "docs/internals",
+        "docs/internals/formats",
+    ] {
         let files = fs::read_dir(root().join(folder)).unwrap();
         let names = files.map(|file| file.unwrap().file_name());
         let pages = names.filter(|name| name.to_str().unwrap().ends_with(".md"));
         paths.extend(pages.map(|name| Path::new(folder).join(name)));
     }
     paths.iter().map(Page::read).collect()
+}
+
+/// The pages in `docs/guides`, by name.
+pub(crate) fn guides() -> Vec<Page> {
+    let mut guides = all();
+    guides.retain(|page| page.path.starts_with("docs/guides"));
+    guides.sort_by(|one, other| one.path.cmp(&other.path));
+    guides
 }
 
 impl Page {

@@ -75,7 +75,7 @@ async fn the_runbook_leads_through_each_disaster() {
         let found = wait::until("a read", TIMEOUT, mode).await.unwrap();
         assert_eq!(found.unwrap().entry.value, Some("live".into()));
     };
-    let page = "docs/recovery.md";
+    let page = "docs/guides/recovery.md";
 
     cluster.kill(1);
     follow(&mut cluster, 0, page, "A node survives").await;
@@ -111,7 +111,13 @@ async fn the_switch_to_the_second_site_and_back_loses_nothing() {
         }
         count
     });
-    let records = follow(&mut cluster, 0, "docs/operations.md", "A second site").await;
+    let records = follow(
+        &mut cluster,
+        0,
+        "docs/guides/second-site.md",
+        "Switch to the second site and back",
+    )
+    .await;
     assert_eq!(records.matches(" IN SRV ").count(), 2, "{records}");
     stop.send(()).unwrap();
     let count = writing.await.unwrap();

@@ -26,7 +26,7 @@ async fn six_commands_put_a_service_on_three_nodes() {
     }
     machines[0].run(THE_SETTINGS).await;
 
-    let page = Page::read("docs/apps.md");
+    let page = Page::read("docs/tutorial.md");
     let first_output = machines[0].home().join("output");
     for block in blocks(page.section("Six commands")) {
         for (node, machine) in machines.iter().enumerate() {

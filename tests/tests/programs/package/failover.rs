@@ -25,7 +25,7 @@ async fn the_guide_leads_to_a_service_that_survives_its_node() {
     }
     let network = namespaces.address(0).trim_end_matches('1').to_owned();
     let script = |text: &str| format!("{FUNCTIONS}{text}").replace("192.0.2.", &network);
-    let page = Page::read("docs/failover.md");
+    let page = Page::read("docs/reference/failover.md");
     for block in blocks(page.section("From three empty machines"))
         .iter()
         .filter(|block| block.language == "sh")

@@ -36,14 +36,23 @@ impl Machine {
     ) -> Vec<Self> {
         let original = tempfile::tempdir().unwrap();
         bootstrap(&original.path().join("root"), packages).await;
+        Self::boot_copies(&original.path().join("root"), namespaces, count).await
+    }
+
+    /// The same from a system that [`bootstrap`] has installed.
+    pub(super) async fn boot_copies(
+        root: &Path,
+        namespaces: &Namespaces,
+        count: usize,
+    ) -> Vec<Self> {
         let mut machines = Vec::new();
         for node in 0..count {
             let folder = tempfile::tempdir().unwrap();
-            let root = original.path().join("root");
-            fs::write(root.join("etc/hostname"), node_name(node)).unwrap();
-            run(Command::new("cp").arg("-a").arg(root).arg(folder.path()))
+            let copy = folder.path().join("root");
+            run(Command::new("cp").arg("-a").arg(root).arg(&copy))
                 .await
                 .success();
+            fs::write(copy.join("etc/hostname"), node_name(node)).unwrap();
             machines.push(Self::start(folder, &[&namespaces.file(node)]).await);
         }
         machines
@@ -99,7 +108,7 @@ impl Machine {
 }
 
 /// Installs the release that this machine runs, from this machine's apt sources.
-async fn bootstrap(root: &Path, packages: &str) {
+pub(super) async fn bootstrap(root: &Path, packages: &str) {
     let script = r#"
         . /etc/os-release
         shopt -s nullglob

@@ -3,6 +3,7 @@
 mod apps;
 mod build;
 mod failover;
+mod guides;
 mod lifecycle;
 mod machine;
 

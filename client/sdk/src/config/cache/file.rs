@@ -1,4 +1,4 @@
-//! The file format of the cache: see `docs/formats/cache.md`.
+//! The file format of the cache: see `docs/internals/formats/cache.md`.
 
 use std::{
     fs::File,

@@ -1,4 +1,4 @@
-//! The text format of an override: see `docs/formats/override.md`. The signature covers every byte
+//! The text format of an override: see `docs/internals/formats/override.md`. The signature covers every byte
 //! before the certificate.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

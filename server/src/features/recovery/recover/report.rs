@@ -43,7 +43,7 @@ impl fmt::Display for Recovery {
             "\nMay be missing: writes after {last}. If a node that does not answer\n\
              can be started, start it and run this again. Agents and services keep later versions\n\
              of encryption keys, and `kvctl fleet return-keys` brings them back. Agents of earlier\n\
-             releases drop them; see \"A lost version\" in languages.md."
+             releases drop them; see docs/guides/lost-keys.md."
         )?;
         if let Some(later) = self.generations.get(1) {
             writeln!(

@@ -1,4 +1,4 @@
-//! The chart of docs/performance.md: some rows of the report as pairs of bars, in one SVG file.
+//! The chart of docs/reference/performance.md: some rows of the report as pairs of bars, in one SVG file.
 //!
 //! Each pair has its own scale, because the units differ. The chart has its own background and adapts to dark
 //! mode.
