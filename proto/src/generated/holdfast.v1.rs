@@ -11863,6 +11863,9 @@ pub struct CreateBackupRequest {
     /// the node that creates the backup; 0: the called node
     #[prost(uint64, tag = "1")]
     pub member: u64,
+    /// also run that node's copy commands for it
+    #[prost(bool, tag = "2")]
+    pub copy: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateBackupResponse {
@@ -11872,6 +11875,9 @@ pub struct CreateBackupResponse {
     pub backup: ::core::option::Option<BackupFile>,
     #[prost(uint64, tag = "3")]
     pub took_ms: u64,
+    /// the names of the copy commands that have succeeded
+    #[prost(string, repeated, tag = "4")]
+    pub copied: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListBackupsRequest {}

@@ -215,9 +215,11 @@ impl Node for PeerService {
 
     async fn create_backup(
         &self,
-        _: Request<v1::CreateBackupRequest>,
+        request: Request<v1::CreateBackupRequest>,
     ) -> Result<Response<v1::CreateBackupResponse>, Status> {
-        backup::create(&self.context).await.map(Response::new)
+        backup::create(&self.context, request.get_ref().copy)
+            .await
+            .map(Response::new)
     }
 
     async fn list_backups(

@@ -129,8 +129,19 @@ impl BackupClient {
     /// Creates a backup on a member (`None`: the contacted one). After [`WriteError::Unknown`], use
     /// [`BackupClient::list`] to check whether it exists.
     pub async fn create(&self, member: Option<NodeId>) -> Result<MadeBackup, WriteError> {
+        Ok(self.create_and_copy(member, false).await?.0)
+    }
+
+    /// With `copy`, the member also runs its copy commands. Returns their names, which a node of an earlier release leaves empty.
+    #[doc(hidden)]
+    pub async fn create_and_copy(
+        &self,
+        member: Option<NodeId>,
+        copy: bool,
+    ) -> Result<(MadeBackup, Vec<String>), WriteError> {
         let request = v1::CreateBackupRequest {
             member: member.map_or(0, |member| member.0),
+            copy,
         };
         let response = self
             .call(self.client.write_call(), |attempt| {
@@ -139,10 +150,11 @@ impl BackupClient {
             })
             .await?
             .message;
-        Ok(MadeBackup {
+        let made = MadeBackup {
             backup: BackupFile::from_wire(response.backup.unwrap_or_default()),
             took: Duration::from_millis(response.took_ms),
-        })
+        };
+        Ok((made, response.copied))
     }
 
     /// Lists the backups of all members that respond.

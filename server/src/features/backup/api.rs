@@ -33,7 +33,9 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::features::backup::{self, BackupError, BackupReader, backups::blocking, folder::Listed};
+use crate::features::backup::{
+    self, BackupError, BackupReader, backups::blocking, copy::CopyCommands, folder::Listed,
+};
 
 /// `holdfast.v1.Backup` of one node.
 pub(crate) struct BackupService {
@@ -71,7 +73,7 @@ impl backup_server::Backup for BackupService {
         let until = until(&request);
         let request = request.into_inner();
         let Some(peer) = self.other(request.member)? else {
-            return create(&self.context).await.map(Response::new);
+            return create(&self.context, request.copy).await.map(Response::new);
         };
         let mut peer = self.context.peers.bulk_client(&peer)?;
         peer.create_backup(request_until(request, until)).await
@@ -155,8 +157,17 @@ impl backup_server::Backup for BackupService {
 }
 
 /// Makes a backup on this node. It is completed even if the caller disconnects.
-pub(crate) async fn create(context: &Arc<NodeContext>) -> Result<v1::CreateBackupResponse, Status> {
+pub(crate) async fn create(
+    context: &Arc<NodeContext>,
+    copies: bool,
+) -> Result<v1::CreateBackupResponse, Status> {
     context.founded()?;
+    let not_copied = |why| Reason::NotPossible.status(why);
+    let commands = CopyCommands::of(backup::of(context).dir().path());
+    let copied = match copies {
+        true => commands.required_names().await.map_err(not_copied)?,
+        false => Vec::new(),
+    };
     let (begun, making) = (Instant::now(), context.clone());
     let made = tokio::spawn(async move { backup::of(&making).make(&making, false).await });
     let made = made
@@ -164,7 +175,9 @@ pub(crate) async fn create(context: &Arc<NodeContext>) -> Result<v1::CreateBacku
         .map_err(|error| Reason::Internal.status(format!("the backup was interrupted: {error}")))?;
     let path = made.map_err(failed)?;
     let read = BackupReader::open(&path);
+    commands.run(&copied, &path).await.map_err(not_copied)?;
     Ok(v1::CreateBackupResponse {
+        copied,
         header: context.header_now(),
         backup: Some(describe(context, &Listed { path, read })),
         took_ms: millis(begun.elapsed()),

@@ -14,6 +14,7 @@
 pub(crate) mod api;
 pub(crate) mod backups;
 mod content;
+mod copy;
 pub(crate) mod drill;
 pub(crate) mod findings;
 pub(crate) mod folder;

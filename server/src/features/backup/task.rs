@@ -5,10 +5,7 @@
 use std::{fs, path::PathBuf, sync::Arc, time::Duration};
 
 use holdfast_core::{Role, State, VersionMeta};
-use holdfast_kernel::{
-    context::NodeContext,
-    dir::{commands::Commands, files},
-};
+use holdfast_kernel::{context::NodeContext, dir::files};
 use holdfast_model::{
     certificate::{CertificateName, CertificatePurpose},
     transit::TransitName,
@@ -16,7 +13,11 @@ use holdfast_model::{
 use holdfast_proto::{Key, NodeId, ValueKind};
 
 use crate::features::{
-    backup::{self, BackupError, BackupReader, Backups, backups::blocking},
+    backup::{
+        self, BackupError, BackupReader, Backups,
+        backups::blocking,
+        copy::{CopyCommands, not_copied},
+    },
     certificates::stored,
     transit,
 };
@@ -221,9 +222,9 @@ impl Schedule {
     /// Runs the commands for each backup after the last one that was copied.
     async fn copy(&self, own: &[BackupReader]) -> Result<(), String> {
         let folder = self.backups.dir().path();
-        let commands = Commands::new(folder, COMMANDS, "command");
+        let commands = CopyCommands::of(folder);
         let record = folder.join(COPIED);
-        let names = commands.names().await.map_err(not_copied)?;
+        let names = commands.names().await?;
         let last = tokio::fs::read_to_string(&record).await.unwrap_or_default();
         // That backup may have been replaced, or be in the future if the clock was set back.
         let newest = own.first().map_or(0, |newest| newest.header().at_ms);
@@ -235,13 +236,7 @@ impl Schedule {
         let is_pending = |backup: &&BackupReader| Some(backup.header().at_ms) > last;
         let pending: Vec<_> = own.iter().take_while(is_pending).collect();
         for backup in pending.into_iter().rev().filter(|_| !names.is_empty()) {
-            let path = std::path::absolute(backup.path()).unwrap_or_default();
-            let mut outcome = Ok(());
-            for name in &names {
-                let variable = ("HOLDFAST_BACKUP", &*path.to_string_lossy());
-                outcome = outcome.and(commands.run(name, variable, "").await.map(drop));
-            }
-            outcome.map_err(not_copied)?;
+            commands.run(&names, backup.path()).await?;
             let (record, text) = (record.clone(), format!("{}\n", backup.header().at_ms));
             let write = move || {
                 Ok(files::write_atomically(
@@ -289,12 +284,6 @@ impl Schedule {
     }
 }
 
-fn not_copied(why: impl std::fmt::Display) -> String {
-    format!("a backup was not copied: {why}")
-}
-
-/// Lists the commands that copy a backup off the node.
-const COMMANDS: &str = "backup-commands.toml";
 /// The file in the node's folder with the time of the last backup that was copied.
 const COPIED: &str = "backup-copied";
 /// Also the delay after a failure.

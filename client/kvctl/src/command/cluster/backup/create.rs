@@ -29,6 +29,10 @@ pub(crate) struct Create {
     /// Also save a copy in this new file on this machine, in case the nodes are lost
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
+
+    /// Also run that member's copy commands (backup-commands.toml), to see whether they work
+    #[arg(long)]
+    copy: bool,
 }
 
 impl Create {
@@ -38,8 +42,14 @@ impl Create {
             Some(node) => Some(resolve(&client, node).await?),
             None => None,
         };
-        let created = client.backups().create(member).await?;
+        let (created, copied) = client.backups().create_and_copy(member, self.copy).await?;
         let backup = &created.backup;
+        if self.copy && copied.is_empty() {
+            return Err(CommandError::failed(format!(
+                "the backup {} was created but not copied; upgrade {}",
+                backup.name, backup.member_name
+            )));
+        }
         if let Some(out) = &self.out {
             fetch::save(&client, backup, out).await.map_err(|failure| {
                 failure.context(format_args!("the backup {} was created", backup.name))
@@ -47,7 +57,7 @@ impl Create {
         }
         if session.is_json() {
             let took_ms = u64::try_from(created.took.as_millis()).unwrap_or(u64::MAX);
-            let fields = json!({ "took_ms": took_ms, "file": self.out });
+            let fields = json!({ "took_ms": took_ms, "file": self.out, "copied": copied });
             return session.output.json(&join(BackupView::new(backup), fields));
         }
         session.output.line(format_args!(
@@ -64,7 +74,13 @@ impl Create {
             },
             created.took.as_millis(),
         ))?;
+        if self.copy {
+            session
+                .output
+                .info(format_args!("copied by {}", copied.join(", ")));
+        }
         match self.out {
+            None if self.copy => {}
             Some(out) => session
                 .output
                 .info(format_args!("copy saved in {}", out.display())),
