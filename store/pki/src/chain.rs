@@ -131,6 +131,18 @@ impl CertificateChain {
             .map_or_else(|_| self.clone(), |(chain, _)| chain)
     }
 
+    /// Removes expired certificates from its end, unless no CA would be left. Returns their subjects. Bundles keep the old
+    /// root that once signed a CA, although clients trust that CA itself by now.
+    #[doc(hidden)]
+    pub fn drop_expired_roots(&mut self, now: SystemTime) -> Vec<String> {
+        let mut infos: Vec<_> = self.infos().collect();
+        let Some(last @ 1..) = infos.iter().rposition(|info| now < info.not_after) else {
+            return Vec::new();
+        };
+        self.certificates.truncate(last + 1);
+        infos.drain(last + 1..).map(|info| info.subject).collect()
+    }
+
     /// What each certificate says, the service's first.
     pub fn infos(&self) -> impl Iterator<Item = CertificateInfo> {
         let all = self.certificates.iter();

@@ -1,10 +1,10 @@
 //! Certificates of services that expire soon, were not renewed, or get another CA.
 
-use std::time::SystemTime;
+use std::{net::IpAddr, time::SystemTime};
 
 use holdfast_core::State;
 use holdfast_kernel::{
-    context::findings::{Finding, Visibility},
+    context::findings::{Finding, Visibility, quoted},
     health::expiry::{CA_NOTICE, Expiring, NOTICE, since_1970},
 };
 use holdfast_model::{
@@ -16,7 +16,7 @@ use holdfast_model::{
 use holdfast_pki::CertificateChain;
 
 use super::{
-    activation,
+    activation, approval,
     renewal::{self, Renewal},
     stored,
 };
@@ -28,6 +28,10 @@ pub(super) fn not_renewed(state: &State) -> impl Iterator<Item = Finding> {
                 "the version in use is revoked".to_owned(),
                 format!("kvctl certificate issue {name} --dns HOST"),
             ),
+            _ if let Some(command) = lacking_approval(state, &name) => (
+                "its settings were changed since it was issued, as by a rollback of its keys, or the service CA was destroyed".to_owned(),
+                command,
+            ),
             why => (why?, format!("kvctl certificate renew {name}")),
         };
         let finding = Finding::new(
@@ -38,6 +42,30 @@ pub(super) fn not_renewed(state: &State) -> impl Iterator<Item = Finding> {
             command,
         );
         Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
+    })
+}
+
+/// The command that lets the cluster renew a certificate again.
+fn lacking_approval(state: &State, name: &CertificateName) -> Option<String> {
+    let settings = stored::settings(state, name)?;
+    let is_needed = approval::is_needed(&settings) && settings.purpose != CertificatePurpose::Ca;
+    if !is_needed || approval::check(state, name, CertificatePart::Settings).is_ok() {
+        return None;
+    }
+    let names = settings
+        .names
+        .iter()
+        .map(|name| match name.parse::<IpAddr>() {
+            Ok(_) => format!(" --ip {name}"),
+            Err(_) => format!(" --dns {}", quoted(name)),
+        });
+    let names: String = names.collect();
+    Some(match &settings.issuer {
+        Some(issuer) => format!(
+            "kvctl certificate request {name} --issuer {}{names}",
+            quoted(issuer)
+        ),
+        None => format!("kvctl certificate issue {name}{names}"),
     })
 }
 

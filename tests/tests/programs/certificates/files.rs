@@ -89,6 +89,48 @@ async fn a_cross_signed_root_is_kept_in_any_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
+async fn an_expired_root_is_left_out_unless_it_is_the_only_ca() {
+    let subject = Subject::start(1).await;
+    subject.create_dated("old", "20200101000000Z", "20210101000000Z");
+    subject.create("cross", "/CN=Root", "old", 99, CA);
+    subject.create(
+        "leaf",
+        "/CN=shop",
+        "cross",
+        99,
+        "subjectAltName=DNS:shop.example",
+    );
+    let import = "certificate import web --file leaf.crt --file leaf.key --file old.crt";
+    subject
+        .warns(
+            &format!("{import} --file cross.crt"),
+            &["has expired and is left out"],
+        )
+        .await;
+    subject.save("certificate export web", "web.pem").await;
+    assert_eq!(
+        String::from_utf8(subject.read("web.pem"))
+            .unwrap()
+            .matches("BEGIN")
+            .count(),
+        2
+    );
+
+    subject.create(
+        "leaf",
+        "/CN=shop",
+        "old",
+        99,
+        "subjectAltName=DNS:shop.example",
+    );
+    subject
+        .run(import)
+        .await
+        .fails(1, &["import the current chain"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: needs openssl and NSS"]
 async fn pkcs12_is_read_in_ber_and_written_for_old_windows() {
     let subject = Subject::start(1).await;

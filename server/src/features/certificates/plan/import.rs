@@ -220,7 +220,15 @@ impl Planner<'_> {
                 _ => warnings.push("the files lack the intermediate certificates; those of the previous version were added".to_owned()),
             }
         }
-        chain.check(self.now).map_err(invalid)?;
+        warnings.extend(chain.drop_expired_roots(self.now).iter().map(|root| {
+            format!("the certificate of {root} has expired and is left out; clients must trust a CA before it in the chain")
+        }));
+        chain.check(self.now).map_err(|error| match error {
+            CertificateError::Expired { subject, at } if self.now < chain.info().not_after => invalid(format!(
+                "the certificate for {subject} expired on {at}; it is a CA of this chain, so import the current chain of that CA"
+            )),
+            error => invalid(error),
+        })?;
         let subject = chain.info().subject.clone();
         match (settings.purpose, chain.info().is_ca) {
             (Purpose::Ca, false) => return Err(invalid(CertificateError::NotCa { subject })),
