@@ -148,7 +148,9 @@ const JOINED_NODE_RUNS_WITH_A_CREDENTIAL: &str = r#"
 "#;
 
 const PURGE_DELETES_DATA: &str = r#"
+    eventually ls /var/lib/holdfast/backups/*.backup
     apt purge -y holdfast
+    ls /var/lib/holdfast-backups-*/*.backup
     for path in /var/lib/{holdfast,kvagent} /etc/default/holdfast; do test ! -e $path; done
     test -z "$(find /etc/systemd -name holdfast.service -o -name kvagent.service)"
     test -e /etc/holdfast/kvagent.toml
