@@ -11,8 +11,7 @@ use crate::{exec::OnChange, settings::DurationSetting};
 #[command(
     name = "kvagent",
     version,
-    after_help = "Exit codes: 0 success, 1 failed or rejected, 2 invalid usage, 4 cluster unreachable. `exec` exits with the code of its command.",
-    disable_help_subcommand = true
+    after_help = "Exit codes: 0 success, 1 failed or rejected, 2 invalid usage, 4 cluster unreachable. `exec` exits with the code of its command."
 )]
 pub struct Arguments {
     #[command(subcommand)]
@@ -22,17 +21,22 @@ pub struct Arguments {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run the agent with everything in its settings, until it receives SIGTERM or SIGINT; SIGHUP reloads them
+    #[command(after_help = "Example:\n  kvagent run --config /etc/holdfast/kvagent.toml")]
     Run(Run),
     /// For ExecReload= of the unit: make its agent apply new settings, and fail if it keeps the old ones
     #[command(hide = true)]
     Reload,
     /// Install sets of files, without the socket and the HTTP port
+    #[command(after_help = "Example:\n  kvagent render --dry-run")]
     Render(Render),
     /// Run a command with keys as environment variables
+    #[command(after_help = "Example:\n  kvagent exec --prefix shop/ --reveal -- ./shop")]
     Exec(Exec),
     /// Check the settings and templates, without connecting to a server unless --online is given
+    #[command(after_help = "Example:\n  kvagent check --online")]
     Check(Check),
     /// List, restore or remove the copies of files that the agent has replaced, although it had not written them
+    #[command(after_help = "Example:\n  kvagent copies --app shop")]
     Copies(Copies),
 }
 

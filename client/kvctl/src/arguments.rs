@@ -1,25 +1,59 @@
 //! The command line: global options and the list of commands.
 
-use std::{path::PathBuf, time::Duration};
+mod habits;
+mod help;
+pub(crate) mod spellings;
 
-use clap::{ArgAction, Parser, ValueEnum};
+use std::{ffi::OsString, path::PathBuf, time::Duration};
+
+use clap::{
+    ArgAction, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum, error::ErrorKind,
+};
 
 use crate::{command::Command, convert::duration};
 
 /// Reads and writes the parameters and secrets of a Holdfast cluster, and administers the cluster
 #[derive(Debug, Parser)]
-#[command(
-    name = "kvctl",
-    version,
-    after_help = "Exit codes: 0 success, 1 failed or rejected, 2 invalid usage, 3 outcome of a write \
-                  unknown, 4 cluster unreachable.",
-    disable_help_subcommand = true
-)]
+#[command(name = "kvctl", version, disable_help_subcommand = true)]
 pub struct Arguments {
     #[command(flatten)]
     pub(crate) common: Common,
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+impl Arguments {
+    /// All commands, with their other spellings and their examples.
+    pub fn command_line() -> clap::Command {
+        help::add(spellings::add(Self::command()))
+    }
+
+    /// Parses the words of a command line. An error is also how clap shows help.
+    pub fn read(mut words: Vec<OsString>) -> Result<Self, clap::Error> {
+        // A value or a prefix that looks like another spelling keeps its meaning, as in `put flags --json`.
+        if let Ok(arguments) = Self::try_parse_from(&words) {
+            return Ok(arguments);
+        }
+        let mut parsed = Self::command_line().try_get_matches_from(&words);
+        let lacks_verb = |error: &clap::Error| {
+            matches!(
+                error.kind(),
+                ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand | ErrorKind::MissingSubcommand
+            )
+        };
+        let is_plural =
+            |word: &OsString| word.to_str().and_then(spellings::noun_of_plural).is_some();
+        if parsed.as_ref().is_err_and(lacks_verb) && words.iter().any(is_plural) {
+            words.push("list".into());
+            parsed = Self::command_line().try_get_matches_from(&words);
+        }
+        let matches = parsed.map_err(|error| habits::advise(&words, error))?;
+        let mut arguments = Self::from_arg_matches(&matches)?;
+        if matches.get_flag(spellings::JSON) {
+            arguments.common.output = Format::Json;
+        }
+        Ok(arguments)
+    }
 }
 
 /// Options that every command accepts.
@@ -98,17 +132,15 @@ const EVERY_COMMAND: &str = "Global options";
 
 #[cfg(test)]
 mod tests {
-    use clap::{CommandFactory as _, Parser as _, error::ErrorKind};
-
     use super::*;
 
     fn parse(line: &str) -> Result<Arguments, clap::Error> {
-        Arguments::try_parse_from(line.split_whitespace())
+        Arguments::read(line.split_whitespace().map(Into::into).collect())
     }
 
     #[test]
     fn command_line_definition_is_valid() {
-        Arguments::command().debug_assert();
+        Arguments::command_line().debug_assert();
     }
 
     #[test]
@@ -237,6 +269,53 @@ mod tests {
             "kvctl completion bash",
         ] {
             parse(line).unwrap_or_else(|error| panic!("{line}: {error}"));
+        }
+    }
+
+    #[test]
+    fn other_spellings_mean_the_same() {
+        for (other, usual) in [
+            ("set a 1 --reason why", "put a 1 --note why"),
+            ("remove a --json", "delete a -o json"),
+            ("--json nodes", "-o json member list"),
+            ("node ls", "member list"),
+            ("certs get web", "certificate show web"),
+            ("secrets set a", "secret put a"),
+            ("secret get a --note why", "secret get a --reason why"),
+            ("role delete a", "role remove a"),
+            ("identity create a", "identity issue a"),
+            (
+                "audit tail --limit 3 --watch",
+                "audit tail --last 3 --follow",
+            ),
+            ("history a --last 3", "history a --limit 3"),
+            ("status --follow", "status --watch"),
+            ("put flags --json", "put flags -- --json"),
+            ("fleet ls", "fleet -- ls"),
+        ] {
+            let parsed = |line| format!("{:?}", parse(&format!("kvctl {line}")).unwrap());
+            assert_eq!(parsed(other), parsed(usual));
+        }
+    }
+
+    #[test]
+    fn habits_from_other_programs_get_advice_without_their_values() {
+        for (line, advice) in [
+            ("kv put a hunter2", "kvctl put KEY VALUE"),
+            ("--timeout 1s snapshot save hunter2", "kvctl backup create"),
+            ("secret remove hunter2", "kvctl delete KEY"),
+            ("certs delete hunter2", "kvctl certificate destroy"),
+            ("get hunter2 --prefix", "kvctl list PREFIX"),
+            ("put a=hunter2", "kvctl put KEY VALUE"),
+            ("status -w json", "--json"),
+        ] {
+            let error = parse(&format!("kvctl {line}")).unwrap_err();
+            let text = error.to_string();
+            assert!(
+                text.contains(advice) && !text.contains("hunter2"),
+                "{line}: {text}"
+            );
+            assert_eq!(error.exit_code(), 2);
         }
     }
 

@@ -47,6 +47,8 @@ use crate::{arguments::Arguments, console, error::CommandError, session::Session
 pub(crate) enum Command {
     App(app::AppCommand),
     Put(put::Put),
+    /// Write the value of a key that does not exist yet
+    Create(put::Put),
     #[command(visible_alias = "show")]
     Get(get::Get),
     #[command(visible_alias = "ls")]
@@ -79,6 +81,8 @@ pub(crate) enum Command {
     #[command(visible_alias = "enrol")]
     Enroll(enroll::Enroll),
     Can(can::Can),
+    /// Show the identity under which you use the cluster
+    Whoami,
     Explain(explain::Explain),
     Schema(schema::Schema),
     Rollout(rollout::Rollout),
@@ -110,6 +114,7 @@ fn dispatch(command: Command, session: &Session) -> Running<'_> {
     match command {
         Command::App(command) => command.run(session),
         Command::Put(command) => boxed(command.run(session)),
+        Command::Create(command) => boxed(command.only_new().run(session)),
         Command::Get(command) => boxed(command.run(session)),
         Command::List(command) => boxed(command.run(session)),
         Command::Delete(command) => boxed(command.run(session)),
@@ -138,6 +143,7 @@ fn dispatch(command: Command, session: &Session) -> Running<'_> {
         Command::Identity(command) => boxed(command.run(session)),
         Command::Enroll(command) => boxed(command.run(session)),
         Command::Can(command) => boxed(command.run(session)),
+        Command::Whoami => boxed(can::whoami(session)),
         Command::Explain(command) => boxed(command.run(session)),
         Command::Schema(command) => boxed(command.run(session)),
         Command::Rollout(command) => boxed(command.run(session)),

@@ -51,6 +51,13 @@ impl CommandError {
         Self::new(Exit::Unreachable, message)
     }
 
+    /// For `create`. `verb` is the command that changes the existing one.
+    pub(crate) fn exists(noun: &str, name: impl fmt::Display, verb: &str) -> Self {
+        Self::failed(format!(
+            "the {noun} {name} exists; nothing was changed, use `kvctl {noun} {verb}`"
+        ))
+    }
+
     fn new(exit: Exit, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { exit, message }

@@ -1,6 +1,6 @@
 //! `kvctl`, the command line of Holdfast.
 //!
-//! * `arguments`: global options and the list of commands.
+//! * `arguments`: global options, other spellings, and the help.
 //! * `command`: the commands, grouped by subject. Each parses its arguments, calls the SDK and prints the
 //!   response; anything that the SDK can do belongs there.
 //! * `console`: the same subjects in a browser.
@@ -10,6 +10,7 @@
 //! * `selection`: the keys that a prefix selects.
 //! * `output`: results on standard output, messages on standard error.
 //! * `schemas`: what services expect of a key.
+//! * `similar_keys`: other spellings of a key.
 //! * `renewal`: the certificate of the context in use.
 //! * `prompt` and `plaintext`: secrets on their way in and out, in buffers that are wiped.
 //! * `convert`: values, entries, times and durations as text and JSON. The JSON structure is stable and
@@ -39,6 +40,7 @@ mod schemas;
 mod selection;
 mod session;
 mod signals;
+mod similar_keys;
 
 use std::process::ExitCode;
 

@@ -2,8 +2,6 @@
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
-
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -14,7 +12,8 @@ fn main() -> ExitCode {
         return code;
     }
     kvctl::complete_for_shell();
-    let arguments = kvctl::Arguments::parse();
+    let arguments =
+        kvctl::Arguments::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();

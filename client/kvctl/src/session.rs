@@ -14,6 +14,7 @@ use crate::{
     default_context::Source,
     error::CommandError,
     output::Output,
+    prompt::Prompt,
     renewal,
 };
 
@@ -121,6 +122,13 @@ impl Session {
         if let Some(client) = self.client.get() {
             client.until_members_known().await;
         }
+    }
+
+    /// For questions that a script must not get, even if it was started from a terminal.
+    pub(crate) fn prompt(&self) -> Option<Prompt> {
+        let is_for_a_person =
+            self.output.is_terminal() && !self.common.quiet && self.common.output == Format::Table;
+        Prompt::detect().filter(|_| is_for_a_person)
     }
 
     pub(crate) fn is_json(&self) -> bool {

@@ -216,6 +216,11 @@ pub use kv::{
 #[doc = include_str!("../../../docs/reference/services.md")]
 struct ServicesPage;
 
+/// Compiles the example of the guide.
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/guides/sdk.md")]
+struct Guide;
+
 /// Compiles the example of the repository's README.
 #[cfg(doctest)]
 #[doc = include_str!("../../../README.md")]

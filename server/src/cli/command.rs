@@ -63,48 +63,60 @@ enum Command {
     /// Writes the node's folder, with the cluster's own certificate authority (CA) and a context for its
     /// first operator. Start the node with `kvd run`, or add --start, which also writes a recovery kit and prints
     /// the commands for further nodes.
+    #[command(after_help = "Example:\n  kvd init --listen n1:7101 --start")]
     Init(InitArguments),
     /// Create a new node of a running cluster
     ///
     /// `kvctl member token` creates the token. It admits one node, once, and contains the addresses of the
     /// cluster and the fingerprint of its CA.
+    #[command(after_help = "Example:\n  kvd join --token TOKEN --start")]
     Join(JoinArguments),
     /// Continue a cluster that has lost most of its voters, from a stopped survivor
     ///
     /// Shows what the node has and what may be missing, asks, and makes it the only voter. Clients continue with
     /// their files. The other nodes stop for good when they return. Start the node with `kvd run`; further nodes
     /// join as usual.
+    #[command(after_help = "Example:\n  kvd recover --dir /var/lib/holdfast")]
     Recover(RecoverArguments),
     /// Create a cluster of one node from a backup
     ///
     /// For the loss of all nodes. The cluster has the keys, the history and the secrets of the old one. Without
     /// --keep-identity it has a new id, a new CA and a new operator context: nodes and clients of the old cluster
     /// cannot connect. Start the node with `kvd run`; further nodes join as usual.
+    #[command(
+        after_help = "Example:\n  kvd restore --keep-identity --from shop.backup --shares-file shares.txt --dir /var/lib/holdfast"
+    )]
     Restore(RestoreArguments),
     /// Verify a backup
     ///
     /// Checks the signature, every byte, and that the content matches the state hash in the header. Needs no
     /// cluster.
+    #[command(after_help = "Example:\n  kvd verify-backup shop.backup")]
     VerifyBackup(VerifyArguments),
     /// Change the address of a stopped node, or of all nodes of a stopped cluster
     ///
     /// A single node that moves only needs its own new address. If all nodes move at once, run the same command with
     /// all addresses on each of them.
+    #[command(after_help = "Example:\n  kvd set-address --dir /var/lib/holdfast n2=10.0.1.2:7101")]
     SetAddress(SetAddressArguments),
     /// Give an operator a new certificate, on the machine of a voter
     ///
     /// For an operator whose certificate has expired. Needs no connection and no certificate, but access to the node's
     /// folder; the node may be running.
+    #[command(after_help = "Example:\n  kvd operator renew --dir /var/lib/holdfast")]
     Operator(OperatorArguments),
     /// Run the node of a folder
+    #[command(after_help = "Example:\n  kvd run --dir /var/lib/holdfast")]
     Run(RunArguments),
     /// Run a local cluster until ctrl-c, one process for each node
+    #[command(after_help = "Example:\n  kvd dev --dir /tmp/holdfast")]
     Dev(DevArguments),
     /// Watch a cluster survive the loss of its leader
     ///
     /// Starts three nodes in a temporary folder, imports the settings of a real service, kills the leader
     /// while that service reads and writes, and counts errors and lost writes. Exits with 0 only if there
     /// were none, and deletes the folder.
+    #[command(after_help = "Example:\n  kvd demo")]
     Demo,
 }
 

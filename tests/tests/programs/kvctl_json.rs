@@ -320,7 +320,7 @@ async fn backups_are_printed_as_documented() {
     let all = fields(&listed["backups"][0]);
     let more = fields(&made).into_iter();
     let more: Vec<_> = more.filter(|field| !all.contains(field)).collect();
-    assert_eq!(more, ["took_ms", "file"]);
+    assert_eq!(more, ["took_ms", "file", "copied"]);
     for field in all {
         let rows = user.documented.all();
         assert!(rows.contains(field), "{field}");

@@ -12,6 +12,7 @@ mod examples;
 mod kvctl;
 mod kvctl_conventions;
 mod kvctl_json;
+mod kvctl_newcomer;
 mod kvctl_roles;
 mod kvctl_safety;
 mod kvctl_secrets;

@@ -31,6 +31,8 @@ pub(crate) struct Certificate {
 enum Action {
     Import(import::Import),
     Issue(issue::Issue),
+    /// Issue a certificate under a name that does not exist yet
+    Create(issue::Issue),
     Request(issue::Request),
     #[command(visible_alias = "ls")]
     List(list::List),
@@ -50,6 +52,7 @@ impl Certificate {
         match self.action {
             Action::Import(command) => command.run(session).await,
             Action::Issue(command) => command.run(session).await,
+            Action::Create(command) => command.create(session).await,
             Action::Request(command) => command.run(session).await,
             Action::List(command) => command.run(session).await,
             Action::Show(command) => command.run(session).await,

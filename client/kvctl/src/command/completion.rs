@@ -4,7 +4,6 @@
 
 use std::{collections::BTreeSet, ffi::OsStr, time::Duration};
 
-use clap::CommandFactory as _;
 use clap_complete::{
     ArgValueCompleter, CompletionCandidate, Shell,
     env::{CompleteEnv, Shells},
@@ -15,9 +14,6 @@ use crate::{arguments::Arguments, error::CommandError, session::Session};
 
 /// Print a completion script for a shell to standard output
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "bash: kvctl completion bash > ~/.local/share/bash-completion/completions/kvctl"
-)]
 pub(crate) struct Completion {
     /// Name of the shell
     shell: Shell,
@@ -38,7 +34,7 @@ impl Completion {
 
 /// Answers a shell that asks for completions, and exits. Returns if none does.
 pub fn complete_for_shell() {
-    CompleteEnv::with_factory(|| with_keys(Arguments::command()))
+    CompleteEnv::with_factory(|| with_keys(Arguments::command_line()))
         .var(VARIABLE)
         .bin(PROGRAM)
         .complete();
@@ -123,7 +119,7 @@ mod tests {
 
     #[test]
     fn commands_with_a_key_complete_it() {
-        let command = with_keys(Arguments::command());
+        let command = with_keys(Arguments::command_line());
         let get = command.find_subcommand("get").unwrap();
         let key = get
             .get_arguments()

@@ -29,6 +29,8 @@ pub(crate) struct Secret {
 #[derive(Debug, Subcommand)]
 enum Action {
     Put(put::Put),
+    /// Store a secret under a key that does not exist yet
+    Create(put::Put),
     #[command(visible_alias = "show")]
     Get(get::Get),
     List(list::List),
@@ -41,6 +43,7 @@ impl Secret {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         match self.action {
             Action::Put(command) => command.run(session).await,
+            Action::Create(command) => command.only_new().run(session).await,
             Action::Get(command) => command.run(session).await,
             Action::List(command) => command.run(session).await,
             Action::History(command) => command.run(session).await,

@@ -141,3 +141,34 @@ fn binary_secret_is_printed_to_a_terminal_only_with_binary() {
     assert_eq!(code, 0, "{output}");
     assert!(output.contains("\x1b[31mhunter2"), "{output}");
 }
+
+#[test]
+fn only_a_terminal_is_asked_about_passwords_and_about_many_keys() {
+    let home = Home::new();
+    let mut file = tempfile::Builder::new().suffix(".env").tempfile().unwrap();
+    let settings = String::from_iter((0..11).map(|number| format!("KEY{number}=1\n")));
+    std::io::Write::write_all(
+        &mut file,
+        format!("{settings}PASSWORD=hunter2\n").as_bytes(),
+    )
+    .unwrap();
+    let import = |prefix| ["import", file.path().to_str().unwrap(), "--prefix", prefix];
+    let answer = |arguments: &[&str], question, answer: &[u8]| {
+        let mut terminal = home.terminal(arguments);
+        terminal.wait_for(question);
+        terminal.type_keys(answer);
+        terminal.wait().0
+    };
+    assert_eq!(answer(&import("asked"), "Encrypt them?", b"y\n"), 0);
+    home.kvctl(&["get", "asked/PASSWORD"])
+        .fails(1, &["is a secret"]);
+    assert_eq!(
+        answer(&["delete", "--prefix", "asked"], "Delete 12 keys", b"n\n"),
+        1
+    );
+    home.kvctl(&["get", "asked/KEY0"]).succeeds();
+
+    home.kvctl(&import("script")).succeeds();
+    home.kvctl(&["get", "script/PASSWORD"]).succeeds();
+    home.kvctl(&["delete", "--prefix", "script"]).succeeds();
+}

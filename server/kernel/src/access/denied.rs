@@ -8,7 +8,7 @@ use holdfast_model::service::ServiceName;
 use holdfast_proto::{Key, KeyRange, limits};
 use tonic::Status;
 
-use crate::{audit, status::Reason};
+use crate::{audit, context::findings::quoted, status::Reason};
 
 /// A denied request. Nothing was changed.
 #[derive(Debug, PartialEq, Eq)]
@@ -50,20 +50,23 @@ impl Denied {
                     "{author} may not {what}: {rule} denies it; nothing was changed, and no other role overrides it"
                 ),
                 None => format!(
-                    "{author} may not {what}: no rule allows it; nothing was changed, ask an administrator \
-                 for a role that allows it"
+                    "{author} may not {what}: no rule allows it; nothing was changed. An administrator allows it with {}",
+                    grant(author, &what.rule())
                 ),
             },
         )
     }
 
     /// Creates the error for a method that the caller has no right to use on any key.
-    pub(super) fn anywhere(author: &str, what: impl fmt::Display) -> Self {
+    pub(super) fn anywhere(author: &str, capabilities: &[&str]) -> Self {
+        let rule = format!("{}:", capabilities.last().copied().unwrap_or_default());
         Self::new(
             b"",
             format!(
-                "{author} may not {what} anything: no rule allows it; nothing was changed, ask an \
-             administrator for a role that allows it"
+                "{author} may not {} anything: no rule allows it; nothing was changed. An administrator allows it for every \
+                 key with {}, or for fewer with a prefix after the colon",
+                capabilities.join(" or "),
+                grant(author, &rule)
             ),
         )
     }
@@ -118,6 +121,35 @@ impl From<Denied> for Status {
 
 /// A capability and its target, like `read app/db`.
 struct Action<'a>(Capability, Target<'a>);
+
+impl Action<'_> {
+    /// The narrowest rule that allows it.
+    fn rule(&self) -> String {
+        let Self(capability, target) = self;
+        let prefix: &[u8] = match target {
+            _ if capability.is_admin() => return capability.to_string(),
+            Target::Cluster => b"",
+            Target::Key(key) => key,
+            Target::Range(range) => {
+                let start = range.start();
+                let covers =
+                    |length: &usize| range.is_within(&KeyRange::prefix(start.slice(..*length)));
+                &start[..(0..=start.len()).rev().find(covers).unwrap_or(0)]
+            }
+        };
+        format!("{capability}:{}", String::from_utf8_lossy(prefix))
+    }
+}
+
+/// The command that gives a rule to an identity.
+fn grant(author: &str, rule: &str) -> String {
+    let identity = author.strip_prefix("client/").unwrap_or(author);
+    format!(
+        "`kvctl grant add {} --allow {}`",
+        quoted(identity),
+        quoted(rule)
+    )
+}
 
 impl fmt::Display for Action<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -43,7 +43,7 @@ impl Permit {
             Required::Keys(any) => {
                 let named = any.iter().filter(|one| *one != Capability::Create);
                 let names: Vec<&str> = named.map(Capability::as_str).collect();
-                Err(Denied::anywhere(&self.author, names.join(" or ")))
+                Err(Denied::anywhere(&self.author, &names))
             }
             Required::Cluster(capability) => self.check(capability, Target::Cluster),
         }

@@ -27,7 +27,7 @@ fn main() -> io::Result<()> {
 
     let pages = share.join("man/man1");
     fs::create_dir_all(&pages)?;
-    for program in [kvd, kvagent, kvctl::Arguments::command()] {
+    for program in [kvd, kvagent, kvctl::Arguments::command_line()] {
         let mut program = program.disable_help_subcommand(true);
         // Gives subcommands their full names and the global options.
         program.build();

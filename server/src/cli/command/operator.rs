@@ -23,6 +23,7 @@ enum Action {
     /// Write a context with a new key and certificate
     ///
     /// The operator keeps its roles. Revoke it instead if somebody else may have its old key.
+    #[command(after_help = "Example:\n  kvd operator renew --dir /var/lib/holdfast")]
     Renew {
         /// Folder of a voter
         #[arg(long, value_name = "DIR")]

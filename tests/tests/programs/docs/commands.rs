@@ -1,6 +1,6 @@
 //! Every command and option in the manual exists, and every command is in the manual.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, env, fs};
 
 use super::{
     help::{self, Help},
@@ -48,28 +48,52 @@ fn options_that_are_named_alone_exist() {
 }
 
 #[test]
-fn every_command_is_in_the_manual() {
-    let found = |page: &Page| -> BTreeSet<String> {
-        let lines = command_lines(page);
-        lines
-            .iter()
-            .flat_map(|line| calls(line))
-            .flatten()
-            .collect()
-    };
-    let kvctl = found(&Page::read("docs/reference/kvctl.md"));
-    let anywhere: BTreeSet<String> = page::all().iter().flat_map(found).collect();
+fn the_reference_is_the_help_of_every_command() {
+    let mut text = INTRODUCTION.to_owned();
     for (command, help) in help::all() {
-        let documented = match command.starts_with("kvctl") {
-            true => &kvctl,
-            false => &anywhere,
+        let own = match command.contains(' ') {
+            true => without_common_options(&help.text),
+            false => help.text.clone(),
         };
-        assert!(
-            !help.commands.is_empty() || documented.contains(command),
-            "no page shows `{command}`"
+        // A new node needs that option only where the package is not installed.
+        let own = match ["kvd init", "kvd join", "kvd restore"].contains(&command.as_str()) {
+            true => own.replace(" --dir <DIR>\n\n", "\n\n"),
+            false => own,
+        };
+        let level = "#".repeat(command.split(' ').count().min(3) + 1);
+        let lines = Vec::from_iter(own.trim().lines().map(str::trim_end));
+        text += &format!(
+            "\n{level} {command}\n\n```text\n{}\n```\n",
+            lines.join("\n")
         );
     }
+    let file = page::root().join("docs/reference/commands.md");
+    if env::var_os("HOLDFAST_GENERATE").is_some() {
+        fs::write(&file, &text).unwrap();
+    }
+    assert!(
+        fs::read_to_string(file).unwrap() == text,
+        "repeat this test with HOLDFAST_GENERATE=1"
+    );
 }
+
+fn without_common_options(help: &str) -> String {
+    let mut is_common = false;
+    let own = help.split("\n\n").filter(|paragraph| {
+        if !paragraph.starts_with(' ') {
+            is_common = paragraph.starts_with("Global options:");
+        }
+        let first = paragraph.trim_start_matches("Options:").trim_start();
+        !is_common && !first.starts_with("-h, --help")
+    });
+    Vec::from_iter(own).join("\n\n")
+}
+
+const INTRODUCTION: &str = "# Commands
+
+This page is generated from the help of the programs, which you also get with `kvctl help COMMAND`. The options that
+all commands accept stand once, under [kvctl](#kvctl). [The page about kvctl](kvctl.md) explains what the commands have in common.
+";
 
 /// Lines that a shell could run: in code blocks, and between backticks.
 fn command_lines(page: &Page) -> Vec<String> {
@@ -122,6 +146,8 @@ fn call(words: &[&str]) -> Result<String, String> {
         }
         if word.starts_with('-') && word.len() > 1 {
             is_value = takes_value(help, &command, word)?;
+        } else if *word == "help" {
+            break;
         } else if help.commands.contains(*word) {
             command = format!("{command} {word}");
         } else if !help.commands.is_empty() && word.starts_with(|c: char| c.is_ascii_lowercase()) {

@@ -14,6 +14,8 @@ pub(crate) struct Help {
     pub(crate) commands: BTreeSet<String>,
     /// Each option, and whether it takes a value.
     pub(crate) options: BTreeMap<String, bool>,
+    /// As it is printed.
+    pub(crate) text: String,
 }
 
 /// Every command of every program, by its words: `kvctl member list`.
@@ -35,7 +37,8 @@ fn collect(command: String, all: &mut BTreeMap<String, Help>) {
         "kvctl" => binaries::kvctl(),
         _ => binaries::kvagent(),
     };
-    let ran = Command::new(program).args(words).arg("--help").output();
+    let mut ran = Command::new(program);
+    let ran = ran.env_clear().args(words).arg("--help").output();
     let help = Help::parse(&String::from_utf8(ran.unwrap().stdout).unwrap());
     for subcommand in &help.commands {
         collect(format!("{command} {subcommand}"), all);
@@ -45,14 +48,17 @@ fn collect(command: String, all: &mut BTreeMap<String, Help>) {
 
 impl Help {
     /// Reads what clap prints: options are lines that start with `-`, commands are indented by two
-    /// spaces below `Commands:`.
+    /// spaces below a heading that ends with `commands:`.
     fn parse(text: &str) -> Self {
-        let mut help = Self::default();
+        let mut help = Self {
+            text: text.to_owned(),
+            ..Self::default()
+        };
         let mut is_command = false;
         for line in text.lines() {
             let (indent, rest) = (line.len() - line.trim_start().len(), line.trim_start());
             match indent {
-                0 if !rest.is_empty() => is_command = rest == "Commands:",
+                0 if !rest.is_empty() => is_command = rest.to_lowercase().ends_with("commands:"),
                 2 if is_command => help
                     .commands
                     .extend(rest.split(' ').next().map(str::to_owned)),
@@ -66,12 +72,11 @@ impl Help {
                     .extend(names.map(|name| (name.to_owned(), takes_value)));
             }
         }
-        // All options with an alias take a value.
         let aliases = text.split("[alias").skip(1);
         let aliases = aliases.filter_map(|rest| rest.split([':', ']']).nth(1));
         for alias in aliases.flat_map(|list| list.split(',')).map(str::trim) {
             if alias.starts_with("--") {
-                help.options.insert(alias.to_owned(), true);
+                help.options.insert(alias.to_owned(), alias != "--follow");
             }
         }
         help.commands.remove("help");

@@ -142,6 +142,7 @@ async fn type_in(machine: &Machine, command: &str) -> (String, bool) {
 
 const PACKAGES: &str = "nginx-light redis-server curl iproute2 procps jq openssl etcd-client etcd-server python3-hvac cryptsetup-bin";
 const HOSTS: &str = r#"
+    echo '127.0.0.1 localhost' >>/etc/hosts
     for node in 1 2 3 4; do echo "192.0.2.$node n$node"; done >>/etc/hosts
 "#;
 const SHELL: &str = r#"

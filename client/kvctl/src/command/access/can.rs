@@ -1,4 +1,4 @@
-//! `can`: evaluates the access policy for one identity and action.
+//! `can` and `whoami`: what the access policy says about one identity.
 
 use std::process::ExitCode;
 
@@ -16,7 +16,6 @@ use crate::{
 /// Exits with 0 if it is allowed and with 1 if not. Everyone may ask about their own identity;
 /// administrators may ask about any.
 #[derive(Debug, clap::Args)]
-#[command(after_help = "kvctl can shop read app/db    kvctl can me admin:members")]
 pub(crate) struct Can {
     /// Name of the identity, or `me` for your own
     #[arg(value_parser = parse_who)]
@@ -84,6 +83,26 @@ impl Can {
             decision.identity
         ))
     }
+}
+
+pub(crate) async fn whoami(session: &Session) -> Result<(), CommandError> {
+    let client = session.connect().await?;
+    let identity = client
+        .access()
+        .can("", Capability::List, Some(KeyRange::all()))
+        .await?
+        .identity;
+    let cluster = client.cluster_name();
+    if session.is_json() {
+        return session
+            .output
+            .json(&json!({ "identity": identity, "cluster": cluster }));
+    }
+    session.output.line(identity)?;
+    session
+        .output
+        .info("`kvctl can me read KEY` shows whether you may read a key");
+    Ok(())
 }
 
 /// The keys that a question is about: a key, a prefix that ends with `/`, or all of them.

@@ -1,7 +1,7 @@
 //! `grant`: the roles of identities.
 
 use clap::Subcommand;
-use holdfast_client::Client;
+use holdfast_client::{Client, Rule};
 use serde_json::json;
 
 use crate::{
@@ -27,8 +27,15 @@ enum Action {
         #[arg(value_parser = parse_identity)]
         identity: Option<String>,
     },
-    /// Add roles to an identity
-    Add(Change),
+    /// Add roles or single rules to an identity
+    #[command(mut_arg("roles", |roles| roles.required(false).required_unless_present("allow")))]
+    Add {
+        #[command(flatten)]
+        change: Change,
+        /// Rule to allow, as a denial names it. It goes into the role own-IDENTITY, which is created and granted
+        #[arg(long, value_name = "RULE", value_parser = super::role::allow)]
+        allow: Vec<Rule>,
+    },
     /// Remove roles from an identity; open connections lose them immediately
     Remove(Change),
 }
@@ -48,10 +55,36 @@ impl Grant {
         let client = session.connect().await?;
         match self.action {
             Action::List { identity } => list(session, &client, identity.as_deref()).await,
-            Action::Add(change) => apply(session, &client, &change, true).await,
+            Action::Add { mut change, allow } => {
+                if !allow.is_empty() {
+                    change
+                        .roles
+                        .push(extend_own_role(session, &client, &change.identity, allow).await?);
+                }
+                apply(session, &client, &change, true).await
+            }
             Action::Remove(change) => apply(session, &client, &change, false).await,
         }
     }
+}
+
+/// Returns its name.
+async fn extend_own_role(
+    session: &Session,
+    client: &Client,
+    identity: &str,
+    rules: Vec<Rule>,
+) -> Result<String, CommandError> {
+    let (name, access) = (
+        format!("own-{}", identity.trim_start_matches("client/")),
+        client.access(),
+    );
+    super::role::warn_of_surprises(session, client, &rules).await;
+    match access.roles().await?.iter().any(|role| role.name == name) {
+        true => access.change_role(&name, &rules, &[]).await?,
+        false => access.set_role(&name, rules).await?,
+    }
+    Ok(name)
 }
 
 async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<(), CommandError> {

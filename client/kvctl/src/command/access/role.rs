@@ -36,10 +36,14 @@ enum Action {
         /// Only this role [default: all]
         name: Option<String>,
     },
+    /// Create a role that does not exist yet
+    Create {
+        /// Name of the role: 1 to 63 characters of a-z, 0-9, '.', '_' and '-'
+        name: String,
+        #[command(flatten)]
+        rules: NewRules,
+    },
     /// Create a role, or replace its rules; takes effect immediately
-    #[command(
-        after_help = "kvctl role set app --allow read,write,delete:app/ --deny read:app/keys/"
-    )]
     Set {
         /// Name of the role: 1 to 63 characters of a-z, 0-9, '.', '_' and '-'
         name: String,
@@ -47,9 +51,6 @@ enum Action {
         rules: NewRules,
     },
     /// Add and remove single rules of a role; takes effect immediately
-    #[command(
-        after_help = "kvctl role change app --allow read:shared/ --remove 'deny read:app/keys/'"
-    )]
     Change {
         /// Name of the role
         name: String,
@@ -87,6 +88,18 @@ impl Role {
         let client = session.connect().await?;
         match self.action {
             Action::List { name } => list(session, &client, name.as_deref()).await,
+            Action::Create { name, rules } => {
+                if client
+                    .access()
+                    .roles()
+                    .await?
+                    .iter()
+                    .any(|role| role.name == name)
+                {
+                    return Err(CommandError::exists("role", &name, "change"));
+                }
+                set(session, &client, &name, rules.into_vec()).await
+            }
             Action::Set { name, rules } => set(session, &client, &name, rules.into_vec()).await,
             Action::Change {
                 name,
@@ -136,7 +149,7 @@ async fn set(
     changed(session, name, message)
 }
 
-async fn warn_of_surprises(session: &Session, client: &Client, rules: &[Rule]) {
+pub(super) async fn warn_of_surprises(session: &Session, client: &Client, rules: &[Rule]) {
     for rule in rules {
         if let Some(surprise) = surprise(client, rule).await {
             session.output.warn(format!("`{rule}` {surprise}"));
@@ -221,7 +234,7 @@ fn changed(session: &Session, name: &str, message: String) -> Result<(), Command
     Ok(())
 }
 
-fn allow(text: &str) -> Result<Rule, RuleError> {
+pub(super) fn allow(text: &str) -> Result<Rule, RuleError> {
     Rule::parse(false, text)
 }
 

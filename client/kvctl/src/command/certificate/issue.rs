@@ -138,6 +138,14 @@ impl Subject {
 }
 
 impl Issue {
+    pub(super) async fn create(self, session: &Session) -> Result<(), CommandError> {
+        let name = &self.subject.name;
+        match session.connect().await?.certificates().get(name).await? {
+            Some(_) => Err(CommandError::exists("certificate", name, "issue")),
+            None => self.run(session).await,
+        }
+    }
+
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
         let name = &self.subject.name;

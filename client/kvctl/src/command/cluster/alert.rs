@@ -25,6 +25,8 @@ pub(crate) struct Alert {
 
 #[derive(Debug, clap::Subcommand)]
 enum Action {
+    /// Add a receiver that does not exist yet
+    Create(set::Set),
     Set(set::Set),
     Rule(rule::Rule),
     Silence(silence::Silence),
@@ -49,6 +51,7 @@ enum Action {
 impl Alert {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         match self.action {
+            Action::Create(set) => set.create(session).await?,
             Action::Set(set) => set.run(session).await?,
             Action::Rule(rule) => rule.run(session).await?,
             Action::Silence(silence) => silence.run(session).await?,

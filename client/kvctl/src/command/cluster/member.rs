@@ -254,10 +254,10 @@ async fn token(
         Format::Table | Format::Raw => {
             output.line(&token.token)?;
             output.info(format_args!(
-                "valid for one node until {} UTC: kvd join --dir DIR --name {} --listen HOST:PORT \
-                 --token TOKEN",
+                "valid for one node until {} UTC; run this there: kvd join{} --token TOKEN --start",
                 time::short(token.expires_at),
-                name.unwrap_or("NAME"),
+                name.map(|name| format!(" --name {name}"))
+                    .unwrap_or_default(),
             ));
             Ok(())
         }

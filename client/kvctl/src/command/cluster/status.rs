@@ -7,7 +7,8 @@ use std::{
 
 use clap::ValueEnum;
 use holdfast_client::{
-    self as sdk, Client, Finding, Limit, MemberStatus, NodeId, ReadError, Role, Timestamp,
+    self as sdk, Capability, Client, Finding, Limit, MemberStatus, NodeId, ReadError, Role,
+    Timestamp,
 };
 use serde_json::{Value as Json, json};
 
@@ -78,11 +79,29 @@ impl Status {
         let commits = observed.status.has_quorum() && !observed.findings.iter().any(is_outage);
         if commits {
             session.renew_if_due(&client).await?;
+            warn_if_secrets_are_refused(&session.output, &client).await;
         }
         Ok(match commits {
             true => ExitCode::SUCCESS,
             false => Exit::Unreachable.into(),
         })
+    }
+}
+
+/// Only for those who can change that. Others would leave a denial in the audit log.
+async fn warn_if_secrets_are_refused(output: &Output, client: &Client) {
+    let may_see = client
+        .access()
+        .can("", Capability::AdminKeyring, None)
+        .await;
+    if may_see.is_ok_and(|it| it.allowed)
+        && let Ok(keyring) = client.keyring().status().await
+        && !keyring.accepts_secrets()
+    {
+        output.warn(match keyring.epoch {
+            0 => "secrets cannot be stored yet; create recovery shares with `kvctl keyring init-recovery`",
+            _ => "secrets cannot be stored yet; verify the recovery shares with `kvctl keyring verify-recovery`",
+        });
     }
 }
 

@@ -13,7 +13,7 @@ use crate::{
         view::KeyView,
     },
     error::CommandError,
-    schemas,
+    prompt, schemas,
     selection::{Selection, for_dry_run},
     session::Session,
 };
@@ -51,6 +51,10 @@ pub(crate) struct Delete {
     /// Write also what a running service does not accept. The history says so
     #[arg(long)]
     force: bool,
+
+    /// Do not ask before more than 10 keys are deleted. Only a terminal is asked
+    #[arg(long)]
+    yes: bool,
 }
 
 impl Delete {
@@ -79,6 +83,12 @@ impl Delete {
             Some(_) => count_keys(&client, &range).await,
             None => 0,
         };
+        if let (Some(prefix), true) = (
+            &self.prefix,
+            keys > MAX_UNASKED && session.prompt().is_some(),
+        ) {
+            prompt::confirm_unless(self.yes, &format!("Delete {keys} keys below {prefix}?"))?;
+        }
         let client = client.with_timeout(client.timeout() + TIME_PER_KEY * keys);
         let deleted = client.delete_range(range, options).await?;
         if session.is_json() {
@@ -151,3 +161,4 @@ fn parse_prefix(text: &str) -> Result<Prefix, String> {
 
 /// Added to the timeout, because a node deletes many keys in steps.
 const TIME_PER_KEY: Duration = Duration::from_micros(200);
+const MAX_UNASKED: u32 = 10;

@@ -5,6 +5,7 @@ use serde_json::json;
 
 use crate::{
     arguments::Format,
+    arguments::spellings,
     convert::{
         arguments::{consistency, parse_key, parse_revision},
         text::escape,
@@ -44,9 +45,11 @@ impl Get {
                 Some(revision) => format!("{} did not exist at revision {revision}", self.key),
                 None => format!("{} does not exist", self.key),
             };
-            return Err(CommandError::failed(format!(
-                "{missing}; `kvctl list` shows all keys"
-            )));
+            let advice = match self.key.as_str().and_then(spellings::noun_of_plural) {
+                Some(noun) => format!("`kvctl {noun} list` shows the {}", self.key),
+                None => "`kvctl list` shows all keys".to_owned(),
+            };
+            return Err(CommandError::failed(format!("{missing}; {advice}")));
         };
         session.warn_if_stale(found.origin, found.age);
         // An empty value or `null` could be mistaken for the secret.

@@ -1,4 +1,6 @@
-//! `history`: the versions of a key with author, time and note.
+//! `history`: the versions of a key or of the keys below a prefix, with author, time and note.
+
+mod prefix;
 
 use holdfast_client::{self as sdk, Client, HistoryOptions, Key, Version};
 use serde::Serialize;
@@ -16,12 +18,16 @@ use crate::{
     session::Session,
 };
 
-/// Show the stored versions of a key, newest first
+/// Show the stored versions of a key, or of all keys below a prefix, newest first
 #[derive(Debug, clap::Args)]
 pub(crate) struct History {
-    /// Key whose versions are shown
+    /// Key whose versions are shown. If there is no such key, it is a prefix
     #[arg(value_parser = parse_key)]
     key: Key,
+
+    /// KEY is a prefix, also if it is a key
+    #[arg(long)]
+    prefix: bool,
 
     /// Show at most this many versions [default: all]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
@@ -35,36 +41,61 @@ pub(crate) struct History {
 impl History {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let history = read_all(&client, &self.key, self.limit, !self.no_values).await?;
+        let mut history = sdk::History {
+            versions: Vec::new(),
+            more: false,
+        };
+        if !self.prefix {
+            history = read(&client, &self.key, self.limit, !self.no_values).await?;
+        }
+        if history.versions.is_empty() {
+            history = prefix::read(session, &client, &self).await?;
+        }
+        let history = require_versions(&self.key, history)?;
+        let has_others = self.prefix || history.versions.iter().any(|it| it.entry.key != self.key);
+        if has_others {
+            return prefix::show(session, &self.key, &history);
+        }
         let output = &session.output;
         if session.is_json() {
             let versions: Vec<_> = history.versions.iter().map(VersionView::new).collect();
             let fields = json!({ "versions": versions, "more": history.more });
             return output.json(&join(KeyView::new(&self.key), fields));
         }
-        let rows = history.versions.iter().map(|version| {
-            let entry = &version.entry;
-            let [kind, value] = match version.deleted {
-                true => ["deleted".to_owned(), String::new()],
-                false => entry::type_and_value(entry),
-            };
-            let revision = entry.modified.to_string();
-            [
-                revision,
-                time::short(entry.at),
-                entry.author.clone(),
-                kind,
-                value,
-                entry.note.clone(),
-            ]
-        });
+        let rows = history.versions.iter().map(row);
         let headings = ["REVISION", "WHEN (UTC)", "AUTHOR", "TYPE", "VALUE", "NOTE"];
         output.rows(headings, rows.collect())
     }
 }
 
-/// Reads the stored versions, page by page if no limit is given. Fails if there are none.
+fn row(version: &Version) -> [String; 6] {
+    let entry = &version.entry;
+    let [kind, value] = match version.deleted {
+        true => ["deleted".to_owned(), String::new()],
+        false => entry::type_and_value(entry),
+    };
+    [
+        entry.modified.to_string(),
+        time::short(entry.at),
+        entry.author.clone(),
+        kind,
+        value,
+        entry.note.clone(),
+    ]
+}
+
+/// Fails if there are none.
 pub(crate) async fn read_all(
+    client: &Client,
+    key: &Key,
+    limit: Option<u64>,
+    values: bool,
+) -> Result<sdk::History, CommandError> {
+    require_versions(key, read(client, key, limit, values).await?)
+}
+
+/// Reads the stored versions, page by page if no limit is given.
+async fn read(
     client: &Client,
     key: &Key,
     limit: Option<u64>,
@@ -89,6 +120,10 @@ pub(crate) async fn read_all(
         history.more = older.more && !older.versions.is_empty();
         history.versions.extend(older.versions);
     }
+    Ok(history)
+}
+
+fn require_versions(key: &Key, history: sdk::History) -> Result<sdk::History, CommandError> {
     if history.versions.is_empty() {
         return Err(CommandError::failed(format!(
             "no versions of {key} are kept; `kvctl list` shows all keys"

@@ -28,6 +28,7 @@ use crate::{
     progress, prompt,
     schemas::{self, Schemas},
     session::Session,
+    similar_keys,
 };
 
 /// Import the parameters of a file under a prefix, or the keys of a running etcd
@@ -67,7 +68,7 @@ pub(crate) struct Import {
     #[arg(long)]
     sync: bool,
 
-    /// Do not ask before --sync or --from-etcd deletes keys
+    /// Do not ask before --sync or --from-etcd deletes keys, and do not offer to encrypt passwords
     #[arg(long)]
     pub(crate) yes: bool,
 
@@ -127,7 +128,10 @@ impl Import {
         let note = self.note.clone();
         let note = note.unwrap_or_else(|| origin::note(&name, &prefix, &content));
         let is_empty = content.document.entries.is_empty() && content.document.deletions.is_empty();
-        let secrets = Secrets::take(&mut content.document, &prefix, &self.secret, output)?;
+        let mut secrets = Secrets::take(&mut content.document, &prefix, &self.secret, output)?;
+        if let Some(prompt) = session.prompt().filter(|_| !self.dry_run && !self.yes) {
+            secrets.offer_more(prompt, &mut content.document, &prefix, output)?;
+        }
         let kept = secrets
             .spare(&client, &prefix, &mut content.document, output)
             .await?;
@@ -297,7 +301,14 @@ pub(crate) async fn warn(output: &Output, client: &Client, prefix: &str, plan: &
         .changes()
         .iter()
         .filter(|change| change.after.is_some());
-    schemas.warn_about_unknown(output, written.map(|change| &change.key));
+    schemas.warn_about_unknown(output, written.clone().map(|change| &change.key));
+    let added = written.filter(|change| change.before.is_none());
+    similar_keys::warn(
+        output,
+        client,
+        Vec::from_iter(added.map(|change| &change.key)),
+    )
+    .await;
 }
 
 /// Warns about what services would not accept of a dry run.

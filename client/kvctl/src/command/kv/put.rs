@@ -17,6 +17,7 @@ use crate::{
     error::CommandError,
     schemas::Schemas,
     session::Session,
+    similar_keys,
 };
 
 /// Write the value of a key
@@ -67,6 +68,13 @@ pub(crate) struct Put {
 }
 
 impl Put {
+    pub(crate) fn only_new(self) -> Self {
+        Self {
+            if_revision: Some(0),
+            ..self
+        }
+    }
+
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let raw = self.raw_value()?;
         let (client, value) = match self.kind {
@@ -88,6 +96,7 @@ impl Put {
         };
         let written = client.put_with(self.key.clone(), value, options).await;
         let written = written.map_err(|error| self.failure(error))?;
+        similar_keys::warn(&session.output, &client, [&self.key]).await;
         if session.is_json() {
             let revision = written.revision.get();
             let json = join(KeyView::new(&self.key), json!({ "revision": revision }));

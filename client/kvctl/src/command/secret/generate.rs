@@ -80,6 +80,7 @@ impl Generate {
         };
         let client = session.connect_to_write(self.force).await?;
         let secrets = client.secrets();
+        crate::similar_keys::warn(&session.output, &client, [&self.key]).await;
         let generated = secrets.generate(self.key.clone(), &recipe, options);
         let (secret, written) = generated.await.map_err(|error| self.failure(error))?;
         super::written(session, &self.key, written)?;

@@ -71,6 +71,13 @@ pub(crate) struct Put {
 }
 
 impl Put {
+    pub(crate) fn only_new(self) -> Self {
+        Self {
+            if_revision: Some(0),
+            ..self
+        }
+    }
+
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let secret = self.read_secret(session)?;
         if secret.expose().is_empty() {
@@ -94,6 +101,7 @@ impl Put {
         let secrets = client.secrets();
         let copy = secret.clone();
         let written = secrets.put_with(self.key.clone(), secret, options).await?;
+        crate::similar_keys::warn(&session.output, &client, [&self.key]).await;
         let stored = (copy, written.revision);
         super::written(session, &self.key, written)?;
         plain_versions::check(session, &client, &self.key, stored, self.forget_history).await

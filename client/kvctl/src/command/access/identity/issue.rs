@@ -56,6 +56,7 @@ impl Issue {
         let client = session.connect().await?;
         // Created first, so that an issued certificate can be stored.
         let unwritten = |error| unwritten(&folder, &error);
+        holdfast_os::modes::create_public_parents(&folder).map_err(unwritten)?;
         guarded_fs::entry(&folder)
             .and_then(fs::create_dir)
             .map_err(unwritten)?;

@@ -53,6 +53,14 @@ pub(super) struct Set {
 }
 
 impl Set {
+    pub(super) async fn create(self, session: &Session) -> Result<(), CommandError> {
+        let receivers = session.connect().await?.alerts().list().await?;
+        match receivers.iter().any(|it| it.name == self.name.to_string()) {
+            true => Err(CommandError::exists("alert", &self.name, "set")),
+            false => self.run(session).await,
+        }
+    }
+
     pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let mut receiver = AlertReceiver::new(self.kind, self.target.unwrap_or_default());
         if let Some(path) = &self.url_file {

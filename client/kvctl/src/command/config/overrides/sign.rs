@@ -29,9 +29,6 @@ use crate::{
 /// effect within a second if you are an administrator (admin:policy), and expires by itself. The settings in
 /// the file are not encrypted.
 #[derive(Debug, clap::Args)]
-#[command(
-    after_help = "kvctl override sign --prefix billing/ --expires 4h --reason 'the database moved' fields.toml"
-)]
 pub(crate) struct Sign {
     /// File with the settings as TOML or JSON, such as timeout = 30, or [database] for a group; - reads
     /// standard input

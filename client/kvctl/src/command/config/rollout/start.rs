@@ -72,6 +72,7 @@ impl Start {
         let instances = instances(client, &prefix).await?;
         let schemas = Schemas::read_if_allowed(client, &prefix).await;
         schemas.warn_about_unknown(&session.output, values.iter().map(|(key, _)| key));
+        crate::similar_keys::warn(&session.output, client, values.iter().map(|(key, _)| key)).await;
         let client = match self.force {
             true => client.ignoring_schemas(),
             false => client.clone(),

@@ -14,6 +14,7 @@ use crate::{
     command::{kv::rollback::has_older_nodes, secret::plain_versions},
     error::CommandError,
     output::Output,
+    prompt::Prompt,
 };
 
 /// Parameters that are stored as secrets.
@@ -98,6 +99,35 @@ impl Secrets {
             ))),
             None => Ok(secrets),
         }
+    }
+
+    /// Asks whether to take the parameters that look like secrets, too.
+    pub(crate) fn offer_more(
+        &mut self,
+        prompt: Prompt,
+        document: &mut Document,
+        prefix: &str,
+        output: &Output,
+    ) -> Result<(), CommandError> {
+        let values = document
+            .entries
+            .iter()
+            .map(|it| (it.key.clone(), &it.value));
+        let names = suspicious::find(values).concat();
+        if names.is_empty() {
+            return Ok(());
+        }
+        output.notice(format_args!(
+            "these look like secrets: {}",
+            names.join(", ")
+        ));
+        if prompt.confirm("Encrypt them? Services then need the right to reveal them.")? {
+            let patterns = Vec::from_iter(names.iter().map(|name| globset::escape(name)));
+            let more = Self::take(document, prefix, &patterns, output)?;
+            self.keys.extend(more.keys);
+            self.values.extend(more.values);
+        }
+        Ok(())
     }
 
     /// Leaves the secrets as they are for which the file has only a blank, as templates do. Returns the keys that no

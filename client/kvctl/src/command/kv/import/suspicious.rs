@@ -13,13 +13,8 @@ pub(super) struct Part {
     value: Json,
 }
 
-/// Warns about plain values that look like secrets. `advise` gets a pattern for the first one, below `prefix`.
-pub(super) fn warn<'a>(
-    output: &Output,
-    prefix: &str,
-    values: impl Iterator<Item = (String, &'a Value)>,
-    advise: impl Fn(&str) -> String,
-) {
+/// The keys of plain values that look like secrets: by their names, and by their contents.
+pub(super) fn find<'a>(values: impl Iterator<Item = (String, &'a Value)>) -> [Vec<String>; 2] {
     let (mut by_name, mut by_content) = (Vec::new(), Vec::new());
     for (key, value) in values {
         let mut names = key.rsplit('/');
@@ -44,6 +39,17 @@ pub(super) fn warn<'a>(
             by_content.push(key);
         }
     }
+    [by_name, by_content]
+}
+
+/// Warns about plain values that look like secrets. `advise` gets a pattern for the first one, below `prefix`.
+pub(super) fn warn<'a>(
+    output: &Output,
+    prefix: &str,
+    values: impl Iterator<Item = (String, &'a Value)>,
+    advise: impl Fn(&str) -> String,
+) {
+    let [by_name, by_content] = find(values);
     // Other keys with the name of a secret are secrets, too; other keys called `url` are not.
     let last_part = |key: &String| {
         format!(

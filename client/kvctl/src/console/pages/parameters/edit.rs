@@ -116,6 +116,7 @@ async fn difference(console: &Console, key: &Key, draft: &mut Draft) -> Outcome 
     let is_conflict = std::mem::replace(&mut draft.revision, revision) != revision;
     let output = Output::collecting();
     schemas.warn_about_unknown(&output, [key]);
+    crate::similar_keys::warn(&output, &console.client, [key]).await;
     warn_about_refused(&output, &console.client, [(key, Some(&value))]).await;
     let content = html! {
         @if is_conflict { (Tone::Bad.message(conflict(current.as_ref()))) }

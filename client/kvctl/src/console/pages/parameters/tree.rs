@@ -1,6 +1,6 @@
 //! One folder of the tree of keys, or the results of a search in it.
 
-use holdfast_client::{Capability, Entry, Key, KeyRange, Value};
+use holdfast_client::{Capability, Entry, Key, KeyRange, RangeOptions, ReadError, Value};
 use maud::{Markup, html};
 
 use crate::{
@@ -12,6 +12,7 @@ use crate::{
         view::{Tone, keys},
     },
     convert::{text::escape, time},
+    similar_keys::simplified,
 };
 
 pub(in crate::console::pages) async fn show(console: &Console, request: &Request) -> Outcome {
@@ -35,6 +36,8 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         } else {
             Scan::SEARCH
         };
+        // At the top, the folders are the services.
+        let is_flat = !prefix.is_empty() && is_small(console, &ranges).await?;
         let scan = Scan {
             ranges,
             from: request.bytes("from"),
@@ -43,7 +46,7 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
         };
         let scanned = scan
             .run(&console.client.without_records(), |entry| {
-                visit(entry, prefix, &search)
+                visit(entry, prefix, &search, is_flat)
             })
             .await?;
         keys::listing(
@@ -69,7 +72,21 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     Ok(Reply::page("Parameters", content))
 }
 
-fn visit(entry: &Entry, prefix: &[u8], search: &str) -> Visit {
+/// Whether all keys fit into one short list, which says more than their folders.
+async fn is_small(console: &Console, ranges: &[KeyRange]) -> Result<bool, ReadError> {
+    let (client, mut keys) = (console.client.without_records(), 0);
+    for range in ranges {
+        let options = RangeOptions {
+            keys_only: true,
+            limit: MAX_FLAT_KEYS as u64 + 1,
+            ..RangeOptions::default()
+        };
+        keys += client.range(range.clone(), options).await?.entries.len();
+    }
+    Ok(keys <= MAX_FLAT_KEYS)
+}
+
+fn visit(entry: &Entry, prefix: &[u8], search: &str, is_flat: bool) -> Visit {
     let key = entry.key.as_bytes();
     if !search.is_empty() {
         return match is_match(entry, search) {
@@ -81,7 +98,11 @@ fn visit(entry: &Entry, prefix: &[u8], search: &str) -> Visit {
         .iter()
         .rposition(|byte| *byte == b'/')
         .map_or(0, |slash| slash + 1);
-    let Some(length) = key[start..].iter().position(|byte| *byte == b'/') else {
+    let Some(length) = key[start..]
+        .iter()
+        .position(|byte| *byte == b'/')
+        .filter(|_| !is_flat)
+    else {
         return Visit::Row(row(entry, &key[start..]));
     };
     let folder = &key[..=start + length];
@@ -97,7 +118,9 @@ fn is_match(entry: &Entry, search: &str) -> bool {
             .to_lowercase()
             .contains(search)
     };
+    let simple = simplified(search.as_bytes());
     contains(entry.key.as_bytes())
+        || (!simple.is_empty() && simplified(entry.key.as_bytes()).contains(&simple))
         || match &entry.value {
             None | Some(Value::Sealed(_)) => false,
             Some(value) => contains(&value.to_canonical()),
@@ -124,3 +147,5 @@ fn row(entry: &Entry, name: &[u8]) -> Markup {
         }
     }
 }
+
+const MAX_FLAT_KEYS: usize = 50;

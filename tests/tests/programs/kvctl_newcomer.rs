@@ -1,0 +1,166 @@
+//! What helps someone who does not know `kvctl` yet.
+
+use std::{fs, os::unix::fs::PermissionsExt as _};
+
+use holdfast_tests::{
+    harness::{Cluster, wait},
+    operator::Operator,
+    recovery,
+};
+use serde_json::json;
+
+async fn start() -> (Cluster, Operator) {
+    let cluster = Cluster::of(1).await.unwrap();
+    wait::until_upgraded(&cluster).await.unwrap();
+    let admin = Operator::of(&cluster);
+    (cluster, admin)
+}
+
+async fn accept_secrets(cluster: &Cluster) {
+    recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))
+        .await
+        .unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_command_in_a_denial_grants_the_right() {
+    let (_cluster, admin) = start().await;
+    let alice = admin.create("identity issue alice").await;
+    assert_eq!(alice.json("whoami").await["identity"], "client/alice");
+    admin.ok("put shop/a 1").await;
+    admin.ok("grant add alice --allow read,write:other/").await;
+    for command in [
+        "get shop/a",
+        "put shop/a 2",
+        "list bank/",
+        "delete shop/a",
+        "backup list",
+    ] {
+        let denial = alice.run(command).await.stderr;
+        let grant = denial.split('`').find_map(|it| it.strip_prefix("kvctl "));
+        admin
+            .ok(&grant
+                .unwrap_or_else(|| panic!("{denial}"))
+                .replace('\'', ""))
+            .await;
+        alice.ok(command).await;
+    }
+    alice
+        .run("get shop/b")
+        .await
+        .fails(1, &["--allow 'read:shop/b'"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn create_replaces_nothing() {
+    let (cluster, admin) = start().await;
+    assert!(
+        admin
+            .run("status")
+            .await
+            .stderr
+            .contains("secrets cannot be stored yet")
+    );
+    accept_secrets(&cluster).await;
+    assert!(!admin.run("status").await.stderr.contains("secrets"));
+    for command in [
+        "create a 1",
+        "secret create b --insecure-argv 1",
+        "role create c --allow read:c/",
+        "certificate create d --dns d.example",
+        "alert create e webhook http://127.0.0.1:1/",
+    ] {
+        admin.ok(command).await;
+        admin.run(command).await.fails(1, &["nothing was"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_history_of_a_prefix_includes_deleted_keys() {
+    let (_cluster, admin) = start().await;
+    for command in [
+        "put app/a 1",
+        "put app/db/b 2",
+        "put app-2/c 3",
+        "delete app/db/b",
+        "put app/a 4",
+    ] {
+        admin.ok(command).await;
+    }
+    let keys = async |command| {
+        let history = admin.json(command).await;
+        let versions = history["versions"].as_array().unwrap().iter();
+        json!([
+            Vec::from_iter(versions.map(|it| &it["key"])),
+            history["more"]
+        ])
+    };
+    assert_eq!(
+        keys("history app/").await,
+        json!([["app/a", "app/db/b", "app/db/b", "app/a"], false])
+    );
+    assert_eq!(
+        keys("history app --limit 2").await,
+        json!([["app/a", "app/db/b"], true])
+    );
+    admin.run("history none/").await.fails(1, &["no versions"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_key_that_is_another_spelling_gets_a_warning() {
+    let (_cluster, admin) = start().await;
+    admin.ok("put app/server/port 80").await;
+    admin.ok("put app/hosts/10.1.11 a").await;
+    for (key, warns) in [
+        ("app/server.port", true),
+        ("app/server.port", false),
+        ("app/ServerPort", true),
+        ("app/hosts/10.11.1", false),
+    ] {
+        let said = admin.run(&format!("put {key} 1")).await.stderr;
+        assert_eq!(said.contains("another spelling of"), warns, "{key}: {said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_copy_command_of_backups_runs_on_demand() {
+    let (cluster, admin) = start().await;
+    admin
+        .run("backup create --copy")
+        .await
+        .fails(1, &["no copy command"]);
+    let (file, target) = (
+        cluster.dir(0).join("backup-commands.toml"),
+        cluster.folder().join("copies"),
+    );
+    let command = format!("cp \"$HOLDFAST_BACKUP\" {}/", target.display());
+    fs::write(&file, format!("[away]\nexec = ['sh', '-c', '{command}']\n")).unwrap();
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+    admin
+        .run("backup create --copy")
+        .await
+        .fails(1, &["was not copied", "away"]);
+    fs::create_dir(&target).unwrap();
+    let created = admin.json("backup create --copy").await;
+    assert_eq!(created["copied"], json!(["away"]));
+    assert!(target.join(created["name"].as_str().unwrap()).exists());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_certificate_whose_keys_were_rolled_back_is_reported_until_it_is_issued_again() {
+    let (cluster, admin) = start().await;
+    accept_secrets(&cluster).await;
+    let first = admin.json("certificate issue web --dns a.example").await;
+    admin.ok("certificate issue web --dns b.example").await;
+    assert_eq!(admin.finding("certificate-not-renewed").await, None);
+    admin
+        .ok(&format!(
+            "rollback --prefix certificates/web/ --to {}",
+            first["revision"]
+        ))
+        .await;
+    let finding = admin.finding("certificate-not-renewed").await.unwrap();
+    admin.follow_advice(&finding).await.success();
+    assert_eq!(admin.finding("certificate-not-renewed").await, None);
+    admin.ok("certificate renew web").await;
+}
