@@ -61,6 +61,9 @@ pub(crate) fn run(arguments: &arguments::Copies) -> Result<ExitCode, CommandErro
             (None, None) if is_managed => {
                 Err("the agent would replace it again; add --to FILE".into())
             }
+            (None, None) if settings.sets.iter().any(|it| it.name.as_str() == set && it.captures()) => restore(copies, &id).map(|done| {
+                format!("{done}. If the service runs on this node, reload it now, and the agent publishes the file; otherwise run `kvctl app push {set}`")
+            }),
             (None, None) if is_app => restore(copies, &id).map(|done| {
                 format!("{done} on this node; `kvctl app push {set}` gives it to the others")
             }),

@@ -106,10 +106,9 @@ impl Reconciler {
         let (before, had_good_files) = (self.record.installed.clone(), self.has_good_files());
         let captures = self.settings.captures();
         // Whether the service uses what is on the disk. An interrupted first installation may have changed that.
-        let is_in_use = if before.is_none() {
-            self.record.serial == 0
-        } else {
-            captures
+        let is_in_use = match &before {
+            None => self.record.serial == 0,
+            Some(before) => captures && !has_pushed_files(before, files),
         };
         let (is_fallback, lost) = (
             self.is_failed_set_installed(),
@@ -276,8 +275,8 @@ impl Reconciler {
         });
         let conflicts = Some(self.copies.conflicts()).filter(|count| *count > 0).map(|count| {
             format!(
-                "the store has replaced {count} local change(s) of {name} that it lacks; `kvagent copies --app {name}` on this node lists \
-                 them, then restore or remove each"
+                "a conflict: the stored files have replaced {count} local change(s); run `kvagent copies --app {name}` on this node, \
+                 and restore or remove each copy"
             )
         });
         [outdated, conflicts, local.note.clone()]
@@ -285,6 +284,17 @@ impl Reconciler {
             .flatten()
             .collect()
     }
+}
+
+/// Whether a person has changed files, and not the service.
+fn has_pushed_files(installed: &Installed, next: &AppFiles) -> bool {
+    let changes = installed
+        .manifest
+        .iter()
+        .flat_map(|it| it.changes_to(&next.manifest));
+    changes
+        .flat_map(|(_, entry)| entry)
+        .any(|entry| entry.captured_by.is_none())
 }
 
 /// Lets a program finish most saves before the first scan.

@@ -1,4 +1,4 @@
-//! Templates: minijinja with functions that are similar to those of consul-template, listed in `docs/reference/agent.md`.
+//! Templates: minijinja with functions that are similar to those of consul-template, listed in `docs/reference/agent-templates.md`.
 //!
 //! Templates cannot run programs, read files outside their folder or the time, or run without limit.
 

@@ -192,3 +192,13 @@ async fn a_restore_of_an_older_backup_destroys_no_newer_file() {
     third.start();
     third.until_file("keys/new", "a key in use").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_pushed_change_reloads_its_own_node_too() {
+    let (_cluster, first, _second) = attached(&["--capture"]).await;
+    // The agent holds this back.
+    first.write("a", "");
+    first.until_status("suddenly empty").await;
+    first.app("push", &["--now"]).await.success();
+    until("the reload", || first.reloads() == ["1"]).await;
+}

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_app::{App, Contents, Files, Manifest};
 use holdfast_client::{HistoryOptions, NewRollout, RolloutStep, Standing, Transaction};
+use holdfast_model::rollout::record_key;
 use serde_json::json;
 
 use super::{attach::report, diff::headline, status};
@@ -65,24 +66,33 @@ impl Publication {
         }
         app.upload(&mut manifest, contents).await?;
         if changes.is_empty() && manifest.contents == stored.manifest.contents {
-            session
-                .output
-                .info("the store has these files already; nothing was published");
-            return report(session, result);
+            return already_stored(session, app, result).await;
         }
         let is_running = |node: &status::Node| node.state != Standing::Stale.as_str();
         // A service that is down cannot try the files, and may be waiting for them.
         let service = status::service(app).await?;
         let is_down = service.is_some_and(|it| it.condition() != "running");
-        let switched = if self.now || is_down || !status::nodes(app).await?.iter().any(is_running) {
-            Some(
-                app.switch(stored, &manifest, Transaction::new(), note)
-                    .await?,
-            )
+        let published = if self.now || is_down || !status::nodes(app).await?.iter().any(is_running)
+        {
+            let switched = app
+                .switch(stored, &manifest, Transaction::new(), note)
+                .await;
+            switched.map(Some).map_err(CommandError::from)
         } else {
-            self.roll_out(session, app, stored, &manifest, note).await?;
-            None
+            self.roll_out(session, app, stored, &manifest, note)
+                .await
+                .map(|()| None)
         };
+        // An agent that captures may have been faster with the same files.
+        let is_same =
+            |now: Files| now.written != stored.written && now.manifest.entries == manifest.entries;
+        if published.is_err() && app.files().await.is_ok_and(is_same) {
+            if let Ok(reverted) = record_key(&name.prefix()) {
+                drop(app.client().delete(reverted).await);
+            }
+            return already_stored(session, app, result).await;
+        }
+        let switched = published?;
         if let Err(error) = app.collect(&[&stored.manifest]).await {
             session.output.warn(format_args!(
                 "a later change deletes the replaced contents: {error}"
@@ -148,6 +158,20 @@ impl Publication {
             ended.reason
         )))
     }
+}
+
+async fn already_stored(
+    session: &Session,
+    app: &App,
+    result: serde_json::Value,
+) -> Result<(), CommandError> {
+    session
+        .output
+        .info("the store has these files already; nothing was published");
+    if app.definition().await?.capture {
+        session.output.warn("the agent publishes local changes without a reload on their node; if you have edited files, reload the service there");
+    }
+    report(session, result)
 }
 
 /// Waits briefly for the nodes, and names those that do not use the new files. Fails if one rejects the revision `untried`.
