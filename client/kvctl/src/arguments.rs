@@ -7,7 +7,8 @@ pub(crate) mod spellings;
 use std::{ffi::OsString, path::PathBuf, time::Duration};
 
 use clap::{
-    ArgAction, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum, error::ErrorKind,
+    ArgAction, ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, ValueEnum,
+    error::ErrorKind,
 };
 
 use crate::{command::Command, convert::duration};
@@ -20,6 +21,9 @@ pub struct Arguments {
     pub(crate) common: Common,
     #[command(subcommand)]
     pub(crate) command: Command,
+    /// The key or prefix that the command is about.
+    #[arg(skip)]
+    pub(crate) subject: Option<String>,
 }
 
 impl Arguments {
@@ -31,8 +35,8 @@ impl Arguments {
     /// Parses the words of a command line. An error is also how clap shows help.
     pub fn read(mut words: Vec<OsString>) -> Result<Self, clap::Error> {
         // A value or a prefix that looks like another spelling keeps its meaning, as in `put flags --json`.
-        if let Ok(arguments) = Self::try_parse_from(&words) {
-            return Ok(arguments);
+        if let Ok(matches) = Self::command().try_get_matches_from(&words) {
+            return Self::of(&matches);
         }
         let mut parsed = Self::command_line().try_get_matches_from(&words);
         let lacks_verb = |error: &clap::Error| {
@@ -48,11 +52,32 @@ impl Arguments {
             parsed = Self::command_line().try_get_matches_from(&words);
         }
         let matches = parsed.map_err(|error| habits::advise(&words, error))?;
-        let mut arguments = Self::from_arg_matches(&matches)?;
+        let mut arguments = Self::of(&matches)?;
         if matches.get_flag(spellings::JSON) {
             arguments.common.output = Format::Json;
         }
         Ok(arguments)
+    }
+
+    fn of(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let innermost = std::iter::successors(Some(matches), |it| Some(it.subcommand()?.1)).last();
+        let text = |id| {
+            Some(
+                innermost?
+                    .try_get_raw(id)
+                    .ok()??
+                    .next()?
+                    .to_str()?
+                    .to_owned(),
+            )
+        };
+        let prefix = text("prefix").or_else(|| text("prefix_option"));
+        let folder =
+            prefix.map(|it| holdfast_client::formats::import_prefix(it.trim_end_matches('*')));
+        Ok(Self {
+            subject: text("key").or(folder).filter(|it| !it.is_empty()),
+            ..Self::from_arg_matches(matches)?
+        })
     }
 }
 

@@ -107,7 +107,7 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> 
     }
     let result = dispatch(arguments.command, &session).await;
     session.close().await;
-    result
+    result.map_err(|error| error.about(arguments.subject.as_deref()))
 }
 
 fn dispatch(command: Command, session: &Session) -> Running<'_> {

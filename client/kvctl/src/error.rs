@@ -73,6 +73,16 @@ impl CommandError {
         self
     }
 
+    /// A node that denies a request unread leaves a gap for the key in the rule that it suggests.
+    pub(crate) fn about(mut self, key: Option<&str>) -> Self {
+        if let Some(key) = key {
+            self.message = self
+                .message
+                .replace(":PREFIX/'`", &format!(":{}'`", key.replace('\'', r"'\''")));
+        }
+        self
+    }
+
     pub(crate) fn exit(&self) -> Exit {
         self.exit
     }

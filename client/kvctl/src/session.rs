@@ -126,9 +126,10 @@ impl Session {
 
     /// For questions that a script must not get, even if it was started from a terminal.
     pub(crate) fn prompt(&self) -> Option<Prompt> {
-        let is_for_a_person =
-            self.output.is_terminal() && !self.common.quiet && self.common.output == Format::Table;
-        Prompt::detect().filter(|_| is_for_a_person)
+        // An interactive shell gives each command a process group of its own, and the shell of a script does not.
+        let pid = std::process::id().cast_signed();
+        let is_typed = holdfast_os::Stat::of(pid).is_some_and(|own| own.group == pid);
+        Prompt::detect().filter(|_| is_typed)
     }
 
     pub(crate) fn is_json(&self) -> bool {

@@ -28,7 +28,6 @@ async fn the_command_in_a_denial_grants_the_right() {
     let alice = admin.create("identity issue alice").await;
     assert_eq!(alice.json("whoami").await["identity"], "client/alice");
     admin.ok("put shop/a 1").await;
-    admin.ok("grant add alice --allow read,write:other/").await;
     for command in [
         "get shop/a",
         "put shop/a 2",

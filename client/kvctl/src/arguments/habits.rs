@@ -25,6 +25,15 @@ pub(super) fn advise(words: &[OsString], error: clap::Error) -> clap::Error {
         (ErrorKind::UnknownArgument, ["get", ..]) if options.contains(&"--prefix") => {
             Some("`get` reads one key; `kvctl list PREFIX` shows several")
         }
+        (
+            ErrorKind::UnknownArgument,
+            [
+                "delete" | "get" | "create",
+                "secret" | "role" | "node" | "certificate",
+                _,
+                ..,
+            ],
+        ) => Some("the noun comes first, as in `kvctl role remove NAME` or `kvctl secret get KEY`"),
         (ErrorKind::UnknownArgument, _) => find(OPTIONS, |option| options.contains(&option)),
         (ErrorKind::MissingRequiredArgument, ["put" | "set", pair]) if pair.contains('=') => {
             Some("key and value are two words: `kvctl put KEY VALUE`")
@@ -112,6 +121,34 @@ const COMMANDS: &[(&str, &str)] = &[
     (
         "compact, compaction, defrag",
         "the cluster does that by itself",
+    ),
+    (
+        "auth can-i",
+        "`kvctl can me read KEY` shows whether you may do something",
+    ),
+    (
+        "lease",
+        "`kvctl lock` holds a lease while a command runs; services use leases through the SDK or etcd's API",
+    ),
+    (
+        "cp, mv, copy, move, rename",
+        "`kvctl export` and `kvctl import` copy the keys below a prefix",
+    ),
+    (
+        "service restart, app restart",
+        "`kvctl service stop` and `kvctl service start` restart a service with failover; otherwise use systemctl",
+    ),
+    (
+        "ca create",
+        "every cluster has its own CA; `kvctl certificate issue` issues certificates for services",
+    ),
+    (
+        "grant set",
+        "`kvctl grant add` and `kvctl grant remove` change the roles of an identity",
+    ),
+    (
+        "role update, role edit",
+        "`kvctl role change` adds and removes rules",
     ),
     (
         "login, auth, config",

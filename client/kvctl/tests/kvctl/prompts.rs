@@ -154,7 +154,10 @@ fn only_a_terminal_is_asked_about_passwords_and_about_many_keys() {
     .unwrap();
     let import = |prefix| ["import", file.path().to_str().unwrap(), "--prefix", prefix];
     let answer = |arguments: &[&str], question, answer: &[u8]| {
-        let mut terminal = home.terminal(arguments);
+        let mut command = home.command(arguments);
+        // As an interactive shell does.
+        std::os::unix::process::CommandExt::process_group(&mut command, 0);
+        let mut terminal = Terminal::start(command);
         terminal.wait_for(question);
         terminal.type_keys(answer);
         terminal.wait().0
@@ -168,7 +171,15 @@ fn only_a_terminal_is_asked_about_passwords_and_about_many_keys() {
     );
     home.kvctl(&["get", "asked/KEY0"]).succeeds();
 
-    home.kvctl(&import("script")).succeeds();
+    assert_eq!(home.terminal(&import("script")).wait().0, 0);
     home.kvctl(&["get", "script/PASSWORD"]).succeeds();
-    home.kvctl(&["delete", "--prefix", "script"]).succeeds();
+    assert_eq!(
+        answer(
+            &["rollback", "--prefix", "script", "--to", "1"],
+            "deletes 12 keys",
+            b"n\n"
+        ),
+        1
+    );
+    assert_eq!(home.terminal(&["delete", "--prefix", "script"]).wait().0, 0);
 }

@@ -59,12 +59,15 @@ impl Denied {
 
     /// Creates the error for a method that the caller has no right to use on any key.
     pub(super) fn anywhere(author: &str, capabilities: &[&str]) -> Self {
-        let rule = format!("{}:", capabilities.last().copied().unwrap_or_default());
+        // The request has not been read. A rule for every key would be easy to paste, and grant too much.
+        let rule = format!(
+            "{}:PREFIX/",
+            capabilities.last().copied().unwrap_or_default()
+        );
         Self::new(
             b"",
             format!(
-                "{author} may not {} anything: no rule allows it; nothing was changed. An administrator allows it for every \
-                 key with {}, or for fewer with a prefix after the colon",
+                "{author} may not {} anything: no rule allows it; nothing was changed. An administrator allows it with {}",
                 capabilities.join(" or "),
                 grant(author, &rule)
             ),

@@ -32,7 +32,7 @@ enum Action {
     Add {
         #[command(flatten)]
         change: Change,
-        /// Rule to allow, as a denial names it. It goes into the role own-IDENTITY, which is created and granted
+        /// Rule to allow, as a denial names it. It goes into the role own-IDENTITY, which is created and granted. `kvctl role change` removes it
         #[arg(long, value_name = "RULE", value_parser = super::role::allow)]
         allow: Vec<Rule>,
     },

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::{Client, DeleteOptions, Key, KeyRange, RangeOptions, Revision};
+use holdfast_client::{Capability, Client, DeleteOptions, Key, KeyRange, RangeOptions, Revision};
 use serde_json::json;
 
 use crate::{
@@ -52,7 +52,7 @@ pub(crate) struct Delete {
     #[arg(long)]
     force: bool,
 
-    /// Do not ask before more than 10 keys are deleted. Only a terminal is asked
+    /// Do not ask before more than 10 keys are deleted. A script is never asked
     #[arg(long)]
     yes: bool,
 }
@@ -91,6 +91,14 @@ impl Delete {
         }
         let client = client.with_timeout(client.timeout() + TIME_PER_KEY * keys);
         let deleted = client.delete_range(range, options).await?;
+        if let (Some(key), 0) = (&self.key, deleted.deleted) {
+            let folder = Prefix::of_key(key);
+            if has_keys(&client, &folder).await {
+                session.output.warn(format_args!(
+                    "{key} is no key, but there are keys below it; --prefix deletes those"
+                ));
+            }
+        }
         if session.is_json() {
             return session.output.json(&json!({
                 "deleted": deleted.deleted,
@@ -108,6 +116,15 @@ impl Delete {
         });
         Ok(())
     }
+}
+
+/// Asks first, because the audit log records each denied attempt.
+async fn has_keys(client: &Client, folder: &Prefix) -> bool {
+    let may_list = client
+        .access()
+        .can("", Capability::List, Some(folder.range()))
+        .await;
+    may_list.is_ok_and(|it| it.allowed) && count_keys(client, &folder.range()).await > 0
 }
 
 /// 0 if they cannot be counted, as without the right to read them.
@@ -161,4 +178,4 @@ fn parse_prefix(text: &str) -> Result<Prefix, String> {
 
 /// Added to the timeout, because a node deletes many keys in steps.
 const TIME_PER_KEY: Duration = Duration::from_micros(200);
-const MAX_UNASKED: u32 = 10;
+pub(super) const MAX_UNASKED: u32 = 10;

@@ -47,6 +47,9 @@ impl Get {
             };
             let advice = match self.key.as_str().and_then(spellings::noun_of_plural) {
                 Some(noun) => format!("`kvctl {noun} list` shows the {}", self.key),
+                None if self.key.as_bytes().ends_with(b"/") => {
+                    format!("`kvctl list {}` shows the keys below it", self.key)
+                }
                 None => "`kvctl list` shows all keys".to_owned(),
             };
             return Err(CommandError::failed(format!("{missing}; {advice}")));

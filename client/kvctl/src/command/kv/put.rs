@@ -164,6 +164,9 @@ impl Put {
                  secret put {0}`, or add --replace-secret",
                 self.key
             )),
+            error @ WriteError::Conflict { .. } if self.if_revision == Some(0) => {
+                CommandError::from(error).context("the key exists, and `kvctl put` replaces it")
+            }
             error => error.into(),
         }
     }

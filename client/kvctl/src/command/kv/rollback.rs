@@ -58,6 +58,10 @@ pub(crate) struct Rollback {
     /// Write also what a running service does not accept. The history says so
     #[arg(long)]
     force: bool,
+
+    /// Do not ask before more than 10 keys are deleted, because they did not exist then. A script is never asked
+    #[arg(long)]
+    yes: bool,
 }
 
 impl Rollback {
@@ -91,6 +95,17 @@ impl Rollback {
                     return Err(would_be_plaintext(&one.key));
                 }
             }
+        }
+        let diff = client.diff(range.clone(), to, None).await;
+        let newer = diff
+            .iter()
+            .flat_map(|it| &it.differences)
+            .filter(|it| it.before.is_none());
+        let newer = newer.count() as u64;
+        if newer > u64::from(super::delete::MAX_UNASKED) && session.prompt().is_some() {
+            let question =
+                format!("This deletes {newer} keys that did not exist at revision {to}. Continue?");
+            crate::prompt::confirm_unless(self.yes, &question)?;
         }
         let mut options = RollbackOptions::default();
         (options.note, options.replace_secrets) = (note, self.replace_secret);
@@ -130,7 +145,14 @@ impl Rollback {
         session.output.info(match done.revision {
             Some(revision) => {
                 let keys = count(done.changed, "key");
-                format!("{keys} restored to revision {to}, as revision {revision}")
+                let deleted = match newer {
+                    0 => String::new(),
+                    _ => format!(
+                        "; that has deleted {}, which did not exist then",
+                        count(newer, "key")
+                    ),
+                };
+                format!("{keys} restored to revision {to}, as revision {revision}{deleted}")
             }
             None if done.batches.resumed => format!("the keys are restored to revision {to}"),
             None if !done.remarks.lost.is_empty() => "nothing was written".to_owned(),

@@ -45,6 +45,8 @@ impl Txn {
         let has_otherwise = parsed.has_otherwise;
         let client = session.connect_to_write(self.force).await?;
         let done = client.transact(parsed.transaction, note).await?;
+        let keys = file::put_keys(&serde_json::from_str(&text).unwrap_or_default());
+        crate::similar_keys::warn(&session.output, &client, &keys).await;
         if session.is_json() {
             session.output.json(&json!({
                 "succeeded": done.succeeded,

@@ -20,14 +20,18 @@ pub(crate) struct History {
     /// Key of the secret
     #[arg(value_parser = parse_key)]
     key: Key,
+
+    /// Show at most this many versions [default: all]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
 }
 
 impl History {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let history = history::read_all(&client, &self.key, None, true).await?;
+        let history = history::read_all(&client, &self.key, self.limit, true).await?;
         let is_secret = |version: &Version| version.entry.is_secret();
-        if !history.versions.iter().any(is_secret) {
+        if !history.more && !history.versions.iter().any(is_secret) {
             return Err(CommandError::failed(format!(
                 "no version of {} is a secret; `kvctl secret list` shows all secrets",
                 self.key

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use holdfast_client::Client;
 use serde_json::json;
 
 use super::{BackupView, fetch};
@@ -22,7 +23,7 @@ use crate::{
 /// key; otherwise it is plaintext.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Create {
-    /// Member that stores the backup, by name or id [default: the connected node]
+    /// Member that stores the backup, by name or id [default: the connected node; with --copy, the node of root]
     #[arg(long, value_name = "MEMBER")]
     node: Option<String>,
 
@@ -38,11 +39,19 @@ pub(crate) struct Create {
 impl Create {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let member = match &self.node {
+        let node = match (&self.node, self.copy) {
+            (None, true) => Some(node_to_copy(session, &client).await?),
+            (node, _) => node.clone(),
+        };
+        let member = match &node {
             Some(node) => Some(resolve(&client, node).await?),
             None => None,
         };
-        let (created, copied) = client.backups().create_and_copy(member, self.copy).await?;
+        let created = client.backups().create_and_copy(member, self.copy).await;
+        let (created, copied) = created.map_err(|error| match node.filter(|_| self.copy) {
+            Some(node) => CommandError::from(error).context(node),
+            None => error.into(),
+        })?;
         let backup = &created.backup;
         if self.copy && copied.is_empty() {
             return Err(CommandError::failed(format!(
@@ -89,5 +98,18 @@ impl Create {
             ),
         }
         Ok(())
+    }
+}
+
+/// Each node has its own copy commands, so it must be clear whose are tried.
+async fn node_to_copy(session: &Session, client: &Client) -> Result<String, CommandError> {
+    if let Some(local) = session.source()?.node()? {
+        return Ok(local);
+    }
+    match &client.cluster().member_list().await?.members[..] {
+        [only] => Ok(only.name.clone()),
+        _ => Err(CommandError::usage(
+            "each node has its own copy commands; name one with --node",
+        )),
     }
 }

@@ -113,6 +113,11 @@ impl Propose {
         let sealed = Value::Sealed(Default::default());
         let changes = changes.chain(secrets.iter().map(|(key, _)| (key, Some(&sealed))));
         schemas::warn_about_refused(&session.output, &client, changes).await;
+        let written = values
+            .iter()
+            .filter(|(_, value)| value.is_some())
+            .map(|(key, _)| key);
+        crate::similar_keys::warn(&session.output, &client, written).await;
         let proposed = client
             .changes()
             .propose_with_secrets(prefix, values, secrets, self.note)

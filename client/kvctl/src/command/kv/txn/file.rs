@@ -81,6 +81,22 @@ pub(super) enum FileError {
     Lease(String),
 }
 
+/// The keys that a valid file writes, in any branch.
+pub(super) fn put_keys(json: &serde_json::Value) -> Vec<Key> {
+    let fields = json.as_object().into_iter().flatten();
+    let in_fields = fields.flat_map(|(name, value)| match name.as_str() {
+        "put" | "put_secret" => Vec::from_iter(value.as_str().and_then(|key| parse_key(key).ok())),
+        "value" => Vec::new(),
+        _ => put_keys(value),
+    });
+    json.as_array()
+        .into_iter()
+        .flatten()
+        .flat_map(put_keys)
+        .chain(in_fields)
+        .collect()
+}
+
 pub(super) fn parse(text: &str) -> Result<Parsed, FileError> {
     let file: File = serde_json::from_str(text)?;
     let has_otherwise = !file.otherwise.is_empty();
