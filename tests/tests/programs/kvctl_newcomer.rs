@@ -3,7 +3,7 @@
 use std::{fs, os::unix::fs::PermissionsExt as _};
 
 use holdfast_tests::{
-    harness::{Cluster, wait},
+    harness::{Cluster, binaries, program, wait},
     operator::Operator,
     recovery,
 };
@@ -162,4 +162,53 @@ async fn a_certificate_whose_keys_were_rolled_back_is_reported_until_it_is_issue
     admin.follow_advice(&finding).await.success();
     assert_eq!(admin.finding("certificate-not-renewed").await, None);
     admin.ok("certificate renew web").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs script"]
+async fn only_a_typed_command_asks_about_passwords_and_about_many_keys() {
+    let (cluster, admin) = start().await;
+    accept_secrets(&cluster).await;
+    let settings = String::from_iter((0..11).map(|number| format!("KEY{number}=1\n")));
+    fs::write(
+        cluster.folder().join("a.env"),
+        format!("{settings}PASSWORD=hunter2\n"),
+    )
+    .unwrap();
+    // After `exec`, kvctl leads the process group, as it does in an interactive shell.
+    let on_terminal = async |line: &str, answer: &str| {
+        let mut shell = tokio::process::Command::new("sh");
+        shell.args([
+            "-c",
+            r#"echo "$1" | script -qec "$0" /dev/null"#,
+            line,
+            answer,
+        ]);
+        shell
+            .env("KVCTL", binaries::kvctl())
+            .env("HOLDFAST_CONTEXT", &admin.context)
+            .env("SHELL", "/bin/sh");
+        program::run(shell.current_dir(cluster.folder().path()))
+            .await
+            .stdout
+    };
+    let said = on_terminal("exec $KVCTL import a.env --prefix typed", "y").await;
+    assert!(said.contains("Encrypt them?"), "{said}");
+    admin
+        .run("get typed/PASSWORD")
+        .await
+        .fails(1, &["is a secret"]);
+    on_terminal("$KVCTL import a.env --prefix script; true", "y").await;
+    admin.ok("get script/PASSWORD").await;
+
+    for command in ["delete --prefix script", "rollback --prefix script --to 1"] {
+        let said = on_terminal(&format!("exec $KVCTL {command}"), "n").await;
+        assert!(said.contains("12 keys") && said.contains("[y/N]"), "{said}");
+        admin.ok("get script/KEY0").await;
+    }
+    on_terminal("$KVCTL delete --prefix script; true", "n").await;
+    admin
+        .run("get script/KEY0")
+        .await
+        .fails(1, &["does not exist"]);
 }

@@ -37,7 +37,8 @@ fn options_that_are_named_alone_exist() {
         }
         for span in page.prose().into_iter().flat_map(code_spans) {
             let option = span.split([' ', '=']).next().unwrap();
-            let is_option = option.starts_with("--") && !option.starts_with("---");
+            let is_option =
+                option.starts_with("--") && !option.starts_with("---") && option != "--";
             assert!(
                 !is_option || known.contains(option),
                 "{} names {option}, which no program has",
