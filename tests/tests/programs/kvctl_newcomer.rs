@@ -23,6 +23,29 @@ async fn accept_secrets(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn granting_one_rule_grants_nothing_else() {
+    let (_cluster, admin) = start().await;
+    let alice = admin.create("identity issue alice").await;
+    admin.ok("put bank/a 1").await;
+    admin.ok("grant add alice --allow read:bank/").await;
+    let (one_more, advice) = (
+        "grant add alice --allow read:shop/",
+        ["kvctl role remove own-alice"],
+    );
+
+    admin.ok("grant add bob own-alice").await;
+    admin.run(one_more).await.fails(1, &advice);
+    admin.ok("grant remove bob own-alice").await;
+
+    admin.ok("grant remove alice own-alice").await;
+    admin.run(one_more).await.fails(1, &advice);
+    admin.ok("role remove own-alice").await;
+    admin.ok(one_more).await;
+    alice.ok("list shop/").await;
+    alice.run("get bank/a").await.fails(1, &["may not"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_command_in_a_denial_grants_the_right() {
     let (_cluster, admin) = start().await;
     let alice = admin.create("identity issue alice").await;

@@ -68,7 +68,7 @@ impl Grant {
     }
 }
 
-/// Returns its name.
+/// Adds the rules to the role that only this identity has, and returns the name of that role.
 async fn extend_own_role(
     session: &Session,
     client: &Client,
@@ -80,10 +80,20 @@ async fn extend_own_role(
         client.access(),
     );
     super::role::warn_of_surprises(session, client, &rules).await;
-    match access.roles().await?.iter().any(|role| role.name == name) {
-        true => access.change_role(&name, &rules, &[]).await?,
-        false => access.set_role(&name, rules).await?,
+    if !access.roles().await?.iter().any(|role| role.name == name) {
+        access.set_role(&name, rules).await?;
+        return Ok(name);
     }
+    // Otherwise rules that were taken away would return, or other identities would gain the new ones.
+    let grants = access.grants().await?;
+    let holders = grants.iter().filter(|grant| grant.roles.contains(&name));
+    if !holders.map(|grant| &grant.identity).eq([identity]) {
+        return Err(CommandError::failed(format!(
+            "the role {name} exists, but is not granted to {identity} alone; nothing was changed. \
+             Remove it with `kvctl role remove {name}`, or put the rule into another role"
+        )));
+    }
+    access.change_role(&name, &rules, &[]).await?;
     Ok(name)
 }
 
