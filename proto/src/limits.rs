@@ -92,6 +92,12 @@ pub const RENEWAL_GRACE_MS: u64 = 90 * 24 * 60 * 60 * 1_000;
 pub const ENROLMENT_TOKENS: usize = 16_384;
 /// Maximum lifetime of an enrolment token, in ms.
 pub const ENROLMENT_TOKEN_TTL_MS: u64 = 365 * 24 * 60 * 60 * 1_000;
+/// Maximum number of machines that wait for their admission.
+pub const WAITING_MACHINES: usize = 10_000;
+/// Maximum number of machines that wait for the same name.
+pub const WAITING_FOR_NAME: usize = 4;
+/// Maximum length of the text that identifies the account of a person who signs in, in bytes.
+pub const SUBJECT_BYTES: usize = 1024;
 /// Number of audit log anchors kept per member. The older ones help to locate a manipulation.
 pub const AUDIT_ANCHORS: usize = 64;
 /// Default number of older versions kept regardless of their age.

@@ -1,8 +1,15 @@
-//! Creates the agent's context with a token, at its first start.
+//! Creates the agent's context with a token, at its first start. A token also replaces a certificate that has expired.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::Path,
+    time::{Duration, SystemTime},
+};
 
-use holdfast_client::identity::{Enrolment, EnrolmentError};
+use holdfast_client::{
+    Client, Context,
+    identity::{Enrolment, EnrolmentError},
+};
+use holdfast_proto::Backoff;
 
 use crate::{
     error::{CommandError, Exit, chain},
@@ -37,11 +44,12 @@ pub(crate) fn require_done(settings: &Settings) -> Result<(), CommandError> {
     }
 }
 
-/// Enrols if that is pending. With `waits`, also after the servers were unreachable for any time.
+/// Enrols if that is pending. With `waits`, also after the servers were unreachable, or the name was taken, for any time.
 pub(crate) async fn if_pending(settings: &Settings, waits: bool) -> Result<(), CommandError> {
     let Some((enrolment, context)) = pending(settings)? else {
         if let Some((enroll, context)) = settings.enroll.as_ref().zip(settings.context.as_deref())
             && is_newer(&enroll.token_file, context)
+            && !Context::load(context).is_ok_and(|it| has_passed(it.validity().map(|(_, end)| end)))
         {
             crate::logging::start();
             let folder = context.with_file_name("");
@@ -54,6 +62,7 @@ pub(crate) async fn if_pending(settings: &Settings, waits: bool) -> Result<(), C
         return Ok(());
     };
     crate::logging::start();
+    let (mut logged, mut pause) = (String::new(), WAITING.pauses());
     loop {
         match enrolment.write_context(context).await {
             Ok(enrolled) => {
@@ -67,6 +76,13 @@ pub(crate) async fn if_pending(settings: &Settings, waits: bool) -> Result<(), C
                 tracing::warn!(why, "not enrolled yet");
                 tokio::time::sleep(RETRY_DELAY).await;
             }
+            Err(EnrolmentError::Waiting(why)) if waits => {
+                if why != logged {
+                    tracing::warn!(why, "waiting for an administrator");
+                }
+                logged = why;
+                tokio::time::sleep(pause()).await;
+            }
             Err(EnrolmentError::Unavailable(why)) => {
                 return Err(CommandError::new(Exit::Unreachable, why));
             }
@@ -75,9 +91,55 @@ pub(crate) async fn if_pending(settings: &Settings, waits: bool) -> Result<(), C
     }
 }
 
+/// Tries the token whenever the certificate has expired and the cluster does not renew it.
+pub(crate) fn when_expired(
+    client: &Client,
+    settings: &Settings,
+) -> impl Future<Output = ()> + use<> {
+    let (client, enroll) = (client.clone(), settings.enroll.as_ref());
+    let files = enroll
+        .map(|it| it.token_file.clone())
+        .zip(settings.context.clone());
+    async move {
+        let Some((token, context)) = files else {
+            return;
+        };
+        let (mut logged, mut pause) = (String::new(), WAITING.pauses());
+        loop {
+            // Reads the file each time, so that a new token needs no restart.
+            if has_passed(client.certificate_expiry())
+                && client.renew_certificate().await.is_err()
+                && let Ok(enrolment) = Enrolment::from_file(&token)
+            {
+                match enrolment
+                    .renew_context(&context)
+                    .await
+                    .map_err(|error| chain(&error))
+                {
+                    Ok(None) => {}
+                    Ok(Some(enrolled)) => {
+                        tracing::info!(identity = enrolled.identity, "enrolled again")
+                    }
+                    Err(why) if why == logged => {}
+                    Err(why) => {
+                        tracing::warn!(why, "the token does not replace the expired certificate");
+                        logged = why;
+                    }
+                }
+            }
+            tokio::time::sleep(pause()).await;
+        }
+    }
+}
+
+fn has_passed(time: Option<SystemTime>) -> bool {
+    time.is_some_and(|time| time < SystemTime::now())
+}
+
 fn is_newer(one: &Path, other: &Path) -> bool {
     let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
     modified(one) > modified(other)
 }
 
 const RETRY_DELAY: Duration = Duration::from_secs(5);
+const WAITING: Backoff = Backoff::from_millis(500, 30_000);

@@ -210,7 +210,7 @@ pub struct IdentityRevoke {
 /// Changes certificates of clients, or enrolment tokens. Requires cluster version 2.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentityChange {
-    #[prost(oneof = "identity_change::Change", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "identity_change::Change", tags = "1, 2, 3, 4, 5, 6, 7, 8")]
     pub change: ::core::option::Option<identity_change::Change>,
 }
 /// Nested message and enum types in `IdentityChange`.
@@ -225,7 +225,38 @@ pub mod identity_change {
         TokenCreate(super::DigestedToken),
         #[prost(fixed64, tag = "4")]
         TokenRevoke(u64),
+        /// These require cluster version 3.
+        #[prost(message, tag = "5")]
+        SignIn(super::SignIn),
+        #[prost(message, tag = "6")]
+        Wait(super::super::super::v1::WaitingMachine),
+        #[prost(message, tag = "7")]
+        Admit(super::WaitingKey),
+        #[prost(message, tag = "8")]
+        Reject(super::WaitingKey),
     }
+}
+/// A person has signed in at a console.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignIn {
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "3")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub token_digest: ::prost::bytes::Bytes,
+    /// absent without roles
+    #[prost(message, optional, tag = "5")]
+    pub certificate: ::core::option::Option<super::super::v1::IdentityCertificate>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitingKey {
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    #[prost(fixed64, tag = "2")]
+    pub key: u64,
 }
 /// A client certificate was issued, renewed or enrolled.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

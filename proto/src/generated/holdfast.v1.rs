@@ -8761,6 +8761,46 @@ pub struct AccessIdentity {
     /// other certificates that were issued until then are revoked; 0: none
     #[prost(uint64, tag = "6")]
     pub unlisted_revoked_at_ms: u64,
+    /// the account that signs in with this name; empty: not from a sign-in
+    #[prost(string, tag = "7")]
+    pub subject: ::prost::alloc::string::String,
+    /// when another machine last got this name; 0: never
+    #[prost(uint64, tag = "8")]
+    pub replaced_at_ms: u64,
+    #[prost(message, repeated, tag = "9")]
+    pub waiting: ::prost::alloc::vec::Vec<WaitingMachine>,
+}
+/// A client that needs an administrator's consent to use a name. Without token and subject, it has shown a certificate of
+/// this name that is too old to be renewed.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitingMachine {
+    /// "client/NAME"
+    #[prost(string, tag = "1")]
+    pub identity: ::prost::alloc::string::String,
+    /// the id of its future certificate; with a subject, derived from that
+    #[prost(fixed64, tag = "2")]
+    pub key: u64,
+    #[prost(uint64, tag = "3")]
+    pub since_ms: u64,
+    /// the IP address of its first attempt
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// the token that it has shown; 0: none
+    #[prost(fixed64, tag = "5")]
+    pub token: u64,
+    /// of the token
+    #[prost(string, repeated, tag = "6")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// of its future certificate
+    #[prost(uint64, tag = "7")]
+    pub validity_ms: u64,
+    #[prost(bool, tag = "8")]
+    pub temporary: bool,
+    /// it is a person, and the name belongs to another account
+    #[prost(string, tag = "9")]
+    pub subject: ::prost::alloc::string::String,
+    #[prost(bool, tag = "10")]
+    pub rejected: bool,
 }
 /// A client's certificate and its renewals, which all have the same key.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8817,6 +8857,12 @@ pub struct EnrolmentToken {
     /// 0: not revoked
     #[prost(uint64, tag = "11")]
     pub revoked_at_ms: u64,
+    /// for a console: signs people in as sso.*, without a limit of uses or time
+    #[prost(bool, tag = "12")]
+    pub sign_in: bool,
+    /// a new machine replaces an enrolled one that has no other roles than these
+    #[prost(bool, tag = "13")]
+    pub replace: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RoleSetRequest {
@@ -8950,7 +8996,7 @@ pub struct CertificateRevokeResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TokenCreateRequest {
-    /// only roles, name, uses, validity_ms and temporary
+    /// only roles, name, uses, validity_ms, temporary, sign_in and replace
     #[prost(message, optional, tag = "1")]
     pub token: ::core::option::Option<EnrolmentToken>,
     #[prost(uint64, tag = "2")]
@@ -9001,10 +9047,16 @@ pub struct EnrollRequest {
     /// PKCS #10 (DER); only its public key is used
     #[prost(bytes = "bytes", tag = "3")]
     pub certificate_request: ::prost::bytes::Bytes,
+    /// only with a sign-in token: the provider and its id of the account
+    #[prost(string, tag = "4")]
+    pub subject: ::prost::alloc::string::String,
+    /// only with a sign-in token: those of its roles that replace the roles of the name
+    #[prost(string, repeated, tag = "5")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EnrollResponse {
-    /// DER
+    /// DER; empty after a sign-in without roles
     #[prost(bytes = "bytes", tag = "1")]
     pub certificate: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "2")]
@@ -9015,6 +9067,30 @@ pub struct EnrollResponse {
     pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(string, repeated, tag = "5")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// in the letter case of an existing name
+    #[prost(string, tag = "6")]
+    pub identity: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitingRequest {
+    #[prost(message, optional, tag = "1")]
+    pub request: ::core::option::Option<RequestId>,
+    #[prost(string, tag = "2")]
+    pub identity: ::prost::alloc::string::String,
+    #[prost(fixed64, tag = "3")]
+    pub key: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WaitingResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignOutRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignOutResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentityRevokeRequest {
@@ -9033,6 +9109,9 @@ pub struct IdentityListRequest {
     /// only this identity, with its certificates; empty: all, without
     #[prost(string, tag = "1")]
     pub certificates_of: ::prost::alloc::string::String,
+    /// only identities for which a machine waits or was rejected
+    #[prost(bool, tag = "2")]
+    pub only_waiting: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct IdentityListResponse {
@@ -9635,6 +9714,8 @@ pub mod access_client {
             self.inner.unary(req, path, codec).await
         }
         /// Called by a new machine, which authenticates with a token. Repeating it with the same key uses the token once.
+        /// If the name is taken, the refusal has the metadata `holdfast-waiting`, and the machine repeats the call until it is
+        /// admitted. A console calls it with a sign-in token for each person who signs in.
         pub async fn enroll(
             &mut self,
             request: impl tonic::IntoRequest<super::EnrollRequest>,
@@ -9653,6 +9734,81 @@ pub mod access_client {
             );
             let mut req = request.into_request();
             req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Access", "Enroll"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Gives a name to a machine that waits for it. If its key is new, the other certificates of the name are revoked.
+        pub async fn identity_admit(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WaitingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WaitingResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/IdentityAdmit",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Access", "IdentityAdmit"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Refuses a machine that waits.
+        pub async fn identity_reject(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WaitingRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WaitingResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/IdentityReject",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Access", "IdentityReject"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revokes the certificate of the connection, which must be from a sign-in.
+        pub async fn sign_out(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SignOutRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SignOutResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Access/SignOut",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Access", "SignOut"));
             self.inner.unary(req, path, codec).await
         }
         /// Lists the machines that are meant to deposit keys. Requires `list` on escrow/.
@@ -9818,10 +9974,27 @@ pub mod access_server {
             tonic::Status,
         >;
         /// Called by a new machine, which authenticates with a token. Repeating it with the same key uses the token once.
+        /// If the name is taken, the refusal has the metadata `holdfast-waiting`, and the machine repeats the call until it is
+        /// admitted. A console calls it with a sign-in token for each person who signs in.
         async fn enroll(
             &self,
             request: tonic::Request<super::EnrollRequest>,
         ) -> std::result::Result<tonic::Response<super::EnrollResponse>, tonic::Status>;
+        /// Gives a name to a machine that waits for it. If its key is new, the other certificates of the name are revoked.
+        async fn identity_admit(
+            &self,
+            request: tonic::Request<super::WaitingRequest>,
+        ) -> std::result::Result<tonic::Response<super::WaitingResponse>, tonic::Status>;
+        /// Refuses a machine that waits.
+        async fn identity_reject(
+            &self,
+            request: tonic::Request<super::WaitingRequest>,
+        ) -> std::result::Result<tonic::Response<super::WaitingResponse>, tonic::Status>;
+        /// Revokes the certificate of the connection, which must be from a sign-in.
+        async fn sign_out(
+            &self,
+            request: tonic::Request<super::SignOutRequest>,
+        ) -> std::result::Result<tonic::Response<super::SignOutResponse>, tonic::Status>;
         /// Lists the machines that are meant to deposit keys. Requires `list` on escrow/.
         async fn depositors(
             &self,
@@ -10558,6 +10731,135 @@ pub mod access_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = EnrollSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/IdentityAdmit" => {
+                    #[allow(non_camel_case_types)]
+                    struct IdentityAdmitSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::WaitingRequest>
+                    for IdentityAdmitSvc<T> {
+                        type Response = super::WaitingResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WaitingRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::identity_admit(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IdentityAdmitSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/IdentityReject" => {
+                    #[allow(non_camel_case_types)]
+                    struct IdentityRejectSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::WaitingRequest>
+                    for IdentityRejectSvc<T> {
+                        type Response = super::WaitingResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::WaitingRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::identity_reject(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = IdentityRejectSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Access/SignOut" => {
+                    #[allow(non_camel_case_types)]
+                    struct SignOutSvc<T: Access>(pub Arc<T>);
+                    impl<T: Access> tonic::server::UnaryService<super::SignOutRequest>
+                    for SignOutSvc<T> {
+                        type Response = super::SignOutResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SignOutRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Access>::sign_out(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SignOutSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

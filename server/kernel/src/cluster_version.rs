@@ -9,8 +9,8 @@ use tonic::Status;
 use crate::{admission::Body, context::NodeContext, health, status::Reason};
 
 pub use holdfast_model::cluster_version::{
-    APPROVED_ROLLOUTS, CERTIFICATE_OPTIONS, ETCD_COMPACTIONS, GUARDS, MACHINES, NODE_ROOTS,
-    PLANNED_ROTATIONS, STANDBYS,
+    ADMISSIONS, APPROVED_ROLLOUTS, CERTIFICATE_OPTIONS, ETCD_COMPACTIONS, GUARDS, MACHINES,
+    NODE_ROOTS, PLANNED_ROTATIONS, STANDBYS,
 };
 
 /// Refuses `what` unless the cluster has this version, or can be raised to it now.

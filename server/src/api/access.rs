@@ -4,6 +4,8 @@ mod attempts;
 mod enrolment;
 mod issue;
 mod renewal;
+mod sign_in;
+mod waiting;
 
 use std::sync::Arc;
 
@@ -76,6 +78,25 @@ impl AccessService {
         cluster_version::require(&self.context, cluster_version::MACHINES, "this", deadline)
             .await?;
         self.change(caller, id, body_of(change), deadline).await
+    }
+
+    /// Admits or rejects a waiting machine.
+    async fn decide(
+        &self,
+        request: Request<v1::WaitingRequest>,
+        decision: fn(log::WaitingKey) -> Change,
+    ) -> Result<Response<v1::WaitingResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        let v1::WaitingRequest {
+            request,
+            identity,
+            key,
+        } = request.into_inner();
+        cluster_version::require(&self.context, cluster_version::ADMISSIONS, "this", deadline)
+            .await?;
+        let body = body_of(decision(log::WaitingKey { identity, key }));
+        let header = self.change(&caller, request, body, deadline).await?;
+        Ok(Response::new(v1::WaitingResponse { header }))
     }
 
     /// Returns a state that contains every change acknowledged before the call.
@@ -271,6 +292,30 @@ impl Access for AccessService {
         enrolled.await.map(Response::new)
     }
 
+    async fn identity_admit(
+        &self,
+        request: Request<v1::WaitingRequest>,
+    ) -> Result<Response<v1::WaitingResponse>, Status> {
+        self.decide(request, Change::Admit).await
+    }
+
+    async fn identity_reject(
+        &self,
+        request: Request<v1::WaitingRequest>,
+    ) -> Result<Response<v1::WaitingResponse>, Status> {
+        self.decide(request, Change::Reject).await
+    }
+
+    async fn sign_out(
+        &self,
+        request: Request<v1::SignOutRequest>,
+    ) -> Result<Response<v1::SignOutResponse>, Status> {
+        let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
+        sign_in::sign_out(&self.context, &caller, deadline).await?;
+        let header = self.context.header_now();
+        Ok(Response::new(v1::SignOutResponse { header }))
+    }
+
     async fn identity_revoke(
         &self,
         request: Request<v1::IdentityRevokeRequest>,
@@ -295,6 +340,7 @@ impl Access for AccessService {
         let identities = state.access().identities();
         let identities = identities
             .filter(|(identity, _)| only.is_empty() || identity[..] == *only)
+            .filter(|(_, known)| !request.get_ref().only_waiting || !known.waiting.is_empty())
             .map(|(identity, known)| {
                 let mut wire = known.to_wire(identity);
                 wire.certificates.retain(|_| !only.is_empty());

@@ -45,6 +45,7 @@ impl Feature for Fleet {
             *context.quorum.borrow(),
         );
         let mut all = Vec::from_iter(findings::reverted(status));
+        all.extend(findings::waiting(state));
         all.extend(findings::findings(state, refused, now, has_quorum));
         all
     }

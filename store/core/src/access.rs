@@ -18,6 +18,8 @@ mod node_root;
 mod rights;
 mod role;
 mod row;
+mod sign_in;
+mod waiting;
 
 use std::sync::Arc;
 
@@ -25,12 +27,14 @@ pub use holdfast_proto::access::{Capabilities, Capability, Rule};
 use holdfast_proto::{Timestamp, access::RuleError, limits, v1};
 use imbl::OrdMap;
 
+pub(crate) use self::identity::Conditions;
 pub use self::{
-    enrolment::check_name_pattern,
+    enrolment::{Claim, check_name_pattern},
     identity::{IdentityChange, IdentityInfo, Origin, ShownCertificate},
     node_root::{node_of_root, root_name},
     rights::{APPROVALS, Decision, EMERGENCY, GrantedRule, Rights, Target},
     role::{ADMIN, BUILT_IN, OPERATOR, READER, REVEALER, Role, RoleChange, built_in, is_built_in},
+    sign_in::{SIGN_IN_PREFIX, SignIn},
 };
 use crate::{
     hash::RollingHash,
@@ -111,7 +115,8 @@ impl Access {
             return Rights::revoked();
         }
         let roles = self.roles_of(identity);
-        let roles: Vec<Role> = roles.iter().filter_map(|name| self.role(name)).collect();
+        let mut roles: Vec<Role> = roles.iter().filter_map(|name| self.role(name)).collect();
+        roles.extend(self.identity(identity).and_then(IdentityInfo::restriction));
         Rights::of(short_name(identity), &roles)
     }
 
@@ -175,10 +180,7 @@ impl Access {
 
     /// Computes the rights only of the few identities whose roles mention the policy.
     fn policy_administrators(&self) -> impl Iterator<Item = Arc<str>> {
-        let mentions = |rule: &Rule| rule.capabilities().contains(Capability::AdminPolicy);
-        let roles = self
-            .roles()
-            .filter(|role| role.rules().iter().any(mentions));
+        let roles = self.roles().filter(Role::allows_policy);
         let roles: Vec<Arc<str>> = roles.map(|role| role.name().clone()).collect();
         let granted = self
             .grants
@@ -197,6 +199,11 @@ impl Access {
         self.grants.is_empty()
     }
 
+    /// Whether a name has a certificate or a role, or was revoked.
+    fn exists(&self, identity: &str) -> bool {
+        self.identities.contains_key(identity) || !self.roles_of(identity).is_empty()
+    }
+
     /// Identities that have a certificate or were revoked.
     pub fn identities(&self) -> impl Iterator<Item = (&Arc<str>, &IdentityInfo)> {
         self.identities.iter()
@@ -205,6 +212,7 @@ impl Access {
     /// Creates or replaces a role.
     pub(crate) fn set_role(&mut self, role: Role, now: Timestamp) -> Result<(), Refusal> {
         check_not_built_in(role.name())?;
+        self.check_not_for_sign_in(&role, now)?;
         let new = !self.roles.contains_key(role.name());
         if new && self.roles.len() >= limits::ROLES {
             return Err(too_many("roles", limits::ROLES));
@@ -244,7 +252,7 @@ impl Access {
             );
             return Err(Refusal::new(Reason::Invalid, message));
         }
-        if let Some(token) = self.token_with_role(name, now) {
+        if let Some(token) = self.tokens_with_role(name, now).map(|it| it.id).next() {
             let message = format!(
                 "a token grants {name}; nothing was changed; revoke it first with `kvctl identity token revoke \
                  {token:016x}`"

@@ -9,6 +9,7 @@ use holdfast_proto::{Key, LeaseId, RequestId, Revision, Timestamp};
 
 use crate::{
     State,
+    access::Conditions,
     command::{Body, Command},
     commit::{Staged, Stamp, check_capacity, commit},
     entry::{RetiredValue, VersionId},
@@ -267,7 +268,12 @@ fn perform(
         Body::AuthorityRetire(generation) => {
             state.retire_authority(generation)?;
             if let Some(before) = state.retired_before() {
-                state.access.revoke_tokens(before, now);
+                let has_leaked = (state.authorities().filter_map(|one| one.cause.as_ref()))
+                    .any(|cause| cause.at >= before && cause.member.is_some());
+                match has_leaked {
+                    true => state.access.revoke_tokens(before, now),
+                    false => state.access.revoke_machine_tokens(before, now),
+                }
             }
             Ok(ReplyBody::Done)
         }
@@ -300,8 +306,13 @@ fn perform(
             Ok(ReplyBody::Done)
         }
         Body::IdentityChange(change) => {
-            let settled = state.settled_time();
-            state.access.perform(*change, now, settled, &limits)?;
+            let conditions = Conditions {
+                now,
+                settled: state.settled_time(),
+                version: state.version,
+                limits,
+            };
+            state.access.perform(*change, &conditions)?;
             Ok(ReplyBody::Done)
         }
         Body::AuditAnchor {

@@ -36,3 +36,5 @@ pub const STAGED_SECRETS: u32 = 3;
 pub const DERIVED_KEYS: u32 = 3;
 /// The identity of root on a voter. Older nodes would refuse its connections, and give its records no effect.
 pub const NODE_ROOTS: u32 = 3;
+/// Sign-in tokens, tokens that replace machines, and machines that wait for their admission.
+pub const ADMISSIONS: u32 = 3;

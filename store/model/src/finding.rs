@@ -83,6 +83,7 @@ pub const IDS: &[&str] = &[
     "recovery-kit-on-node",
     "rule-wildcard",
     "certificate-expiring",
+    "machine-waiting",
     "certificate-not-renewed",
     "certificate-not-served",
     "service-ca-changing",

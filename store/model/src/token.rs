@@ -29,6 +29,8 @@ pub struct TokenText<const PINS: usize> {
 pub const JOIN: &str = "hf1-";
 /// The prefix of a client's token.
 pub const ENROLMENT: &str = "hfe1-";
+/// Metadata of a refused enrolment: the machine waits for an administrator, and should repeat it with the same key.
+pub const WAITING: &str = "holdfast-waiting";
 
 impl<const PINS: usize> TokenText<PINS> {
     /// The text with this prefix.

@@ -1,10 +1,17 @@
 //! Many machines share one role, enrol themselves and keep their certificates valid.
 
+mod admission;
 mod enrolment;
 mod renewal;
+mod sign_in;
 
-use std::time::Duration;
+use std::{
+    fs,
+    path::Path,
+    time::{Duration, SystemTime},
+};
 
+use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
 use holdfast_tests::{harness::Cluster, operator::Operator, recovery};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,6 +24,16 @@ async fn start(nodes: usize) -> (Cluster, Operator) {
         .ok("role set machine --allow read,create:escrow/{identity}/")
         .await;
     (cluster, admin)
+}
+
+/// Gives a context a new key, with a certificate that was issued a while ago and that the cluster does not list.
+fn backdate(context: &Path, cluster: &Cluster, name: &str, age: Duration, validity: Duration) {
+    let read = |file| fs::read_to_string(cluster.dir(0).join("tls").join(file)).unwrap();
+    let authority = CertificateAuthority::load(&read("ca.crt"), &read("ca.key")).unwrap();
+    let (key, at) = (NodeKey::generate().unwrap(), SystemTime::now() - age);
+    let certificate = authority.sign_client_for(name, &key.public_key(), at, validity);
+    fs::write(context.with_extension("crt"), to_pem(&certificate.unwrap())).unwrap();
+    fs::write(context.with_extension("key"), key.to_pem().as_bytes()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

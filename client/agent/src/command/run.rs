@@ -28,6 +28,9 @@ pub(crate) async fn run(run: &Run) -> Result<ExitCode, CommandError> {
 /// Runs with one version of the settings. Fails only before it has started.
 async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandError> {
     let agent = Agent::new(&settings, false)?;
+    // Dropping the set ends the task.
+    let mut enrolling = JoinSet::new();
+    enrolling.spawn(crate::enroll::when_expired(&agent.client, &settings));
     let _claims = preflight::claim_addresses(&settings);
     let own_report = OwnReport::new(&agent, &settings);
     let withdrawing = withdraw_removed(&agent, &settings);

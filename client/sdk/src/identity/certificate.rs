@@ -42,14 +42,8 @@ impl AccessClient {
     ) -> Result<IssuedCertificate, WriteError> {
         // An older node would ignore the choice.
         if renewal != Renewal::ByValidity {
-            let cluster = self.client.cluster().info().await;
-            if cluster.map_err(WriteError::before_writing)?.version < MACHINES {
-                return Err(WriteError::Invalid {
-                    message: format!(
-                        "a choice about renewals needs cluster version {MACHINES}; update every node first"
-                    ),
-                });
-            }
+            self.require_version(MACHINES, "a choice about renewals")
+                .await?;
         }
         let write = self.client.begin_write();
         let mut request = v1::IdentityIssueRequest {
@@ -76,12 +70,36 @@ impl AccessClient {
         })
     }
 
+    pub(super) async fn require_version(&self, version: u32, what: &str) -> Result<(), WriteError> {
+        let cluster = self.client.cluster().info().await;
+        match cluster.map_err(WriteError::before_writing)?.version < version {
+            true => Err(WriteError::Invalid {
+                message: format!("{what} needs cluster version {version}; update every node first"),
+            }),
+            false => Ok(()),
+        }
+    }
+
+    /// Revokes the certificate of this client, which must be from a sign-in. Other sessions of the person continue.
+    pub async fn sign_out(&self) -> Result<(), WriteError> {
+        let response = self.client.call(self.client.write_call(), |attempt| {
+            let request = attempt.request(v1::SignOutRequest {});
+            async move { attempt.access().sign_out(request).await }
+        });
+        match response.await.map_err(WriteError::from) {
+            // It is revoked already, perhaps by an earlier attempt.
+            Ok(_) | Err(WriteError::Denied { .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
     /// Lists the certificates of an identity (`client/NAME`). Those of earlier releases, and those that `kvd` has written,
     /// appear with their first renewal.
     pub async fn certificates(&self, identity: &str) -> Result<Vec<ClientCertificate>, ReadError> {
         let response = self.client.call(self.client.read_call(), |attempt| {
             let request = attempt.request(v1::IdentityListRequest {
                 certificates_of: identity.to_owned(),
+                only_waiting: false,
             });
             async move { attempt.access().identity_list(request).await }
         });

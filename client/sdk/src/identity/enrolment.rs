@@ -6,12 +6,14 @@
 use std::{
     fmt, fs, io,
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
-use holdfast_model::token::{ENROLMENT, JOIN, TokenText};
+use holdfast_model::token::{ENROLMENT, JOIN, TokenText, WAITING};
 use holdfast_os::{Replacement, host_name};
 use holdfast_proto::{Timestamp, v1};
+use rustls_pki_types::{CertificateDer, pem::PemObject as _};
+use x509_parser::extensions::GeneralName;
 
 use crate::{
     Client, ClientKey, ClientOptions, ConnectError, Context, IssuedCertificate, Reason,
@@ -38,6 +40,7 @@ pub struct Enrolment {
     token: TokenText<2>,
     name: String,
     timeout: Duration,
+    connection: Option<Client>,
 }
 
 /// A new identity.
@@ -64,6 +67,12 @@ pub enum EnrolmentError {
     /// The cluster refuses the token or the name, or is not the token's. Repeating it does not help.
     #[error("{0}")]
     Refused(String),
+    /// The name is taken. The message says what an administrator can run. Then repeat it with the same key.
+    #[error("{0}")]
+    Waiting(String),
+    /// A sign-in asked for no role. The identity, if there is one, has lost its roles.
+    #[error("this account has no role; ask an administrator to add it to a group that has one")]
+    NoRole,
     /// No server has answered in time. Repeat it.
     #[error("{0}")]
     Unavailable(String),
@@ -106,6 +115,7 @@ impl Enrolment {
             },
             token,
             timeout: ClientOptions::default().request_timeout,
+            connection: None,
         })
     }
 
@@ -138,6 +148,16 @@ impl Enrolment {
         Self { timeout, ..self }
     }
 
+    /// Uses the connections of this client, which needs no role, instead of the addresses and the CA in the token. A
+    /// client follows new members and a planned replacement of the CA, so a sign-in token then keeps working.
+    #[must_use]
+    pub fn through(self, client: &Client) -> Self {
+        Self {
+            connection: Some(client.clone()),
+            ..self
+        }
+    }
+
     /// The name that it asks for.
     pub fn name(&self) -> &str {
         &self.name
@@ -163,8 +183,64 @@ impl Enrolment {
         Ok(enrolled)
     }
 
+    /// Gives the context at `path` a new certificate, also after the CA was replaced. The context keeps its key and its
+    /// name. `None`: it is not a context of the token's cluster whose certificate has expired.
+    pub async fn renew_context(
+        &self,
+        path: impl AsRef<Path>,
+    ) -> Result<Option<Enrolled>, EnrolmentError> {
+        let files = ContextFiles(path.as_ref().to_owned());
+        let Some((name, key)) = files
+            .blocking({
+                let cluster = self.token.cluster.clone();
+                move |files| Ok(files.expired(&cluster))
+            })
+            .await?
+        else {
+            return Ok(None);
+        };
+        let mut enrolled = self.clone().with_name(name).request(&key).await?;
+        let context = enrolled.context.clone();
+        files.blocking(move |files| files.renew(&context)).await?;
+        enrolled.context.file = Some(files.0);
+        Ok(Some(enrolled))
+    }
+
     /// Enrols a key without writing any file.
     pub async fn request(&self, key: &ClientKey) -> Result<Enrolled, EnrolmentError> {
+        self.send(v1::EnrollRequest::default(), key).await
+    }
+
+    /// Signs a person in with a sign-in token, as `sso.NAME` in lower case. The key of the session exists only in the
+    /// returned context. [`AccessClient::sign_out`](crate::AccessClient::sign_out) ends the session.
+    ///
+    /// `subject` identifies the account for good, for example by the issuer and the subject of OpenID Connect. `roles`
+    /// are some of the token's, and replace those of the identity, also in its other sessions.
+    pub async fn sign_in(
+        &self,
+        name: &str,
+        subject: &str,
+        roles: &[String],
+    ) -> Result<Enrolled, EnrolmentError> {
+        if subject.is_empty() {
+            return Err(EnrolmentError::Malformed("a sign-in needs a subject"));
+        }
+        let request = v1::EnrollRequest {
+            subject: subject.to_owned(),
+            roles: roles.to_vec(),
+            ..v1::EnrollRequest::default()
+        };
+        let person = self
+            .clone()
+            .with_name(format!("sso.{}", name.to_ascii_lowercase()));
+        person.send(request, &ClientKey::generate()).await
+    }
+
+    async fn send(
+        &self,
+        request: v1::EnrollRequest,
+        key: &ClientKey,
+    ) -> Result<Enrolled, EnrolmentError> {
         let client = self
             .client()
             .map_err(|error| EnrolmentError::Refused(error.to_string()))?;
@@ -172,6 +248,7 @@ impl Enrolment {
             secret: self.token.secret.to_vec().into(),
             name: self.name.clone(),
             certificate_request: key.request(),
+            ..request
         };
         let response = client.call(client.write_call(), |attempt| {
             let request = attempt.request(request.clone());
@@ -181,13 +258,20 @@ impl Enrolment {
             .await
             .map_err(|failure| self.error(failure))?
             .message;
+        if response.certificate.is_empty() {
+            return Err(EnrolmentError::NoRole);
+        }
         let issued = IssuedCertificate {
             certificate: response.certificate,
             authority: response.authority,
             expires_at: Timestamp::from_millis(response.expires_at_ms),
         };
         Ok(Enrolled {
-            identity: format!("client/{}", self.name),
+            // Older nodes do not send it.
+            identity: match response.identity.is_empty() {
+                true => format!("client/{}", self.name),
+                false => response.identity,
+            },
             roles: response.roles,
             expires_at: issued.expires_at,
             context: issued.context(key, &self.token.cluster, response.endpoints),
@@ -195,6 +279,9 @@ impl Enrolment {
     }
 
     fn client(&self) -> Result<Client, ConnectError> {
+        if let Some(client) = &self.connection {
+            return Ok(client.with_timeout(self.timeout));
+        }
         let options = ClientOptions {
             request_timeout: self.timeout,
             connections_per_endpoint: 1,
@@ -219,6 +306,9 @@ impl Enrolment {
         match failure {
             Failure::Refused(status) if Reason::of(&status) == Reason::NotRecorded => {
                 EnrolmentError::Unavailable(status.message().to_owned())
+            }
+            Failure::Refused(status) if status.metadata().contains_key(WAITING) => {
+                EnrolmentError::Waiting(status.message().to_owned())
             }
             Failure::Refused(status) => EnrolmentError::Refused(status.message().to_owned()),
             Failure::Untrusted { message } => EnrolmentError::Refused(format!(
@@ -287,6 +377,40 @@ impl ContextFiles {
         let key = ClientKey::generate();
         write(&path, key.pem().expose().as_bytes(), 0o600)?;
         Ok((key, true))
+    }
+
+    /// The name and the key, if it is a context of this cluster whose certificate has expired.
+    fn expired(&self, cluster: &str) -> Option<(String, ClientKey)> {
+        let context = Context::load(&self.0).ok()?;
+        if context.cluster != cluster || context.validity()?.1 > SystemTime::now() {
+            return None;
+        }
+        let certificate = CertificateDer::from_pem_slice(&context.cert).ok()?;
+        let (_, parsed) = x509_parser::parse_x509_certificate(&certificate).ok()?;
+        let prefix = format!("holdfast://{cluster}/client/");
+        let mut names = parsed
+            .subject_alternative_name()
+            .ok()??
+            .value
+            .general_names
+            .iter();
+        let name = names.find_map(|name| match name {
+            GeneralName::URI(uri) => uri.strip_prefix(&prefix),
+            _ => None,
+        });
+        Some((
+            name?.to_owned(),
+            ClientKey::from_pem(str::from_utf8(&context.key).ok()?)?,
+        ))
+    }
+
+    /// The certificate comes last, so that an interrupted renewal is repeated.
+    fn renew(&self, context: &Context) -> Result<(), EnrolmentError> {
+        let [ca, cert] = [&context.ca, &context.cert].map(|pem| String::from_utf8_lossy(pem));
+        Context::set_endpoints(&self.0, &context.endpoints)
+            .and_then(|()| Context::renew(&self.0, &ca, &cert))
+            .map_err(io::Error::other)
+            .map_err(unusable(&self.0))
     }
 
     fn remove_key(&self) -> Result<(), EnrolmentError> {

@@ -1,4 +1,4 @@
-//! Identities of many machines: enrolment tokens, and single certificates.
+//! Identities of many machines: enrolment tokens, machines that wait for their admission, and single certificates.
 //!
 //! An administrator creates a token. Each machine uses it once, creates its own key, and from then on renews its
 //! certificate by itself.
@@ -24,11 +24,13 @@ mod certificate;
 #[cfg(feature = "identities")]
 mod enrolment;
 mod token;
+mod waiting;
 
 #[cfg(feature = "identities")]
 pub use self::enrolment::{Enrolled, Enrolment, EnrolmentError};
 pub use self::{
     certificate::ClientCertificate,
     token::{TokenInfo, TokenOptions, TokenState},
+    waiting::{WaitingCause, WaitingMachine},
 };
 pub use crate::admin::access::Renewal;

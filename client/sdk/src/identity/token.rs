@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use holdfast_model::cluster_version::ADMISSIONS;
 use holdfast_proto::{Timestamp, v1};
 
 use crate::{AccessClient, ReadError, Secret, WriteError, client::call::Call};
@@ -12,8 +13,8 @@ use crate::{AccessClient, ReadError, Secret, WriteError, client::call::Call};
 pub struct TokenOptions {
     /// The roles of each new identity. Default: none.
     pub roles: Vec<String>,
-    /// The names that machines may choose, where `*` stands for any text. Only a pattern without `*` allows a name that
-    /// exists already. Default: `*`.
+    /// The names that machines may choose, where `*` stands for any text. A machine whose name exists already waits
+    /// for its admission, unless the pattern is exactly that name. Default: `*`.
     pub names: String,
     /// The number of machines. Default: 1.
     pub uses: u32,
@@ -23,6 +24,10 @@ pub struct TokenOptions {
     pub validity: Duration,
     /// The certificates are not renewed. Default: false.
     pub temporary: bool,
+    /// A machine at once replaces an enrolled one of its name that has no other roles than these. Default: false.
+    pub replace: bool,
+    /// The token is for a console: see [`TokenOptions::for_sign_in`]. Default: false.
+    pub sign_in: bool,
 }
 
 /// An enrolment token without its secret.
@@ -67,6 +72,22 @@ impl Default for TokenOptions {
             ttl: day,
             validity: 365 * day,
             temporary: false,
+            replace: false,
+            sign_in: false,
+        }
+    }
+}
+
+impl TokenOptions {
+    /// A token with which a console signs people in as `sso.NAME`, with some of these roles, for an hour at a time. The
+    /// cluster ignores `names`, `uses` and `ttl`: the token lasts until it is revoked.
+    pub fn for_sign_in(roles: Vec<String>) -> Self {
+        Self {
+            roles,
+            validity: Duration::from_secs(60 * 60),
+            temporary: true,
+            sign_in: true,
+            ..Self::default()
         }
     }
 }
@@ -89,6 +110,11 @@ impl AccessClient {
         &self,
         options: TokenOptions,
     ) -> Result<(Secret<String>, TokenInfo), WriteError> {
+        // An older node would create an ordinary token.
+        if options.sign_in || options.replace {
+            self.require_version(ADMISSIONS, "this kind of token")
+                .await?;
+        }
         let request = v1::TokenCreateRequest {
             token: Some(v1::EnrolmentToken {
                 roles: options.roles,
@@ -96,6 +122,8 @@ impl AccessClient {
                 uses: options.uses,
                 validity_ms: options.validity.as_millis() as u64,
                 temporary: options.temporary,
+                replace: options.replace,
+                sign_in: options.sign_in,
                 ..v1::EnrolmentToken::default()
             }),
             ttl_ms: options.ttl.as_millis() as u64,
@@ -160,6 +188,8 @@ impl TokenInfo {
                 ttl: Duration::from_millis(wire.expires_at_ms.saturating_sub(wire.created_at_ms)),
                 validity: Duration::from_millis(wire.validity_ms),
                 temporary: wire.temporary,
+                replace: wire.replace,
+                sign_in: wire.sign_in,
             },
             used: wire.used,
             expires_at: Timestamp::from_millis(wire.expires_at_ms),

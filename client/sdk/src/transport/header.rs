@@ -83,6 +83,8 @@ impl_has_header!(
     TokenCreateResponse,
     TokenListResponse,
     TokenRevokeResponse,
+    WaitingResponse,
+    SignOutResponse,
     DepositorsResponse,
     CanResponse,
     FleetReportResponse,

@@ -159,10 +159,18 @@ pub(crate) const CERTIFICATE_REVOKE: Describe =
 pub(crate) const TOKEN_CREATE: Describe = describe!(v1::TokenCreateRequest, |entry, it| {
     let token = it.token.unwrap_or_default();
     let (uses, name, roles) = (token.uses, token.name, token.roles.join(", "));
-    entry.target(format!(
-        "a token for {uses} of {name} with the roles {roles}"
-    ))
+    entry.target(match (token.sign_in, token.replace) {
+        (true, _) => format!("a token for sign-ins with the roles {roles}"),
+        (_, true) => {
+            format!("a token for {uses} of {name} with the roles {roles}, which replaces machines")
+        }
+        _ => format!("a token for {uses} of {name} with the roles {roles}"),
+    })
 });
+
+pub(crate) const WAITING: Describe = describe!(v1::WaitingRequest, |entry, it| entry
+    .target(format!("{}: key {:016x}", it.identity, it.key))
+    .request(it.request.as_ref()));
 
 pub(crate) const TOKEN_REVOKE: Describe = describe!(v1::TokenRevokeRequest, |entry, it| entry
     .target(format!("token {:016x}", it.id))

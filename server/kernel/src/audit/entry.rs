@@ -102,7 +102,7 @@ impl Entry {
     }
 
     /// Marks the act as denied by a rule.
-    pub(crate) fn denied(mut self, rule: impl Into<String>) -> Self {
+    pub fn denied(mut self, rule: impl Into<String>) -> Self {
         self.record.decision = AuditDecision::Denied.into();
         self.record.rule = short(rule.into());
         self

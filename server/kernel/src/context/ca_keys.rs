@@ -98,7 +98,7 @@ impl CaKeys {
             let is_done = listed.is_some_and(|(listed, cause)| {
                 listed.revoked_at_ms != 0 || listed.issued_at_ms >= cause.at.as_millis()
             });
-            !is_done && !state.access().is_revoked(name)
+            !is_done && !state.access().is_revoked(name) && !state.access().is_from_sign_in(name)
         });
         clients.keys().cloned().collect()
     }

@@ -35,6 +35,10 @@ impl NodeContext {
             return;
         };
         let (identity, shown) = (&certificate.identity, certificate.shown);
+        // A session is meant to end.
+        if self.read(|state| state.access().is_from_sign_in(identity)) {
+            return;
+        }
         let rights = self.read(|state| state.access().rights_with(identity, shown));
         let is_retired =
             self.trust.certificate_status(&certificate.holder) == CertificateStatus::Retired;

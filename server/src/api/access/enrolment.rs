@@ -1,20 +1,17 @@
 //! `Access.TokenCreate` and `Access.Enroll`.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use holdfast_core::{
-    State, TokenDigest,
-    access::{ShownCertificate, check_name_pattern},
+    Refusal, State, TokenDigest,
+    access::{Claim, SIGN_IN_PREFIX, ShownCertificate, check_name_pattern},
 };
 use holdfast_kernel::{
     access::Caller,
     api::certificates,
     audit::{Entry, Who, action},
-    cluster_version::{self, MACHINES},
+    cluster_version::{self, ADMISSIONS, MACHINES},
     context::NodeContext,
     identity::{CaPin, PublicKey, public_key_of},
     status::{self, Reason, invalid},
@@ -31,7 +28,26 @@ use zeroize::Zeroizing;
 use super::{
     AccessService, body_of,
     issue::{self, Signed},
+    sign_in, waiting,
 };
+
+/// A call of `Access.Enroll`.
+pub(super) struct Attempt<'a> {
+    service: &'a AccessService,
+    pub(super) context: &'a NodeContext,
+    pub(super) caller: &'a Caller,
+    pub(super) token: TokenDigest,
+    public_key: PublicKey,
+    pub(super) deadline: Instant,
+}
+
+/// The answer to a machine.
+enum Answer {
+    /// Its key is listed already, by an earlier attempt or by an admission.
+    Listed(v1::IdentityCertificate),
+    New(v1::EnrolmentToken),
+    Waits(v1::WaitingMachine),
+}
 
 pub(super) async fn create_token(
     context: &NodeContext,
@@ -39,15 +55,36 @@ pub(super) async fn create_token(
     request: v1::TokenCreateRequest,
     deadline: Instant,
 ) -> Result<v1::TokenCreateResponse, Status> {
-    let wanted = request.token.unwrap_or_default();
-    check_name_pattern(&wanted.name).map_err(invalid)?;
-    if wanted.uses == 0 || !(1..=limits::ENROLMENT_TOKEN_TTL_MS).contains(&request.ttl_ms) {
+    let (mut wanted, mut ttl_ms) = (request.token.unwrap_or_default(), request.ttl_ms);
+    if wanted.sign_in {
+        if wanted.replace
+            || wanted.validity_ms > MAX_SESSION_MS
+            || wanted.roles.len() > limits::GRANT_ROLES
+        {
+            return Err(invalid(format!(
+                "a sign-in token has at most {} roles, replaces no machines, and its certificates are valid for at \
+                 most a day",
+                limits::GRANT_ROLES
+            )));
+        }
+        (wanted.name, wanted.uses, wanted.temporary) =
+            (format!("{SIGN_IN_PREFIX}*"), u32::MAX, true);
+        ttl_ms = SIGN_IN_TTL_MS;
+        if wanted.validity_ms == 0 {
+            wanted.validity_ms = SESSION_MS;
+        }
+    } else if wanted.uses == 0 || !(1..=limits::ENROLMENT_TOKEN_TTL_MS).contains(&ttl_ms) {
         return Err(invalid(
             "a token has at least one use, and is valid for at most a year",
         ));
     }
+    check_name_pattern(&wanted.name).map_err(invalid)?;
     let validity = issue::validity(wanted.validity_ms)?;
-    cluster_version::require(context, MACHINES, "a token for clients", deadline).await?;
+    let (version, what) = match wanted.sign_in || wanted.replace {
+        true => (ADMISSIONS, "this kind of token"),
+        false => (MACHINES, "a token for clients"),
+    };
+    cluster_version::require(context, version, what, deadline).await?;
     context.barrier(deadline).await?;
     context.read(check_ca_is_safe)?;
     // During a rotation it must work before and after the old CA is retired.
@@ -63,7 +100,7 @@ pub(super) async fn create_token(
     let token = v1::EnrolmentToken {
         id: digest.id(),
         used: 0,
-        expires_at_ms: now_ms + request.ttl_ms,
+        expires_at_ms: now_ms + ttl_ms,
         validity_ms: validity.as_millis() as u64,
         author: caller.author().to_string(),
         created_at_ms: now_ms,
@@ -93,81 +130,219 @@ pub(super) async fn enroll(
     request: v1::EnrollRequest,
     deadline: Instant,
 ) -> Result<v1::EnrollResponse, Status> {
-    let context = &service.context;
-    let (identity, digest) = (
-        issue::identity(&request.name)?,
-        TokenDigest::of(&request.secret),
-    );
+    let identity = issue::identity(&request.name)?;
     if !request.name.starts_with(char::is_alphanumeric) {
         return Err(invalid(
             "the name of a machine begins with a letter or a digit",
         ));
     }
-    let public_key = PublicKey::from_request(&request.certificate_request).map_err(invalid)?;
-    let authority = certificates::held(context)?;
-    let id = ShownCertificate::id_of(public_key.der());
-    let check = || {
-        let now = Timestamp::from_millis(context.replica.now_ms());
-        context.read(|state| {
-            check_ca_is_safe(state)?;
-            let token = state.access().check_enrolment(digest, &identity, id, now);
-            token.cloned().map_err(|refusal| status::refused(&refusal))
-        })
+    let attempt = Attempt {
+        service,
+        context: &service.context,
+        caller,
+        token: TokenDigest::of(&request.secret),
+        public_key: PublicKey::from_request(&request.certificate_request).map_err(invalid)?,
+        deadline,
     };
-    let address = caller.address().map(|address| address.ip());
-    let token = match check() {
-        Ok(token) => token,
-        Err(status) if !service.attempts.admit(address, Instant::now()) => {
-            if Reason::NameTaken.is_of(&status) {
-                return Err(status);
+    certificates::held(attempt.context)?;
+    match request.subject.is_empty() {
+        true => attempt.enroll(&identity).await,
+        false => sign_in::sign_in(&attempt, identity, request).await,
+    }
+}
+
+impl Attempt<'_> {
+    async fn enroll(&self, asked: &str) -> Result<v1::EnrollResponse, Status> {
+        let (identity, answer) = self
+            .check(|state, now| {
+                let spelling =
+                    (state.cluster_version() >= ADMISSIONS).then(|| state.access().spelling(asked));
+                let identity = spelling.flatten().unwrap_or(asked);
+                Ok((identity.to_owned(), self.answer(state, identity, now)?))
+            })
+            .await?;
+        let signed = match answer {
+            Answer::Waits(machine) => {
+                return Err(
+                    waiting::refuse(self.context, self.caller, machine, self.deadline).await,
+                );
             }
-            return Err(Reason::TooMany.status(
-                "too many enrolments from this address have failed; wait a minute, and use a valid token",
-            ));
+            Answer::Listed(listed) => {
+                let left_ms = listed
+                    .expires_at_ms
+                    .saturating_sub(self.context.replica.now_ms());
+                let signed = self.sign(
+                    &identity,
+                    left_ms,
+                    listed.renewal() == v1::Renewal::Temporary,
+                )?;
+                let entry = self.entry(&identity, &format!("certificate {:016x} again", listed.id));
+                let entry = entry.allowed(format!("holds token {:016x}", listed.token));
+                self.context.audit.record(entry).await?;
+                signed
+            }
+            Answer::New(token) => {
+                let signed = self.sign(&identity, token.validity_ms, token.temporary)?;
+                let change = Change::Certify(log::Certify {
+                    identity: identity.clone(),
+                    certificate: Some(signed.listed),
+                    token_digest: Bytes::copy_from_slice(self.token.as_bytes()),
+                    renews_issued_at_ms: 0,
+                });
+                let what = format!("certificate {:016x}", signed.listed.id);
+                self.propose(&identity, &what, &token, change).await?;
+                // A follower applies the entry after the leader has answered.
+                self.context.barrier(self.deadline).await?;
+                signed
+            }
+        };
+        let roles = self
+            .context
+            .read(|state| state.access().roles_of(&identity));
+        Ok(self.response(
+            identity,
+            roles.iter().map(ToString::to_string).collect(),
+            signed,
+        ))
+    }
+
+    fn answer(&self, state: &State, identity: &str, now: Timestamp) -> Result<Answer, Refusal> {
+        let (access, key, token) = (
+            state.access(),
+            ShownCertificate::id_of(self.public_key.der()),
+            self.token.id(),
+        );
+        // A machine that the token has brought this far does not depend on its expiry or its uses any more.
+        let known = access
+            .identity(identity)
+            .filter(|known| known.revoked.is_none());
+        let listed =
+            known.and_then(|known| known.valid_certificates(now).find(|one| one.id == key));
+        let listed = listed
+            .filter(|one| one.token == token && !one.renewed && !access.is_from_sign_in(identity));
+        if let Some(listed) = listed.filter(|_| !access.is_token_revoked(token)) {
+            return Ok(Answer::Listed(*listed));
         }
-        Err(_) => {
-            context.barrier(deadline).await?;
-            check()?
+        let waiting = access
+            .waiting_with(identity, key)
+            .filter(|one| one.token == token || one.rejected);
+        if let Some(waiting) = waiting.filter(|one| !access.is_token_revoked(one.token)) {
+            return Ok(Answer::Waits(waiting.clone()));
         }
-    };
-    let validity = Duration::from_millis(token.validity_ms);
-    let renewal = match token.temporary {
-        true => v1::Renewal::Temporary,
-        false => v1::Renewal::Allowed,
-    };
-    let mut signed = Signed::new(
-        context,
-        &authority,
-        &identity,
-        &public_key,
-        validity,
-        renewal,
-    )?;
-    signed.listed.token = token.id;
-    let earlier = context.read(|state| state.access().roles_of(&identity));
-    let roles = earlier.iter().map(ToString::to_string).chain(token.roles);
-    let roles = Vec::from_iter(BTreeSet::from_iter(roles));
-    let entry = Entry::by_caller(Who::new(identity.clone(), caller.address()), action::ENROLL)
-        .target(format!("{identity}: certificate {id:016x}"))
-        .allowed(format!("holds token {:016x} of {}", token.id, token.author));
-    context.audit.record(entry.clone()).await?;
-    let body = body_of(Change::Certify(log::Certify {
-        identity: identity.clone(),
-        certificate: Some(signed.listed),
-        token_digest: Bytes::copy_from_slice(digest.as_bytes()),
-        renews_issued_at_ms: 0,
-    }));
-    let proposed = context.propose_own(identity, String::new(), body, deadline);
-    proposed
-        .await
-        .map_err(|status| context.audit.note_failure(entry, status))?;
-    Ok(v1::EnrollResponse {
-        certificate: signed.certificate,
-        authority: signed.authority,
-        expires_at_ms: signed.listed.expires_at_ms,
-        endpoints: context.read(endpoints),
-        roles,
-    })
+        Ok(
+            match access.check_enrolment(self.token, identity, key, now, state.cluster_version())? {
+                (token, Claim::Waits) => Answer::Waits(v1::WaitingMachine {
+                    identity: identity.to_owned(),
+                    key,
+                    token: token.id,
+                    roles: token.roles.clone(),
+                    validity_ms: token.validity_ms,
+                    temporary: token.temporary,
+                    ..v1::WaitingMachine::default()
+                }),
+                (token, _) => Answer::New(token.clone()),
+            },
+        )
+    }
+
+    /// Decides by the newest state. An address that has failed too often is refused without asking the leader.
+    pub(super) async fn check<T>(
+        &self,
+        check: impl Fn(&State, Timestamp) -> Result<T, Refusal>,
+    ) -> Result<T, Status> {
+        let check = || {
+            let (state, now_ms) = (
+                self.context.replica.store().view(),
+                self.context.replica.now_ms(),
+            );
+            check_ca_is_safe(&state)?;
+            check(&state, Timestamp::from_millis(now_ms))
+                .map_err(|refusal| status::refused(&refusal))
+        };
+        let address = self.caller.address().map(|address| address.ip());
+        if let Err(status) = check()
+            && !self.service.attempts.admit(address, Instant::now())
+        {
+            return Err(match Reason::TokenInvalid.is_of(&status) {
+                true => Reason::TooMany.status(
+                    "too many enrolments from this address have failed; wait a minute, and use a valid token",
+                ),
+                false => status,
+            });
+        }
+        self.context.barrier(self.deadline).await?;
+        check()
+    }
+
+    pub(super) fn sign(
+        &self,
+        identity: &str,
+        validity_ms: u64,
+        is_temporary: bool,
+    ) -> Result<Signed, Status> {
+        let renewal = match is_temporary {
+            true => v1::Renewal::Temporary,
+            false => v1::Renewal::Allowed,
+        };
+        let (authority, validity) = (
+            certificates::held(self.context)?,
+            Duration::from_millis(validity_ms),
+        );
+        let mut signed = Signed::new(
+            self.context,
+            &authority,
+            identity,
+            &self.public_key,
+            validity,
+            renewal,
+        )?;
+        signed.listed.token = self.token.id();
+        Ok(signed)
+    }
+
+    /// Records a use of the token in the audit log, and then proposes it.
+    pub(super) async fn propose(
+        &self,
+        identity: &str,
+        what: &str,
+        token: &v1::EnrolmentToken,
+        change: Change,
+    ) -> Result<(), Status> {
+        let (context, entry) = (self.context, self.entry(identity, what));
+        let entry = entry.allowed(format!("holds token {:016x} of {}", token.id, token.author));
+        context.audit.record(entry.clone()).await?;
+        let proposed = context.propose_own(
+            identity.to_owned(),
+            String::new(),
+            body_of(change),
+            self.deadline,
+        );
+        proposed
+            .await
+            .map(drop)
+            .map_err(|status| context.audit.note_failure(entry, status))
+    }
+
+    fn entry(&self, identity: &str, what: &str) -> Entry {
+        let who = Who::new(identity.to_owned(), self.caller.address());
+        Entry::by_caller(who, action::ENROLL).target(format!("{identity}: {what}"))
+    }
+
+    pub(super) fn response(
+        &self,
+        identity: String,
+        roles: Vec<String>,
+        signed: Signed,
+    ) -> v1::EnrollResponse {
+        v1::EnrollResponse {
+            certificate: signed.certificate,
+            authority: signed.authority,
+            expires_at_ms: signed.listed.expires_at_ms,
+            endpoints: self.context.read(endpoints),
+            roles,
+            identity,
+        }
+    }
 }
 
 /// With the key of a CA that has leaked, anyone can pose as a node and collect tokens.
@@ -188,3 +363,8 @@ fn endpoints(state: &State) -> Vec<String> {
     let serving = members.filter(|member| !member.removed && member.role.holds_keys());
     serving.map(|member| member.address.to_string()).collect()
 }
+
+const SESSION_MS: u64 = 60 * 60 * 1_000;
+const MAX_SESSION_MS: u64 = 24 * SESSION_MS;
+/// A console runs unattended, so its token must outlast it.
+const SIGN_IN_TTL_MS: u64 = 100 * limits::ENROLMENT_TOKEN_TTL_MS;

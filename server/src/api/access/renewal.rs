@@ -13,7 +13,7 @@ use holdfast_kernel::{
     access::{Caller, Denied},
     api::certificates,
     audit::{Entry, action},
-    cluster_version::{self, MACHINES},
+    cluster_version::{self, ADMISSIONS, MACHINES},
     context::NodeContext,
     gate::ca_rotation,
     identity::{PublicKey, authority::CLOCK_TOLERANCE, tls::CertificateStatus},
@@ -26,7 +26,7 @@ use holdfast_proto::{
 };
 use tonic::Status;
 
-use super::{body_of, issue::Signed};
+use super::{body_of, issue::Signed, waiting};
 
 pub(super) async fn renew(
     context: &NodeContext,
@@ -78,6 +78,20 @@ pub(super) async fn renew(
     });
     let is_administrator = rights.allow(Capability::AdminPolicy, Target::Cluster);
     let is_renewable = is_renewable(&before, is_administrator);
+    // A certificate that later ones have displaced from the list may have been revoked.
+    if is_renewable
+        && now_ms.saturating_sub(before.expires_at_ms) > limits::RENEWAL_GRACE_MS
+        && (is_listed || known.is_none_or(|known| known.certificates.is_empty()))
+        && state.cluster_version() >= ADMISSIONS
+    {
+        let machine = v1::WaitingMachine {
+            identity: identity.clone(),
+            key: shown.id,
+            validity_ms: before.validity_ms,
+            ..v1::WaitingMachine::default()
+        };
+        return Err(waiting::refuse(context, caller, machine, deadline).await);
+    }
     let mut listed = before;
     listed.expires_at_ms = next_expiry(&before, is_renewable, now_ms)?;
     let is_extended = listed.expires_at_ms > certificate.expires.as_millis() + ROUNDING_MS;

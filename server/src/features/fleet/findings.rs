@@ -93,6 +93,39 @@ pub(crate) fn reverted(status: &v1::StatusResponse) -> Option<Finding> {
     ))
 }
 
+/// Machines wait for their admission. Escrow reports those that have keys there.
+pub(crate) fn waiting(state: &State) -> Option<Finding> {
+    let names = state
+        .access()
+        .waiting()
+        .map(|one| one.identity.trim_start_matches("client/"));
+    let has_keys = |name: &&str| {
+        state
+            .range(&KeyRange::prefix(escrow::folder_of(name)))
+            .next()
+            .is_some()
+    };
+    let mut names: Vec<&str> = names.filter(|name| !has_keys(name)).collect();
+    names.dedup();
+    let (named, more) = names.split_at(names.len().min(MAX_NAMED));
+    let mut description = format!(
+        "waiting for an administrator's admission: {}",
+        named.join(", ")
+    );
+    if !more.is_empty() {
+        description += &format!(", and {} more", more.len());
+    }
+    let solution = "kvctl identity waiting # then admit or reject each";
+    let finding = Finding::new(
+        "machine-waiting",
+        Warning,
+        Finding::CLUSTER,
+        description,
+        solution,
+    );
+    (!names.is_empty()).then(|| finding.visible_to(Visibility::Administrators))
+}
+
 /// The newest revision under a prefix that every client has had time to apply and report.
 fn due_revision(state: &State, prefix: &Bytes, now: Timestamp) -> u64 {
     let range = KeyRange::prefix(prefix.clone());

@@ -14,6 +14,7 @@ const FOR_ALL: &[&str] = &[
     "holdfast.v1.Access/Can",
     "holdfast.v1.Access/Enroll",
     "holdfast.v1.Access/IdentityRenew",
+    "holdfast.v1.Access/SignOut",
     "holdfast.v1.Monitoring/Health",
     "etcdserverpb.Cluster/MemberList",
     "etcdserverpb.Maintenance/Alarm",

@@ -1,7 +1,8 @@
 //! Enrolment tokens: each use gives a machine an identity with the token's roles.
 //!
 //! Invariants:
-//! 1. A token takes over a name that has a certificate or a role only if its pattern is exactly that name.
+//! 1. A token takes over a name that has a certificate or a role only if its pattern is exactly that name, or if the name
+//!    is that of an enrolled machine without other roles than the token's. Otherwise the machine [waits](super::waiting).
 //! 2. An enrolment that is repeated with the same name and key uses the token once.
 //! 3. A token that has ended is kept for a while, so that its holder can be told why.
 
@@ -10,13 +11,26 @@ use std::sync::Arc;
 use holdfast_proto::{Timestamp, limits, v1};
 
 use super::{
-    Access, GrantChange, Origin, PolicyError, check_identity, short_name, too_many, unknown_role,
+    Access, Conditions, GrantChange, Origin, PolicyError, SIGN_IN_PREFIX, check_identity,
+    identity::revoked_key, is_local, short_name, sign_in, too_many, unknown_role,
 };
 use crate::{
-    limits::Limits,
     reply::{Reason, Refusal},
     token::TokenDigest,
 };
+
+/// What a valid token does for a name and a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// It certifies the key, and no other machine is affected.
+    Own,
+    /// It certifies the key beside those of other machines.
+    Shared,
+    /// It certifies the key, and revokes those of other machines.
+    Replaces,
+    /// The name is taken, so an administrator has to decide.
+    Waits,
+}
 
 impl Access {
     /// All enrolment tokens, also those that have ended lately.
@@ -24,50 +38,110 @@ impl Access {
         self.tokens.values()
     }
 
-    /// Returns the token if it admits this identity with the key of this certificate id.
+    /// The existing identity that differs from this one at most in letter case.
+    pub fn spelling<'a>(&'a self, identity: &'a str) -> Option<&'a str> {
+        if self.exists(identity) {
+            return Some(identity);
+        }
+        let known = self.identities.keys().chain(self.grants.keys());
+        let by_default = super::DEFAULT_GRANTS.iter().map(|(name, _)| *name);
+        let mut all = known.map(|name| &**name).chain(by_default);
+        all.find(|name| name.eq_ignore_ascii_case(identity) && self.exists(name))
+    }
+
+    /// Returns the token unless it is revoked or has expired.
+    pub(super) fn current_token(
+        &self,
+        digest: TokenDigest,
+        now: Timestamp,
+    ) -> Result<&v1::EnrolmentToken, Refusal> {
+        match self.tokens.get(&digest) {
+            None => Err(bad_token(
+                "this cluster does not know the token, or it ended long ago",
+            )),
+            Some(token) if token.revoked_at_ms != 0 => Err(bad_token("the token was revoked")),
+            Some(token) if token.expires_at_ms <= now.as_millis() => {
+                Err(bad_token("the token has expired"))
+            }
+            Some(token) => Ok(token),
+        }
+    }
+
+    /// Whether the token with this id is still known, and revoked.
+    pub fn is_token_revoked(&self, id: u64) -> bool {
+        self.tokens()
+            .any(|token| token.id == id && token.revoked_at_ms != 0)
+    }
+
+    /// Returns the token if it is valid for this identity with the key of this certificate id, at this cluster version.
     pub fn check_enrolment(
         &self,
         digest: TokenDigest,
         identity: &str,
         certificate: u64,
         now: Timestamp,
-    ) -> Result<&v1::EnrolmentToken, Refusal> {
-        let refuse = |why: &str| {
-            let message = format!("{why}; ask an administrator for a new one");
-            Err(Refusal::new(Reason::TokenInvalid, message))
-        };
-        let name = short_name(identity);
-        let Some(token) = self.tokens.get(&digest) else {
-            return refuse("this cluster does not know the token, or it ended long ago");
-        };
-        if token.revoked_at_ms != 0 {
-            return refuse("the token was revoked");
-        }
-        if token.expires_at_ms <= now.as_millis() {
-            return refuse("the token has expired");
+        version: u32,
+    ) -> Result<(&v1::EnrolmentToken, Claim), Refusal> {
+        let (token, name) = (self.current_token(digest, now)?, short_name(identity));
+        if token.sign_in {
+            return Err(bad_token("the token is for a console, not for machines"));
         }
         if self.is_repeated(token, identity, certificate) {
-            return Ok(token);
+            return Ok((token, Claim::Own));
         }
         if token.used >= token.uses {
-            return refuse("the token is used up");
+            return Err(bad_token("the token is used up"));
         }
-        if !matches(&token.name, name) {
-            return refuse(&format!("the token is for {}, not for {name}", token.name));
+        let (exists, admits) = (self.exists(identity), version >= ADMISSIONS_VERSION);
+        let lower = str::to_ascii_lowercase;
+        if !(matches(&token.name, name)
+            || admits && exists && matches(&lower(&token.name), &lower(name)))
+        {
+            return Err(bad_token(&format!(
+                "the token is for {}, not for {name}",
+                token.name
+            )));
         }
-        let exists = self.identities.contains_key(identity) || !self.roles_of(identity).is_empty();
         if self.is_revoked(identity) {
             let message = format!("{identity} was revoked, and stays so; choose another name");
             return Err(Refusal::new(Reason::NameTaken, message));
         }
-        if exists && token.name != name {
-            let message = format!(
-                "{identity} exists already; choose another name, or ask an administrator for a token for this one \
-                 (`kvctl identity token --name {name}`)"
-            );
-            return Err(Refusal::new(Reason::NameTaken, message));
+        if self.is_from_sign_in(identity)
+            || admits && !exists && lower(name).starts_with(SIGN_IN_PREFIX)
+        {
+            return Err(sign_in::reserved(identity));
         }
-        Ok(token)
+        let claim = match (admits, exists) {
+            (false, true) if token.name != name => return Err(taken(identity)),
+            (true, true) if !is_local(identity) => self.claim(token, identity, certificate)?,
+            (true, _) if let Some(other) = self.spelling(identity) => return Err(taken(other)),
+            _ => Claim::Own,
+        };
+        Ok((token, claim))
+    }
+
+    fn claim(
+        &self,
+        token: &v1::EnrolmentToken,
+        identity: &str,
+        key: u64,
+    ) -> Result<Claim, Refusal> {
+        let known = self.identity(identity).cloned().unwrap_or_default();
+        let is_named = token.name == short_name(identity);
+        let is_covered = |role: &Arc<str>| {
+            token.roles.iter().any(|one| *one == **role)
+                && !self.role(role).is_some_and(|it| it.allows_policy())
+        };
+        let is_peer = known.certificates.iter().any(|one| one.token != 0)
+            && self.roles_of(identity).iter().all(is_covered);
+        Ok(match known.certificate(key) {
+            Some(listed) if listed.revoked_at_ms != 0 => return Err(revoked_key()),
+            Some(_) if is_named || is_peer => Claim::Own,
+            None if token.replace && (is_named || is_peer) => Claim::Replaces,
+            None if is_named && known.issued.is_some() => Claim::Shared,
+            None if is_named => Claim::Own,
+            _ => Claim::Waits,
+        })
     }
 
     pub(super) fn enroll(
@@ -75,26 +149,63 @@ impl Access {
         identity: Arc<str>,
         certificate: v1::IdentityCertificate,
         digest: TokenDigest,
-        now: Timestamp,
-        settled: Timestamp,
-        limits: &Limits,
+        at: &Conditions,
     ) -> Result<(), Refusal> {
-        let token = self.check_enrolment(digest, &identity, certificate.id, now)?;
-        let (mut token, mut changed) = (token.clone(), self.clone());
-        let origin = Origin::Token(digest);
-        changed.certify(identity.clone(), certificate, origin, settled, limits)?;
+        let (token, claim) =
+            self.check_enrolment(digest, &identity, certificate.id, at.now, at.version)?;
+        let (token, mut changed) = (token.clone(), self.clone());
+        match claim {
+            Claim::Own => {}
+            Claim::Shared | Claim::Replaces => changed.hand_over(&identity, claim, at)?,
+            Claim::Waits => return Err(taken(&identity)),
+        }
+        changed.certify(identity.clone(), certificate, Origin::Token(digest), at)?;
         if !self.is_repeated(&token, &identity, certificate.id) {
-            let grant = GrantChange {
-                identity,
-                add: token.roles.iter().map(|role| role[..].into()).collect(),
-                remove: Vec::new(),
-            };
-            changed.change_grant(grant, now, limits)?;
-            token.used += 1;
-            changed.insert_token(digest, token);
+            changed.add_roles(identity, &token.roles, at)?;
+            changed.count_use(digest);
         }
         *self = changed;
         Ok(())
+    }
+
+    /// Prepares a name for the key of another machine.
+    pub(super) fn hand_over(
+        &mut self,
+        identity: &Arc<str>,
+        claim: Claim,
+        at: &Conditions,
+    ) -> Result<(), Refusal> {
+        let mut known = self.certifiable(identity, &at.limits)?;
+        known.replaced = Some(at.now);
+        if claim == Claim::Replaces {
+            known.revoke(None, at.now);
+            // Those that still run will ask again.
+            known.waiting.retain(|one| one.rejected);
+            self.revoke_matching(at.now, |token| token.author == **identity);
+        }
+        self.insert_identity(identity.clone(), known);
+        Ok(())
+    }
+
+    pub(super) fn add_roles(
+        &mut self,
+        identity: Arc<str>,
+        roles: &[String],
+        at: &Conditions,
+    ) -> Result<(), Refusal> {
+        let grant = GrantChange {
+            identity,
+            add: roles.iter().map(|role| role[..].into()).collect(),
+            remove: Vec::new(),
+        };
+        self.change_grant(grant, at.now, &at.limits)
+    }
+
+    pub(super) fn count_use(&mut self, digest: TokenDigest) {
+        if let Some(mut token) = self.tokens.get(&digest).cloned() {
+            token.used = token.used.saturating_add(1).min(token.uses);
+            self.insert_token(digest, token);
+        }
     }
 
     fn is_repeated(&self, token: &v1::EnrolmentToken, identity: &str, certificate: u64) -> bool {
@@ -111,6 +222,9 @@ impl Access {
     ) -> Result<(), Refusal> {
         if let Some(missing) = token.roles.iter().find(|name| self.role(name).is_none()) {
             return Err(Refusal::new(Reason::Invalid, unknown_role(missing)));
+        }
+        if token.sign_in {
+            self.check_sign_in_roles(&token.roles)?;
         }
         if self.tokens.len() >= limits::ENROLMENT_TOKENS {
             self.remove_tokens(|token| !is_usable(token, now));
@@ -136,6 +250,13 @@ impl Access {
         self.revoke_matching(now, |token| token.created_at_ms < before.as_millis());
     }
 
+    /// Like [`Self::revoke_tokens`], after a planned rotation of the CA, which consoles follow.
+    pub(crate) fn revoke_machine_tokens(&mut self, before: Timestamp, now: Timestamp) {
+        self.revoke_matching(now, |token| {
+            !token.sign_in && token.created_at_ms < before.as_millis()
+        });
+    }
+
     pub(super) fn revoke_matching(
         &mut self,
         now: Timestamp,
@@ -153,11 +274,14 @@ impl Access {
         self.remove_tokens(|token| token.expires_at_ms.saturating_add(KEPT_MS) < now.as_millis());
     }
 
-    /// The id of a usable token that grants this role.
-    pub(super) fn token_with_role(&self, role: &str, now: Timestamp) -> Option<u64> {
-        let mut usable = self.tokens().filter(|token| is_usable(token, now));
-        let token = usable.find(|token| token.roles.iter().any(|one| one == role));
-        token.map(|token| token.id)
+    /// The usable tokens that grant this role.
+    pub(super) fn tokens_with_role(
+        &self,
+        role: &str,
+        now: Timestamp,
+    ) -> impl Iterator<Item = &v1::EnrolmentToken> {
+        let usable = self.tokens().filter(move |token| is_usable(token, now));
+        usable.filter(move |token| token.roles.iter().any(|one| one == role))
     }
 }
 
@@ -165,6 +289,20 @@ impl Access {
 pub fn check_name_pattern(pattern: &str) -> Result<(), PolicyError> {
     let example = format!("client/{}", pattern.replace('*', "x"));
     check_identity(&example).map_err(|_| PolicyError::NamePattern)
+}
+
+pub(super) fn bad_token(why: &str) -> Refusal {
+    let message = format!("{why}; ask an administrator for a new one");
+    Refusal::new(Reason::TokenInvalid, message)
+}
+
+fn taken(identity: &str) -> Refusal {
+    let message = format!(
+        "{identity} exists already; choose another name, or ask an administrator for a token for this one \
+         (`kvctl identity token --name {}`)",
+        short_name(identity)
+    );
+    Refusal::new(Reason::NameTaken, message)
 }
 
 fn is_usable(token: &v1::EnrolmentToken, now: Timestamp) -> bool {
@@ -184,6 +322,8 @@ fn matches(pattern: &str, name: &str) -> bool {
         .is_some()
 }
 
+/// The cluster version from which machines wait, and letter case does not distinguish their names.
+const ADMISSIONS_VERSION: u32 = 3;
 /// How long a token is kept after its expiry, in ms.
 const KEPT_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 

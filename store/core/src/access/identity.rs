@@ -7,7 +7,10 @@ use std::sync::Arc;
 
 use holdfast_proto::{Timestamp, limits, v1};
 
-use super::{Access, FIRST_ADMIN, Rights, is_local, short_name, too_many};
+use super::{
+    Access, Capabilities, Capability, FIRST_ADMIN, Rights, Role, Rule, SignIn, is_local,
+    short_name, too_many,
+};
 use crate::{
     limits::Limits,
     reply::{Reason, Refusal},
@@ -27,6 +30,21 @@ pub struct IdentityInfo {
     pub certificates: Vec<v1::IdentityCertificate>,
     /// Unlisted certificates that were issued until then are revoked.
     pub unlisted_revoked: Option<Timestamp>,
+    /// The account that signs in with this name. Empty: it is not from a sign-in.
+    pub subject: String,
+    /// When another machine last got this name.
+    pub replaced: Option<Timestamp>,
+    /// The machines that wait for this name, or were rejected.
+    pub waiting: Vec<v1::WaitingMachine>,
+}
+
+/// What a change depends on, apart from the policy.
+pub(crate) struct Conditions {
+    pub(crate) now: Timestamp,
+    pub(crate) settled: Timestamp,
+    /// The cluster version.
+    pub(crate) version: u32,
+    pub(crate) limits: Limits,
 }
 
 /// What the policy needs to know about the certificate of a connection.
@@ -61,6 +79,14 @@ pub enum IdentityChange {
     CreateToken(TokenDigest, v1::EnrolmentToken),
     /// Revokes the enrolment token with this id.
     RevokeToken(u64),
+    /// Replaces the roles of a person, and lists the certificate of the new session.
+    SignIn(SignIn, Option<v1::IdentityCertificate>),
+    /// Records a machine that waits for its admission.
+    Wait(v1::WaitingMachine),
+    /// Admits the machine that waits for this identity with this key.
+    Admit(Arc<str>, u64),
+    /// Rejects it.
+    Reject(Arc<str>, u64),
 }
 
 /// What allows a new certificate.
@@ -111,6 +137,41 @@ impl IdentityInfo {
         let is_newest_valid =
             self.newest_revoked().is_none() && self.expires.is_some_and(|end| end > now);
         self.revoked.is_none() && (is_newest_valid || self.valid_certificates(now).next().is_some())
+    }
+
+    /// Whether it is a person who signs in at a console.
+    pub fn is_from_sign_in(&self) -> bool {
+        !self.subject.is_empty()
+    }
+
+    /// What it may not do, whatever its roles allow.
+    pub(super) fn restriction(&self) -> Option<Role> {
+        let (name, capability, prefix) = match self.replaced {
+            _ if self.is_from_sign_in() => ("sign-in", Capability::AdminPolicy, ""),
+            // Also its own keys: a rollback can make an old secret look new.
+            Some(_) => ("replaced-machine", Capability::Reveal, "escrow/{identity}/"),
+            None => return None,
+        };
+        let rule = Rule::new(true, Capabilities::of(&[capability]), prefix.into(), false);
+        let role = Role::new(name, vec![rule.expect("the rule is valid")]);
+        Some(role.expect("the name is valid"))
+    }
+
+    /// Revokes a certificate; `None`: all.
+    pub(super) fn revoke(&mut self, id: Option<u64>, now: Timestamp) {
+        let is_meant = |key| id.is_none_or(|id| id == key);
+        for one in &mut self.certificates {
+            if one.revoked_at_ms == 0 && is_meant(one.id) {
+                one.revoked_at_ms = now.as_millis();
+            }
+        }
+        // Without a token, it waits by virtue of that certificate.
+        self.waiting
+            .retain(|one| one.token != 0 || !is_meant(one.key));
+        if id.is_none() {
+            // After a correction of the time, an earlier revocation may reach further.
+            self.unlisted_revoked = self.unlisted_revoked.max(Some(now));
+        }
     }
 
     pub(super) fn has_revoked_certificate(&self, now: Timestamp) -> bool {
@@ -174,26 +235,34 @@ impl Access {
     pub(crate) fn perform(
         &mut self,
         change: IdentityChange,
-        now: Timestamp,
-        settled: Timestamp,
-        limits: &Limits,
+        at: &Conditions,
     ) -> Result<(), Refusal> {
+        let (now, limits) = (at.now, &at.limits);
         match change {
             IdentityChange::Certify {
                 identity,
                 certificate,
                 origin: Origin::Token(digest),
-            } => self.enroll(identity, certificate, digest, now, settled, limits),
+            } => self.enroll(identity, certificate, digest, at),
+            IdentityChange::Certify {
+                identity,
+                origin: Origin::Administrator,
+                ..
+            } if self.is_from_sign_in(&identity) => Err(super::sign_in::reserved(&identity)),
             IdentityChange::Certify {
                 identity,
                 certificate,
                 origin,
-            } => self.certify(identity, certificate, origin, settled, limits),
+            } => self.certify(identity, certificate, origin, at),
             IdentityChange::RevokeCertificate { identity, id } => {
                 self.revoke_certificate(identity, id, now, limits)
             }
             IdentityChange::CreateToken(digest, token) => self.create_token(digest, token, now),
             IdentityChange::RevokeToken(id) => self.revoke_token(id, now),
+            IdentityChange::SignIn(sign_in, certificate) => self.sign_in(sign_in, certificate, at),
+            IdentityChange::Wait(machine) => self.wait(machine, limits),
+            IdentityChange::Admit(identity, key) => self.admit(identity, key, at),
+            IdentityChange::Reject(identity, key) => self.reject(identity, key),
         }
     }
 
@@ -218,23 +287,21 @@ impl Access {
         identity: Arc<str>,
         certificate: v1::IdentityCertificate,
         origin: Origin,
-        settled: Timestamp,
-        limits: &Limits,
+        at: &Conditions,
     ) -> Result<(), Refusal> {
-        let mut known = self.certifiable(&identity, limits)?;
+        let mut known = self.certifiable(&identity, &at.limits)?;
         let issued = match origin {
             Origin::Renewal(issued) => issued,
             _ => Timestamp::from_millis(u64::MAX),
         };
         let id = certificate.id;
         if known.is_certificate_revoked(ShownCertificate { id, issued }) {
-            let message =
-                "a certificate with this key was revoked; nothing was issued, use a new key";
-            return Err(Refusal::new(Reason::NotAllowed, message));
+            return Err(revoked_key());
         }
         let earlier = known.certificate(id).map_or(0, |one| one.expires_at_ms);
         known.certificates.retain(|one| one.id != id);
-        known.make_space(settled)?;
+        known.waiting.retain(|one| one.key != id);
+        known.make_space(at.settled)?;
         known.issued = Some(Timestamp::from_millis(certificate.issued_at_ms));
         known.expires = Some(Timestamp::from_millis(certificate.expires_at_ms));
         known.certificates.push(v1::IdentityCertificate {
@@ -255,6 +322,7 @@ impl Access {
     ) -> Result<(), Refusal> {
         let mut known = self.known_or_new(identity, limits)?;
         known.revoked.get_or_insert(now);
+        known.waiting.clear();
         self.change(now, |access| {
             access.revoke_matching(now, |token| token.author == identity);
             access.store_default_grants();
@@ -270,24 +338,19 @@ impl Access {
         now: Timestamp,
         limits: &Limits,
     ) -> Result<(), Refusal> {
-        let is_known =
-            self.identities.contains_key(&identity) || !self.roles_of(&identity).is_empty();
         let mut known = self.known_or_new(&identity, limits)?;
-        if !is_known || id.is_some_and(|id| known.certificate(id).is_none()) {
+        if !self.exists(&identity) || id.is_some_and(|id| known.certificate(id).is_none()) {
             let message = format!(
                 "{identity} has no such certificate; nothing was changed; see `kvctl identity certificates {}`",
                 short_name(&identity)
             );
             return Err(Refusal::new(Reason::Invalid, message));
         }
-        for one in &mut known.certificates {
-            if one.revoked_at_ms == 0 && id.is_none_or(|id| id == one.id) {
-                one.revoked_at_ms = now.as_millis();
-            }
-        }
-        if id.is_none() {
-            // After a correction of the time, an earlier revocation may reach further.
-            known.unlisted_revoked = known.unlisted_revoked.max(Some(now));
+        known.revoke(id, now);
+        if known.is_from_sign_in() {
+            // A sign-out must work even if no administrator has a valid certificate.
+            self.insert_identity(identity, known);
+            return Ok(());
         }
         self.change(now, |access| {
             // A thief may have created them.
@@ -306,7 +369,11 @@ impl Access {
     }
 
     /// The state of an identity that may get a certificate.
-    fn certifiable(&self, identity: &str, limits: &Limits) -> Result<IdentityInfo, Refusal> {
+    pub(super) fn certifiable(
+        &self,
+        identity: &str,
+        limits: &Limits,
+    ) -> Result<IdentityInfo, Refusal> {
         if self.is_revoked(identity) {
             let message = format!("{identity} was revoked, and stays so; issue another name");
             return Err(Refusal::new(Reason::Invalid, message));
@@ -328,4 +395,9 @@ impl Access {
             None => Err(too_many("identities", limits.identities)),
         }
     }
+}
+
+pub(super) fn revoked_key() -> Refusal {
+    let message = "a certificate with this key was revoked; nothing was issued, use a new key";
+    Refusal::new(Reason::NotAllowed, message)
 }

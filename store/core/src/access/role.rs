@@ -42,6 +42,12 @@ impl Role {
         &self.rules
     }
 
+    /// Whether a rule allows `admin:policy`.
+    pub(super) fn allows_policy(&self) -> bool {
+        let mut allowing = self.rules.iter().filter(|rule| !rule.is_deny());
+        allowing.any(|rule| rule.capabilities().contains(Capability::AdminPolicy))
+    }
+
     /// Converts to the wire format.
     pub fn to_wire(&self) -> v1::AccessRole {
         v1::AccessRole {

@@ -96,6 +96,9 @@ impl IdentityInfo {
             revoked_at_ms: millis(self.revoked),
             certificates: self.certificates.clone(),
             unlisted_revoked_at_ms: millis(self.unlisted_revoked),
+            subject: self.subject.clone(),
+            replaced_at_ms: millis(self.replaced),
+            waiting: self.waiting.clone(),
         }
     }
 
@@ -107,6 +110,9 @@ impl IdentityInfo {
             revoked: time(wire.revoked_at_ms),
             certificates: wire.certificates.clone(),
             unlisted_revoked: time(wire.unlisted_revoked_at_ms),
+            subject: wire.subject.clone(),
+            replaced: time(wire.replaced_at_ms),
+            waiting: wire.waiting.clone(),
         }
     }
 }

@@ -9,7 +9,7 @@ use holdfast_proto::{
 
 use super::field::{parse_digest, parse_identity, parse_roles};
 use crate::{
-    access::{IdentityChange, Origin, check_name_pattern},
+    access::{IdentityChange, Origin, SignIn, check_name_pattern},
     command::CommandError,
     token::TokenDigest,
 };
@@ -40,6 +40,23 @@ impl TryFrom<wire::IdentityChange> for IdentityChange {
                 Self::CreateToken(digest, token)
             }
             Change::TokenRevoke(id) => Self::RevokeToken(id),
+            Change::SignIn(wire) => {
+                parse_roles(wire.roles.clone())?;
+                let sign_in = SignIn {
+                    identity: parse_identity(wire.identity)?,
+                    subject: wire.subject,
+                    roles: wire.roles,
+                    token: parse_digest(&wire.token_digest)?,
+                };
+                Self::SignIn(sign_in, wire.certificate)
+            }
+            Change::Wait(machine) => {
+                parse_identity(machine.identity.clone())?;
+                parse_roles(machine.roles.clone())?;
+                Self::Wait(machine)
+            }
+            Change::Admit(it) => Self::Admit(parse_identity(it.identity)?, it.key),
+            Change::Reject(it) => Self::Reject(parse_identity(it.identity)?, it.key),
         })
     }
 }
@@ -73,10 +90,27 @@ impl From<IdentityChange> for wire::IdentityChange {
                 Change::TokenCreate(token_to_wire(digest, token))
             }
             IdentityChange::RevokeToken(id) => Change::TokenRevoke(id),
+            IdentityChange::SignIn(sign_in, certificate) => Change::SignIn(wire::SignIn {
+                identity: sign_in.identity.to_string(),
+                subject: sign_in.subject,
+                roles: sign_in.roles,
+                token_digest: Bytes::copy_from_slice(sign_in.token.as_bytes()),
+                certificate,
+            }),
+            IdentityChange::Wait(machine) => Change::Wait(machine),
+            IdentityChange::Admit(identity, key) => Change::Admit(waiting_key(&identity, key)),
+            IdentityChange::Reject(identity, key) => Change::Reject(waiting_key(&identity, key)),
         };
         Self {
             change: Some(change),
         }
+    }
+}
+
+fn waiting_key(identity: &str, key: u64) -> wire::WaitingKey {
+    wire::WaitingKey {
+        identity: identity.to_owned(),
+        key,
     }
 }
 

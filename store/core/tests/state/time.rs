@@ -79,7 +79,7 @@ fn a_correction_revives_and_prolongs_no_token() {
         store
             .state
             .access()
-            .check_enrolment(digest(name), "client/pc", 1, day(at))
+            .check_enrolment(digest(name), "client/pc", 1, day(at), 3)
             .is_ok()
     };
     assert!(!admits("ended", 0) && admits("long", 364));

@@ -30,7 +30,6 @@ async fn used_expired_revoked_and_foreign_tokens_are_refused_and_leave_nothing_b
         .create(&format!("enroll --token {token} --name pc-1"))
         .await;
     pc.ok("put escrow/pc-1/a x").await;
-    refused(&token, "pc-1", 1, "exists already").await;
     refused(&token, "server", 1, "is for pc-*").await;
     admin
         .create(&format!("enroll --token {token} --name pc-2"))
@@ -39,10 +38,10 @@ async fn used_expired_revoked_and_foreign_tokens_are_refused_and_leave_nothing_b
     refused(&expiring, "pc-3", 1, "expired").await;
     refused(&token[..token.len() - 3], "pc-3", 2, "truncated").await;
 
-    // Roles are enough to reserve a name.
     let any = admin.json("identity token --role machine --uses 9").await;
     let (id, text) = (any["id"].as_str().unwrap(), any["token"].as_str().unwrap());
-    refused(text, "admin", 1, "exists already").await;
+    refused(text, "embedded", 1, "exists already").await;
+    refused(text, "SSO.alice", 1, "reserved").await;
     admin
         .run("role remove machine")
         .await

@@ -10,13 +10,12 @@ use holdfast_client::{
     Client, ClientKey, ClientOptions, Context, MemberFile, Report, Subject, WatchOptions,
     identity::Renewal,
 };
-use holdfast_server::identity::{CertificateAuthority, NodeKey, authority::to_pem};
 use holdfast_tests::{
     harness::{Cluster, wait},
     operator::Operator,
 };
 
-use super::{TIMEOUT, start};
+use super::{TIMEOUT, backdate, start};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -25,23 +24,13 @@ async fn issued_ago(cluster: &Cluster, name: &str, days_ago: u32, valid_days: u3
     let client = Operator::of(cluster)
         .create(&format!("identity issue {name} --role reader"))
         .await;
-    let read = |file| fs::read_to_string(cluster.dir(0).join("tls").join(file)).unwrap();
-    let authority = CertificateAuthority::load(&read("ca.crt"), &read("ca.key")).unwrap();
-    let (key, at) = (
-        NodeKey::generate().unwrap(),
-        SystemTime::now() - DAY * days_ago,
+    backdate(
+        &client.context,
+        cluster,
+        name,
+        DAY * days_ago,
+        DAY * valid_days,
     );
-    let certificate = authority.sign_client_for(name, &key.public_key(), at, DAY * valid_days);
-    fs::write(
-        client.context.with_extension("crt"),
-        to_pem(&certificate.unwrap()),
-    )
-    .unwrap();
-    fs::write(
-        client.context.with_extension("key"),
-        key.to_pem().as_bytes(),
-    )
-    .unwrap();
     client
 }
 

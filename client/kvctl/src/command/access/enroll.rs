@@ -15,7 +15,8 @@ use crate::{
 /// Get an identity with a token of `kvctl identity token`, and create a context file for use with --context
 ///
 /// Needs no context. The private key is created on this machine and is not sent anywhere. After an interruption,
-/// repeat the command: it uses the token once.
+/// repeat the command: it uses the token once. Also repeat it after an administrator has admitted this machine under a
+/// name that was taken. If the context exists and its certificate has expired, it gets a new certificate.
 #[derive(Debug, clap::Args)]
 #[command(group = clap::ArgGroup::new("source").required(true))]
 pub(crate) struct Enroll {
@@ -53,12 +54,17 @@ impl Enroll {
         let enrolment = enrolment
             .with_name(name)
             .with_timeout(session.common.timeout);
-        let enrolled = enrolment.write_context(&path).await.inspect_err(|_| {
+        let enrolled = match enrolment.renew_context(&path).await? {
+            Some(renewed) => Ok(renewed),
+            None => enrolment.write_context(&path).await,
+        };
+        let enrolled = enrolled.inspect_err(|_| {
             // Only if it is empty: the next attempt needs a key in it.
             if !existed {
                 drop(guarded_fs::entry(&folder).and_then(fs::remove_dir));
             }
         })?;
+        let identity = enrolled.identity;
         if session.is_json() {
             return session.output.json(&json!({
                 "identity": identity,

@@ -3,6 +3,7 @@
 mod certificates;
 mod issue;
 mod token;
+mod waiting;
 
 use clap::Subcommand;
 use holdfast_client::{AccessIdentity, Client, Timestamp};
@@ -18,7 +19,7 @@ use crate::{
     session::Session,
 };
 
-/// Issue, list and revoke client certificates, and create tokens for machines
+/// Issue, list and revoke client certificates, create tokens, and admit machines
 #[derive(Debug, clap::Args)]
 #[command(arg_required_else_help = true)]
 pub(crate) struct Identity {
@@ -37,6 +38,15 @@ enum Action {
     },
     Issue(issue::Issue),
     Token(token::Token),
+    /// Show the machines that wait for their admission, because their name is taken or their certificate is too old
+    Waiting,
+    /// Give a waiting machine the name that it asks for, with the roles of that name
+    ///
+    /// A machine with a new key replaces the earlier machine: all other certificates of the name are revoked, and the name
+    /// can no longer reveal secrets below escrow/NAME/. A machine whose certificate has expired just continues.
+    Admit(waiting::Selection),
+    /// Refuse a waiting machine. It stops asking, and is no longer reported
+    Reject(waiting::Selection),
     /// Show the certificates of an identity, with their ids
     Certificates {
         /// Name of the identity
@@ -67,6 +77,9 @@ impl Identity {
             }
             Action::Issue(command) => command.run(session).await,
             Action::Token(command) => command.run(session).await,
+            Action::Waiting => waiting::list(session).await,
+            Action::Admit(selection) => selection.decide(session, true).await,
+            Action::Reject(selection) => selection.decide(session, false).await,
             Action::Certificates { identity } => certificates::list(session, &identity).await,
             Action::Revoke {
                 identity,

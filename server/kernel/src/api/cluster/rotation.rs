@@ -136,7 +136,9 @@ fn certified_before(state: &State, at: Timestamp) -> Vec<String> {
         let mut unattended = known
             .valid_certificates(now)
             .filter(|one| one.renewed || one.token != 0);
+        // People sign in again.
         known.revoked.is_none()
+            && !known.is_from_sign_in()
             && (is_newest_outdated || unattended.any(|one| one.issued_at_ms < at.as_millis()))
     });
     outdated.map(|(identity, _)| identity.to_string()).collect()

@@ -133,6 +133,9 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.v1.Access/TokenCreate", cluster(AdminPolicy)).admin(acts::TOKEN_CREATE),
     Method::new("holdfast.v1.Access/TokenList", cluster(AdminPolicy)),
     Method::new("holdfast.v1.Access/TokenRevoke", cluster(AdminPolicy)).admin(acts::TOKEN_REVOKE),
+    Method::new("holdfast.v1.Access/IdentityAdmit", cluster(AdminPolicy)).admin(acts::WAITING),
+    Method::new("holdfast.v1.Access/IdentityReject", cluster(AdminPolicy)).admin(acts::WAITING),
+    Method::new("holdfast.v1.Access/SignOut", Required::Certificate).noted(),
     // Authenticated by the token.
     Method::new(action::ENROLL, Required::Open),
     // Checks the certificate itself, because it may have expired.

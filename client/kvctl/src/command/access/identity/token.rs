@@ -31,15 +31,24 @@ pub(crate) struct Token {
     /// How long the token can be used
     #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "24h")]
     ttl: Duration,
-    /// Names that machines may choose, such as 'pc-*'. Only a pattern without * allows a name that exists already
+    /// Names that machines may choose, such as 'pc-*'. A machine whose name exists already waits for `kvctl identity
+    /// admit`, unless the pattern is exactly that name
     #[arg(long, value_name = "PATTERN", default_value = "*")]
     name: String,
-    /// Validity of the certificates
-    #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero, default_value = "365d")]
-    valid: Duration,
+    /// Validity of the certificates [default: 365d; with --sign-in, 1h]
+    #[arg(long, value_name = "TIME", value_parser = duration::parse_nonzero)]
+    valid: Option<Duration>,
     /// Do not renew the certificates
     #[arg(long)]
     temporary: bool,
+    /// Let a reinstalled machine take over the name of an enrolled one without waiting, if that name has no other roles
+    /// than the token. The certificates of the earlier machine are revoked
+    #[arg(long)]
+    replace: bool,
+    /// Create the token for a console that signs people in as sso.NAME, each with some of the roles. It lasts until you
+    /// revoke it
+    #[arg(long, conflicts_with_all = ["uses", "ttl", "name", "replace"])]
+    sign_in: bool,
 }
 
 #[derive(Debug, Subcommand)]
@@ -74,9 +83,13 @@ impl Token {
     }
 
     async fn create(self, session: &Session) -> Result<(), CommandError> {
-        let mut options = TokenOptions::default();
+        let mut options = match self.sign_in {
+            true => TokenOptions::for_sign_in(Vec::new()),
+            false => TokenOptions::default(),
+        };
         (options.roles, options.uses, options.ttl) = (self.role, self.uses, self.ttl);
-        (options.validity, options.temporary) = (self.valid, self.temporary);
+        options.validity = self.valid.unwrap_or(options.validity);
+        (options.temporary, options.replace) = (self.temporary, self.replace);
         options.names = self.name.trim_start_matches("client/").to_owned();
         let (text, token) = session
             .connect()
@@ -89,6 +102,13 @@ impl Token {
             return session.output.json(&join(TokenView::new(&token), secret));
         }
         session.output.line(text.expose())?;
+        if token.options.sign_in {
+            session.output.info(format_args!(
+                "token {:016x} signs people in until you revoke it; give it only to a console",
+                token.id
+            ));
+            return Ok(());
+        }
         session.output.info(format_args!(
             "token {:016x} enrols {} until {} UTC; use it with `kvctl enroll` or in kvagent's [enroll]",
             token.id,
@@ -109,8 +129,16 @@ async fn list(session: &Session) -> Result<(), CommandError> {
         [
             format!("{:016x}", token.id),
             token.state.as_str().to_owned(),
-            format!("{} of {}", token.used, token.options.uses),
-            token.options.names,
+            match token.options.sign_in {
+                true => count(token.used.into(), "sign-in"),
+                false => format!("{} of {}", token.used, token.options.uses),
+            },
+            token.options.names
+                + if token.options.replace {
+                    " (replaces)"
+                } else {
+                    ""
+                },
             token.options.roles.join(", "),
             time::short(token.expires_at),
             token.author,
@@ -137,6 +165,8 @@ struct TokenView<'a> {
     uses: u32,
     used: u32,
     temporary: bool,
+    replace: bool,
+    sign_in: bool,
     expires_at: String,
     author: &'a str,
 }
@@ -151,6 +181,8 @@ impl<'a> TokenView<'a> {
             uses: token.options.uses,
             used: token.used,
             temporary: token.options.temporary,
+            replace: token.options.replace,
+            sign_in: token.options.sign_in,
             expires_at: time::rfc3339(token.expires_at),
             author: &token.author,
         }

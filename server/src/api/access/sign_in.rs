@@ -1,0 +1,98 @@
+//! `Access.Enroll` with a sign-in token, and `Access.SignOut`.
+
+use std::time::Instant;
+
+use bytes::Bytes;
+use holdfast_core::{
+    TokenDigest,
+    access::{Claim, SignIn},
+};
+use holdfast_kernel::{access::Caller, context::NodeContext, status::Reason};
+use holdfast_proto::{
+    log::v1::{self as log, identity_change::Change},
+    v1,
+};
+use tonic::Status;
+
+use super::{body_of, enrolment::Attempt, waiting};
+
+pub(super) async fn sign_in(
+    attempt: &Attempt<'_>,
+    identity: String,
+    request: v1::EnrollRequest,
+) -> Result<v1::EnrollResponse, Status> {
+    let (subject, roles) = (request.subject, request.roles);
+    let sign_in = SignIn {
+        identity: identity[..].into(),
+        subject: subject.clone(),
+        roles: roles.clone(),
+        token: attempt.token,
+    };
+    let checked = attempt.check(|state, now| {
+        let (token, claim) = state.access().check_sign_in(&sign_in, now)?;
+        Ok((token.clone(), claim, state.access().roles_of(&identity)))
+    });
+    let (token, claim, earlier) = checked.await?;
+    let signed = match claim {
+        _ if roles.is_empty() && (earlier.is_empty() || claim == Claim::Waits) => {
+            return Ok(v1::EnrollResponse::default());
+        }
+        _ if roles.is_empty() => None,
+        Claim::Waits => {
+            let person = v1::WaitingMachine {
+                identity,
+                key: TokenDigest::of(subject.as_bytes()).id(),
+                token: token.id,
+                subject,
+                ..v1::WaitingMachine::default()
+            };
+            return Err(
+                waiting::refuse(attempt.context, attempt.caller, person, attempt.deadline).await,
+            );
+        }
+        _ => Some(attempt.sign(&identity, token.validity_ms, true)?),
+    };
+    let certificate = signed.as_ref().map(|signed| signed.listed);
+    let what = match certificate {
+        Some(one) => format!(
+            "certificate {:016x} for {subject} with the roles {}",
+            one.id,
+            roles.join(", ")
+        ),
+        None => format!("no roles for {subject}"),
+    };
+    let change = Change::SignIn(log::SignIn {
+        identity: identity.clone(),
+        subject,
+        roles: roles.clone(),
+        token_digest: Bytes::copy_from_slice(attempt.token.as_bytes()),
+        certificate,
+    });
+    attempt.propose(&identity, &what, &token, change).await?;
+    Ok(signed.map_or_else(Default::default, |signed| {
+        attempt.response(identity, roles, signed)
+    }))
+}
+
+pub(super) async fn sign_out(
+    context: &NodeContext,
+    caller: &Caller,
+    deadline: Instant,
+) -> Result<(), Status> {
+    context.barrier(deadline).await?;
+    let is_session = context.read(|state| state.access().is_from_sign_in(caller.author()));
+    let Some(certificate) = caller.certificate().filter(|_| is_session) else {
+        return Err(Reason::NotPossible.status(
+            "this certificate is not from a sign-in; nothing was changed, use `kvctl identity revoke --certificate`",
+        ));
+    };
+    let body = body_of(Change::CertificateRevoke(log::CertificateRevoke {
+        identity: certificate.identity.clone(),
+        id: certificate.shown.id,
+    }));
+    context
+        .propose_own(certificate.identity.clone(), String::new(), body, deadline)
+        .await?;
+    // A follower applies the entry after the leader has answered.
+    context.barrier(deadline).await
+}
