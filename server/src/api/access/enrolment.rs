@@ -220,7 +220,12 @@ impl Attempt<'_> {
             known.and_then(|known| known.valid_certificates(now).find(|one| one.id == key));
         let listed = listed
             .filter(|one| one.token == token && !one.renewed && !access.is_from_sign_in(identity));
-        if let Some(listed) = listed.filter(|_| !access.is_token_revoked(token)) {
+        // The cluster forgets a token, and with it a revocation.
+        let retired_ms = state.retired_before().map_or(0, Timestamp::as_millis);
+        let oldest_ms = now.as_millis().saturating_sub(FETCH_MS).max(retired_ms);
+        if let Some(listed) =
+            listed.filter(|one| one.issued_at_ms >= oldest_ms && !access.is_token_revoked(token))
+        {
             return Ok(Answer::Listed(*listed));
         }
         let waiting = access
@@ -364,6 +369,8 @@ fn endpoints(state: &State) -> Vec<String> {
     serving.map(|member| member.address.to_string()).collect()
 }
 
+/// How long a machine can fetch the certificate for a listed key with a token that has ended.
+const FETCH_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 const SESSION_MS: u64 = 60 * 60 * 1_000;
 const MAX_SESSION_MS: u64 = 24 * SESSION_MS;
 /// A console runs unattended, so its token must outlast it.

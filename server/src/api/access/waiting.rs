@@ -36,7 +36,7 @@ pub(super) async fn refuse(
     });
     let name = identity.trim_start_matches("client/");
     let mut advice = format!(
-        "an administrator can hand the name over with `kvctl identity admit {name} --key {key:016x}`"
+        "an administrator can allow this request with `kvctl identity admit {name} --key {key:016x}`"
     );
     match (known, state.access().check_room_to_wait(&machine)) {
         (Some(known), _) if known.rejected => {

@@ -258,3 +258,26 @@ fn planned_rotation_survives_the_log() {
     let command = Command::internal("client/admin", planned("old", "admin's key"));
     assert_eq!(Command::decode(command.encode()).unwrap(), command);
 }
+
+#[test]
+fn a_sign_in_token_outlasts_only_a_planned_rotation() {
+    for (request, is_revoked) in [(planned("old", "k"), false), (wanted(4, "old", "k"), true)] {
+        let mut store = store_with_removed_member();
+        let token = holdfast_proto::v1::EnrolmentToken {
+            id: 7,
+            sign_in: true,
+            name: "sso.*".to_owned(),
+            expires_at_ms: u64::MAX,
+            ..Default::default()
+        };
+        let create =
+            holdfast_core::access::IdentityChange::CreateToken(TokenDigest::of(b"secret"), token);
+        store.done(Body::IdentityChange(Box::new(create)));
+        store.done(request);
+        store.done(begin(2, "new", ""));
+        store.done(taken(2, "new", 1));
+        store.done(taken(2, "new", 2));
+        store.done(Body::AuthorityRetire(1));
+        assert_eq!(store.state.access().is_token_revoked(7), is_revoked);
+    }
+}

@@ -7,6 +7,7 @@ mod anchors;
 mod archive;
 mod authority;
 mod debug;
+mod enrolment;
 mod fleet;
 mod guards;
 mod hash;
