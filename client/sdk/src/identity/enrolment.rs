@@ -236,11 +236,23 @@ impl Enrolment {
         person.send(request, &ClientKey::generate()).await
     }
 
-    async fn send(
+    /// The roles that this sign-in token can grant. Changes nothing.
+    pub async fn sign_in_roles(&self) -> Result<Vec<String>, EnrolmentError> {
+        // A stranger without roles gets no identity, and the answer lists the token's roles.
+        let stranger = format!("sso.{:032x}", rand::random::<u128>());
+        let request = v1::EnrollRequest {
+            subject: stranger.clone(),
+            ..v1::EnrollRequest::default()
+        };
+        let (stranger, key) = (self.clone().with_name(stranger), ClientKey::generate());
+        Ok(stranger.call(request, &key).await?.roles)
+    }
+
+    async fn call(
         &self,
         request: v1::EnrollRequest,
         key: &ClientKey,
-    ) -> Result<Enrolled, EnrolmentError> {
+    ) -> Result<v1::EnrollResponse, EnrolmentError> {
         let client = self
             .client()
             .map_err(|error| EnrolmentError::Refused(error.to_string()))?;
@@ -254,10 +266,16 @@ impl Enrolment {
             let request = attempt.request(request.clone());
             async move { attempt.access().enroll(request).await }
         });
-        let response = response
-            .await
-            .map_err(|failure| self.error(failure))?
-            .message;
+        let response = response.await.map_err(|failure| self.error(failure))?;
+        Ok(response.message)
+    }
+
+    async fn send(
+        &self,
+        request: v1::EnrollRequest,
+        key: &ClientKey,
+    ) -> Result<Enrolled, EnrolmentError> {
+        let response = self.call(request, key).await?;
         if response.certificate.is_empty() {
             return Err(EnrolmentError::NoRole);
         }

@@ -22,20 +22,33 @@ pub(super) async fn sign_in(
     request: v1::EnrollRequest,
 ) -> Result<v1::EnrollResponse, Status> {
     let (subject, roles) = (request.subject, request.roles);
-    let sign_in = SignIn {
-        identity: identity[..].into(),
-        subject: subject.clone(),
-        roles: roles.clone(),
-        token: attempt.token,
-    };
     let checked = attempt.check(|state, now| {
-        let (token, claim) = state.access().check_sign_in(&sign_in, now)?;
-        Ok((token.clone(), claim, state.access().roles_of(&identity)))
+        let access = state.access();
+        let mut sign_in = SignIn {
+            identity: identity[..].into(),
+            subject: subject.clone(),
+            roles: roles.clone(),
+            token: attempt.token,
+        };
+        // Before the search, which only a valid token may cause.
+        access.check_sign_in(&sign_in, now)?;
+        // An account keeps its first name. Under a second one, it could approve its own proposals.
+        let mut all = access.identities();
+        let first = all.find(|(_, known)| known.subject == subject && known.revoked.is_none());
+        if let Some((first, _)) = first {
+            sign_in.identity = first.clone();
+        }
+        let (token, claim) = access.check_sign_in(&sign_in, now)?;
+        let earlier = access.roles_of(&sign_in.identity);
+        Ok((sign_in.identity.to_string(), token.clone(), claim, earlier))
     });
-    let (token, claim, earlier) = checked.await?;
+    let (identity, token, claim, earlier) = checked.await?;
     let signed = match claim {
         _ if roles.is_empty() && (earlier.is_empty() || claim == Claim::Waits) => {
-            return Ok(v1::EnrollResponse::default());
+            return Ok(v1::EnrollResponse {
+                roles: token.roles,
+                ..v1::EnrollResponse::default()
+            });
         }
         _ if roles.is_empty() => None,
         Claim::Waits => {
