@@ -1,9 +1,11 @@
 //! `console`: serves the web console on loopback, with the operator's own context.
 //!
+//! * `serve`: offers the same pages over HTTPS, to people who sign in with OpenID Connect.
 //! * `launch`: opens the browser. `auth`: decides which requests are the operator's.
 //! * `server`: headers, sign-in and assets. `request`: the fields of a request.
 //! * `pages`: one module for each page. `view`: the HTML that they share.
-//! * `state`: what outlives a request, with `monitor` (health and traffic) and `pending` (results between two requests).
+//! * `state`: what outlives a request, with `operator` (the navigation), `monitor` (health and traffic) and `pending`
+//!   (results between two requests).
 //! * `scan`: reads a bounded part of any number of keys.
 //!
 //! Invariants:
@@ -11,20 +13,23 @@
 //! 2. All HTML comes from `maud`, which escapes what it inserts.
 //! 3. A secret's value appears only in the response to `reveal`, which is not a page.
 //! 4. A `GET` changes nothing in the cluster.
+//! 5. A page uses only its `Console` and its request: no global state, and no file of this machine.
 
 mod auth;
 mod download;
 mod launch;
 mod monitor;
+mod operator;
 mod pages;
 mod pending;
 mod request;
 mod scan;
+mod serve;
 mod server;
 mod state;
 mod view;
 
-use std::{future::IntoFuture as _, net::Ipv4Addr, sync::Arc};
+use std::{future::IntoFuture as _, net::Ipv4Addr, path::PathBuf, sync::Arc};
 
 use serde_json::json;
 use tokio::net::TcpListener;
@@ -36,6 +41,9 @@ use crate::{error::CommandError, session::Session, signals};
 ///
 /// Serves it on 127.0.0.1 with your own context and roles, until ctrl-c. One browser can sign in, with a token that works
 /// once. $BROWSER selects the browser.
+///
+/// With --serve, it is a service for people without a shell: they sign in with their company account, and get the roles
+/// of their groups. Your context then only reads the HTTPS certificate.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ConsoleCommand {
     /// Port on 127.0.0.1 [default: a free one]
@@ -45,10 +53,18 @@ pub(crate) struct ConsoleCommand {
     /// Only print the address and the token, for example to connect through an SSH tunnel
     #[arg(long)]
     no_browser: bool,
+
+    /// Serve it over HTTPS with these settings [default: /etc/holdfast/console.toml]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["port", "no_browser"])]
+    #[arg(num_args = 0..=1, default_missing_value = "/etc/holdfast/console.toml")]
+    serve: Option<PathBuf>,
 }
 
 impl ConsoleCommand {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        if let Some(file) = &self.serve {
+            return serve::run(session, file).await;
+        }
         let port = self.port.unwrap_or(0);
         let failed = |error| {
             CommandError::failed(format!(
@@ -59,7 +75,7 @@ impl ConsoleCommand {
             .await
             .map_err(failed)?;
         let address = listener.local_addr().map_err(failed)?;
-        let console = Arc::new(Console::connect(session.client()?).await?);
+        let console = Arc::new(Console::connect(session.client()?, None).await?);
         let auth = Arc::new(Auth::new(address.port())?);
         let mut signals = signals::listen()?;
 

@@ -212,7 +212,7 @@ impl Session {
         ));
     }
 
-    fn options(&self) -> ClientOptions {
+    pub(crate) fn options(&self) -> ClientOptions {
         let defaults = ClientOptions::default();
         ClientOptions {
             request_timeout: self.common.timeout,
@@ -223,7 +223,7 @@ impl Session {
     }
 }
 
-fn state_folder() -> Option<PathBuf> {
+pub(crate) fn state_folder() -> Option<PathBuf> {
     let named = |name| {
         std::env::var_os(name)
             .map(PathBuf::from)

@@ -81,14 +81,15 @@ impl Auth {
         let has_cookie = cookies
             .split(';')
             .any(|cookie| equal(cookie.trim(), &self.cookie));
-        (has_cookie && equal(base, &self.base) && is_same_origin(method, headers)).then_some(page)
+        (has_cookie && equal(base, &self.base) && is_same_origin("http://", method, headers))
+            .then_some(page)
     }
 }
 
 /// `SameSite` does not prevent forged requests here: all ports of a host are one site.
-fn is_same_origin(method: &Method, headers: &HeaderMap) -> bool {
+pub(super) fn is_same_origin(scheme: &str, method: &Method, headers: &HeaderMap) -> bool {
     let has_own_origin = match header(headers, "origin") {
-        Some(origin) => origin.strip_prefix("http://") == header(headers, "host"),
+        Some(origin) => origin.strip_prefix(scheme) == header(headers, "host"),
         None => method == Method::GET,
     };
     has_own_origin
@@ -98,15 +99,15 @@ fn is_same_origin(method: &Method, headers: &HeaderMap) -> bool {
         )
 }
 
-fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+pub(super) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok()
 }
 
-fn equal(one: &str, other: &str) -> bool {
+pub(super) fn equal(one: &str, other: &str) -> bool {
     one.as_bytes().ct_eq(other.as_bytes()).into()
 }
 
-fn random() -> Result<String, CommandError> {
+pub(super) fn random() -> Result<String, CommandError> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(|error| {
         CommandError::failed(format!("the system provides no random numbers: {error}"))

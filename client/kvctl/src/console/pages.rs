@@ -111,7 +111,7 @@ pub(super) async fn respond(console: &Console, page: &str, request: extract::Req
 async fn route(console: &Console, method: &str, page: &str, request: &Request) -> Outcome {
     // Boxing keeps the compiler from merging all pages into one state machine.
     let reply = match (method, page) {
-        ("GET", "") => return Ok(Reply::redirect(&Link::to("overview"))),
+        ("GET", "") => return Ok(Reply::redirect(&Link::to(console.operator.lock().home()))),
         ("GET", "overview") => return Ok(overview::show(console)),
         ("GET", "apps") => apps::list(console).boxed(),
         ("GET", "apps-show") => apps::show(console, request).boxed(),

@@ -17,7 +17,8 @@ impl<T> Pending<T> {
     pub(super) fn new() -> Self {
         Self {
             items: Mutex::default(),
-            next_id: AtomicU64::new(1),
+            // A tab of an earlier session must not name an item of this one.
+            next_id: AtomicU64::new(getrandom::u32().unwrap_or(1).into()),
         }
     }
 

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, fmt, str::FromStr};
 use axum::{
     body::{Bytes, to_bytes},
     extract,
+    http::Uri,
 };
 use holdfast_client::{Key, Revision};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
@@ -35,9 +36,16 @@ impl Request {
             Some(kind) if kind == "application/octet-stream" => (Bytes::new(), body),
             _ => (body, Bytes::new()),
         };
-        let query = head.uri.query().unwrap_or_default();
-        let fields = decode(query.as_bytes()).chain(decode(&form)).collect();
+        let mut fields = Self::of_query(&head.uri).fields;
+        fields.extend(decode(&form));
         Ok(Self { fields, file })
+    }
+
+    pub(super) fn of_query(uri: &Uri) -> Self {
+        Self {
+            fields: decode(uri.query().unwrap_or_default().as_bytes()).collect(),
+            file: Bytes::new(),
+        }
     }
 
     pub(super) fn bytes(&self, name: &str) -> &[u8] {

@@ -12,14 +12,28 @@ use super::{auth::Auth, pages, request::Request, state::Console, view::layout};
 
 pub(super) fn router(auth: Arc<Auth>, console: Arc<Console>) -> Router {
     Router::new().fallback(move |request: extract::Request| async move {
-        let mut response = respond(&auth, console, request).await;
-        for (name, value) in HEADERS {
-            response
-                .headers_mut()
-                .insert(name, HeaderValue::from_static(value));
-        }
-        response
+        protect(respond(&auth, console, request).await)
     })
+}
+
+/// Adds the headers of every response.
+pub(super) fn protect(mut response: Response) -> Response {
+    for (name, value) in HEADERS {
+        response
+            .headers_mut()
+            .insert(name, HeaderValue::from_static(value));
+    }
+    response
+}
+
+pub(super) fn asset(path: &str) -> Option<Response> {
+    let (kind, text) = match path {
+        "/console.css" => ("text/css", include_str!("assets/console.css")),
+        "/console.js" => ("text/javascript", include_str!("assets/console.js")),
+        "/icon.svg" => ("image/svg+xml", include_str!("assets/icon.svg")),
+        _ => return None,
+    };
+    Some(([("content-type", kind)], text).into_response())
 }
 
 async fn respond(auth: &Auth, console: Arc<Console>, request: extract::Request) -> Response {
@@ -27,13 +41,11 @@ async fn respond(auth: &Auth, console: Arc<Console>, request: extract::Request) 
         let message = "Wrong host or port. Use the address that kvctl console has printed.";
         return (StatusCode::MISDIRECTED_REQUEST, message).into_response();
     }
-    let asset =
-        |kind: &'static str, text: &'static str| ([("content-type", kind)], text).into_response();
     let path = request.uri().path().to_owned();
+    if let Some(asset) = asset(&path) {
+        return asset;
+    }
     match path.as_str() {
-        "/console.css" => asset("text/css", include_str!("assets/console.css")),
-        "/console.js" => asset("text/javascript", include_str!("assets/console.js")),
-        "/icon.svg" => asset("image/svg+xml", include_str!("assets/icon.svg")),
         "/" if request.method() == Method::POST => sign_in(auth, request).await,
         "/" => layout::sign_in(None).into_response(),
         path => match auth.admit(request.method(), path, request.headers()) {
@@ -44,7 +56,11 @@ async fn respond(auth: &Auth, console: Arc<Console>, request: extract::Request) 
 }
 
 /// A change runs as a task of its own, so that closing the tab does not leave half of an import.
-async fn serve(console: Arc<Console>, page: String, request: extract::Request) -> Response {
+pub(super) async fn serve(
+    console: Arc<Console>,
+    page: String,
+    request: extract::Request,
+) -> Response {
     if request.method() == Method::GET {
         return pages::respond(&console, &page, request).await;
     }
@@ -56,7 +72,12 @@ async fn serve(console: Arc<Console>, page: String, request: extract::Request) -
 async fn sign_in(auth: &Auth, request: extract::Request) -> Response {
     let request = Request::read(request, MAX_SIGN_IN_BYTES).await.ok();
     match request.and_then(|request| auth.sign_in(request.text("token").trim())) {
-        Some(cookie) => ([("set-cookie", cookie)], layout::signed_in(auth.base())).into_response(),
+        // An HTTP redirect would still count as a request of the sign-in file, and carry no cookie.
+        Some(cookie) => (
+            [("set-cookie", cookie)],
+            layout::forward("Signed in", &format!("{}overview", auth.base())),
+        )
+            .into_response(),
         None => forbidden(
             "The token is wrong or has been used. Start kvctl console again for a new one.",
         ),

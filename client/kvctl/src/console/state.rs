@@ -1,12 +1,15 @@
-//! What the requests of the console share.
+//! What the requests of one person share. A served console has one of these for each session.
 
-use std::time::Duration;
+use std::{
+    sync::Arc,
+    time::{Duration, Instant, SystemTime},
+};
 
-use holdfast_client::{Capabilities, Capability, Client, Key, KeyRange, formats::ImportPlan};
+use holdfast_client::{Capability, Client, Key, KeyRange, formats::ImportPlan};
 use maud::Markup;
 use parking_lot::Mutex;
 
-use super::{monitor::Monitor, pending::Pending};
+use super::{monitor::Monitor, operator::Operator, pending::Pending};
 use crate::error::CommandError;
 
 pub(super) struct Console {
@@ -16,13 +19,9 @@ pub(super) struct Console {
     /// Results of actions, for the page that follows the redirect.
     pub(super) results: Pending<Markup>,
     pub(super) dry_runs: Pending<DryRun>,
-}
-
-/// What the navigation shows. It is cached, because asking needs a quorum and the overview must work without one.
-#[derive(Clone, Default)]
-pub(super) struct Operator {
-    pub(super) identity: String,
-    pub(super) capabilities: Capabilities,
+    /// `None` in a console on loopback.
+    pub(super) session_end: Option<SystemTime>,
+    operator_asked: Mutex<Instant>,
 }
 
 /// An import that the operator has seen and may confirm.
@@ -34,7 +33,10 @@ pub(super) struct DryRun {
 
 impl Console {
     /// Succeeds if any node responds.
-    pub(super) async fn connect(client: Client) -> Result<Self, CommandError> {
+    pub(super) async fn connect(
+        client: Client,
+        session_end: Option<SystemTime>,
+    ) -> Result<Self, CommandError> {
         let health = client.cluster().health().await?;
         let has_quorum = health.status.has_quorum();
         let console = Self {
@@ -43,8 +45,10 @@ impl Console {
             operator: Mutex::default(),
             results: Pending::new(),
             dry_runs: Pending::new(),
+            session_end,
+            operator_asked: Mutex::new(Instant::now()),
         };
-        if has_quorum {
+        if has_quorum || session_end.is_some() {
             console.refresh_operator().await;
         }
         Ok(console)
@@ -68,24 +72,25 @@ impl Console {
         futures::future::join(health, operator).await;
     }
 
+    /// Instead of [`Self::keep_current`], so that idle sessions cause no requests.
+    pub(super) async fn refresh_for(self: &Arc<Self>, page: &str) {
+        if page == "overview" && self.monitor.lock().received.elapsed() > HEALTH_INTERVAL / 2 {
+            let health = self.client.cluster().health().await;
+            self.monitor.lock().record(health);
+        }
+        let mut asked = self.operator_asked.lock();
+        if asked.elapsed() > OPERATOR_INTERVAL {
+            *asked = Instant::now();
+            let console = Arc::clone(self);
+            tokio::spawn(async move { console.refresh_operator().await });
+        }
+    }
+
     /// Keeps the previous answer if the cluster gives none.
     pub(super) async fn refresh_operator(&self) {
-        let mut operator = Operator::default();
-        for capability in [
-            Capability::AdminPolicy,
-            Capability::AdminAudit,
-            Capability::AdminBackup,
-        ] {
-            let Ok(decision) = self.client.access().can("", capability, None).await else {
-                return;
-            };
-            operator.identity = decision.identity;
-            if decision.allowed {
-                operator.capabilities =
-                    operator.capabilities.union(Capabilities::of(&[capability]));
-            }
+        if let Ok(operator) = Operator::ask(self).await {
+            *self.operator.lock() = operator;
         }
-        *self.operator.lock() = operator;
     }
 
     /// Whether the operator has a capability for a key. Unlike a refused call, asking leaves no audit record.

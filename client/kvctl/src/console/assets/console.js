@@ -24,7 +24,8 @@ async function parse(response) {
  */
 async function request(url, options) {
   const response = await fetch(url, options).catch(() => {
-    throw new Error("The console does not respond. Start kvctl console again.");
+    const advice = document.getElementById("sign-out") ? "Try again later." : "Start kvctl console again.";
+    throw new Error(`The console does not respond. ${advice}`);
   });
   if (response.ok) return response;
   const message = (await parse(response)).querySelector("[role=alert]:not([hidden])");

@@ -1,11 +1,10 @@
 //! The document around the content of a page.
 
 use axum::response::Html;
-use holdfast_client::Capability;
 use maud::{DOCTYPE, Markup, html};
 
 use super::Tone;
-use crate::console::state::Console;
+use crate::{console::state::Console, convert::time};
 
 /// A page with the navigation, in which `section` is marked.
 pub(in crate::console) fn page(
@@ -19,15 +18,19 @@ pub(in crate::console) fn page(
     let body = html! {
         a.skip href="#content" { "Skip to the content" }
         header {
-            a.brand href="overview" { img src="/icon.svg" alt=""; "Holdfast" }
+            a.brand href=(operator.home()) { img src="/icon.svg" alt=""; "Holdfast" }
             nav aria-label="Pages" {
-                @for (page, name, needs) in SECTIONS {
-                    @if needs.is_none_or(|needs| operator.capabilities.contains(needs)) {
-                        a href=(page) aria-current=[(page == section).then_some("page")] { (name) }
-                    }
+                @for (page, name) in &operator.sections {
+                    a href=(page) aria-current=[(*page == section).then_some("page")] { (name) }
                 }
             }
             p.identity { strong { (cluster) } " " span { (operator.identity) } }
+            @if let Some(end) = console.session_end {
+                form id="sign-out" method="post" action="/sign-out" {
+                    button { "Sign out" }
+                    small.faint { "Session ends " (time::short(time::from_system_time(end))) " UTC" }
+                }
+            }
         }
         main {
             h1 { (title) }
@@ -38,29 +41,36 @@ pub(in crate::console) fn page(
     document(&format!("{title} · {cluster}"), html! {}, body)
 }
 
-/// Every local user can request this page, so it says nothing about the cluster.
-pub(in crate::console) fn sign_in(problem: Option<&str>) -> Html<String> {
+/// Anyone can request this page, so it says nothing about the cluster.
+pub(in crate::console) fn entrance(title: &str, content: Markup) -> Html<String> {
     let body = html! {
         main.sign-in {
             h1.brand { img src="/icon.svg" alt=""; "Holdfast" }
-            @if let Some(problem) = problem { (Tone::Bad.message(problem)) }
-            form.card.stack method="post" action="/" {
-                label {
-                    "Token that kvctl console has printed"
-                    input name="token" autocomplete="off" spellcheck="false" required autofocus;
-                }
-                button.primary { "Sign in" }
-            }
+            (content)
         }
     };
-    document("Sign in", html! {}, body)
+    document(title, html! {}, body)
 }
 
-/// Leads to the overview. An HTTP redirect would still count as a request of the sign-in file, and carry no cookie.
-pub(in crate::console) fn signed_in(base: &str) -> Html<String> {
-    let head = html! { meta http-equiv="refresh" content={ "0; url=" (base) "overview" }; };
-    let body = html! { main.sign-in { a href={ (base) "overview" } { "Continue" } } };
-    document("Signed in", head, body)
+pub(in crate::console) fn sign_in(problem: Option<&str>) -> Html<String> {
+    let content = html! {
+        @if let Some(problem) = problem { (Tone::Bad.message(problem)) }
+        form.card.stack method="post" action="/" {
+            label {
+                "Token that kvctl console has printed"
+                input name="token" autocomplete="off" spellcheck="false" required autofocus;
+            }
+            button.primary { "Sign in" }
+        }
+    };
+    entrance("Sign in", content)
+}
+
+/// Leads to `url` with a navigation of its own, unlike an HTTP redirect.
+pub(in crate::console) fn forward(title: &str, url: &str) -> Html<String> {
+    let head = html! { meta http-equiv="refresh" content={ "0; url=" (url) }; };
+    let body = html! { main.sign-in { a href=(url) { "Continue" } } };
+    document(title, head, body)
 }
 
 fn document(title: &str, head: Markup, body: Markup) -> Html<String> {
@@ -81,18 +91,3 @@ fn document(title: &str, head: Markup, body: Markup) -> Html<String> {
     };
     Html(document.into_string())
 }
-
-const SECTIONS: [(&str, &str, Option<Capability>); 12] = [
-    ("overview", "Overview", None),
-    ("apps", "Apps", None),
-    ("parameters", "Parameters", None),
-    ("changes", "Changes", None),
-    ("secrets", "Secrets", None),
-    ("escrow", "Escrow", None),
-    ("certificates", "Certificates", None),
-    ("services", "Services", None),
-    ("fleet", "Fleet", None),
-    ("access", "Access", None),
-    ("audit", "Audit", Some(Capability::AdminAudit)),
-    ("backups", "Backups", Some(Capability::AdminBackup)),
-];
