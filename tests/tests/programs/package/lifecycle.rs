@@ -47,7 +47,8 @@ const INIT_AND_ENABLE_START_A_CLUSTER: &str = r#"
 "#;
 
 const UNITS_ARE_VALID_AND_HARDENED: &str = r#"
-    test -z "$(systemd-analyze verify --man=no holdfast.service kvagent.service 2>&1)"
+    test -z "$(systemd-analyze verify --man=no holdfast{,-console}.service kvagent.service 2>&1)"
+    systemd-analyze security --offline=yes --threshold=20 holdfast-console.service
     systemd-analyze security --offline=yes --threshold=20 holdfast.service
     grep -P "^Uid:\t$(id -u holdfast)\t" /proc/$(pid_of holdfast)/status
     findmnt --task $(pid_of holdfast) --options ro /
