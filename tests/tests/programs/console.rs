@@ -9,6 +9,7 @@ mod http;
 mod overview;
 mod parameters;
 mod scale;
+mod served;
 mod services;
 mod sign_in;
 

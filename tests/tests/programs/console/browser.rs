@@ -47,7 +47,7 @@ impl Browser {
         }
         let preferences = json!({ "download.default_directory": browser.folder.join("Downloads") });
         let options = json!({ "binary": chromium, "args": arguments, "prefs": preferences });
-        let wanted = json!({ "goog:chromeOptions": options, "unhandledPromptBehavior": "accept" });
+        let wanted = json!({ "goog:chromeOptions": options, "unhandledPromptBehavior": "accept", "acceptInsecureCerts": true });
         let session = browser.post(
             "/session",
             json!({ "capabilities": { "alwaysMatch": wanted } }),
@@ -184,6 +184,23 @@ impl Browser {
         }
     }
 
+    /// `name=value`, also of a cookie that scripts cannot read.
+    pub(super) fn cookie(&self, name: &str) -> String {
+        let found = self.call("GET", &format!("/cookie/{name}"), json!({}));
+        format!("{name}={}", found.unwrap()["value"].as_str().unwrap())
+    }
+
+    pub(super) fn delete_cookie(&self, name: &str) {
+        let path = format!("/cookie/{name}");
+        self.call("DELETE", &path, json!({})).unwrap();
+    }
+
+    /// Forgets the sessions of all sites.
+    pub(super) fn clear_cookies(&self) {
+        let command = json!({ "cmd": "Network.clearBrowserCookies", "params": {} });
+        self.post("/goog/cdp/execute", command);
+    }
+
     #[track_caller]
     pub(super) fn post(&self, path: &str, body: Json) -> Json {
         self.call("POST", path, body).unwrap()
@@ -267,5 +284,5 @@ const ARGUMENTS: &[&str] = &[
     "--disable-component-update",
     "--disable-sync",
     "--no-proxy-server",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ];

@@ -1,7 +1,7 @@
 //! An HTTP client that sends exactly the headers that a test names.
 
 use std::{
-    io::{self, BufRead as _, BufReader, Read as _, Write as _},
+    io::{self, BufRead as _, BufReader, Read, Write},
     net::TcpStream,
 };
 
@@ -30,8 +30,21 @@ pub(super) fn send(
     headers: &[&str],
     body: &str,
 ) -> io::Result<Response> {
-    let mut stream = TcpStream::connect(address)?;
+    exchange(connect(address)?, request, headers, body)
+}
+
+pub(super) fn connect(address: &str) -> io::Result<TcpStream> {
+    let stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(2 * super::TIMEOUT))?;
+    Ok(stream)
+}
+
+pub(super) fn exchange(
+    mut stream: impl Read + Write,
+    request: &str,
+    headers: &[&str],
+    body: &str,
+) -> io::Result<Response> {
     let (headers, length) = (headers.join("\r\n"), body.len());
     stream.write_all(
         format!("{request} HTTP/1.1\r\n{headers}\r\nContent-Length: {length}\r\n\r\n{body}")
