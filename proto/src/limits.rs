@@ -108,6 +108,8 @@ pub const RETENTION_AGE_MS: u64 = 30 * 24 * 60 * 60 * 1_000;
 pub const RETENTION_BYTES: u64 = 1024 * 1024;
 /// Minimum time for which the history of a deleted key is kept, in ms, unless retention is disabled.
 pub const DELETED_KEY_MS: u64 = 24 * 60 * 60 * 1_000;
+/// Maximum size of what a machine stores in its folder of escrow, in bytes: keys and values plus 512 per key.
+pub const ESCROW_MACHINE_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum number of fleet reports. The oldest stale reports are evicted first.
 pub const FLEET_REPORTS: usize = 40_000;
 /// Maximum number of fleet reports per identity.

@@ -27,7 +27,7 @@ pub(crate) fn all(dir: &Arc<NodeDir>, audit: &audit::Settings) -> Vec<Box<dyn Fe
         Box::new(transit::Transit),
         Box::new(lost_keys::LostKeys),
         Box::new(alerts::Alerts::default()),
-        Box::new(escrow::Escrow),
+        Box::new(escrow::Escrow::default()),
         Box::new(recovery::kit::KitCheck::default()),
         Box::new(syslog::Syslog::new(audit)),
     ]

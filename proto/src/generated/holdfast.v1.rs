@@ -4000,6 +4000,9 @@ pub struct NodeReport {
     /// file to delete with the kit, if the node cannot see that folder
     #[prost(string, tag = "32")]
     pub recovery_kit_note: ::prost::alloc::string::String,
+    /// of its newest backup
+    #[prost(uint64, tag = "33")]
+    pub backup_revision: u64,
 }
 /// A client whose certificate was refused in the last minutes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13467,6 +13470,633 @@ pub mod monitoring_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "holdfast.v1.Monitoring";
     impl<T> tonic::server::NamedService for MonitoringServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// A secret of a machine, without its value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EscrowDeposit {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub revision: u64,
+    /// active, doubtful, unconfirmed or replaced
+    #[prost(string, tag = "4")]
+    pub state: ::prost::alloc::string::String,
+    /// empty: not revealed
+    #[prost(string, tag = "5")]
+    pub revealed_by: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub revealed_at_ms: u64,
+    /// when the machine last said that it uses it; 0: it is not in use
+    #[prost(uint64, tag = "7")]
+    pub confirmed_at_ms: u64,
+    /// the machine has then looked at its disk
+    #[prost(bool, tag = "8")]
+    pub checked: bool,
+    /// the host that uses it; empty: unknown
+    #[prost(string, tag = "9")]
+    pub host: ::prost::alloc::string::String,
+    /// the host names that the machine has had
+    #[prost(string, repeated, tag = "10")]
+    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// kinds of problems
+    #[prost(string, repeated, tag = "11")]
+    pub doubts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EscrowProblem {
+    #[prost(string, tag = "1")]
+    pub machine: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// the cause, and what to do
+    #[prost(string, tag = "3")]
+    pub detail: ::prost::alloc::string::String,
+    /// absent: there is none
+    #[prost(message, optional, tag = "4")]
+    pub deposit: ::core::option::Option<EscrowDeposit>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EscrowFindRequest {
+    /// a name, a host name, a part of one, or the start of an id, in any case; empty: all
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    /// the text is exactly the name of a machine
+    #[prost(bool, tag = "2")]
+    pub exact: bool,
+    #[prost(enumeration = "Consistency", tag = "3")]
+    pub consistency: i32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EscrowFindResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// by machine and name, then newest first
+    #[prost(message, repeated, tag = "2")]
+    pub deposits: ::prost::alloc::vec::Vec<EscrowDeposit>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EscrowReportRequest {
+    /// older secrets are reported
+    #[prost(uint64, tag = "1")]
+    pub max_age_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EscrowReportResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// the most urgent kinds first
+    #[prost(message, repeated, tag = "2")]
+    pub problems: ::prost::alloc::vec::Vec<EscrowProblem>,
+}
+/// A deposited secret that the machine puts to use once a backup has it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EscrowNext {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// the secret XOR a random pad that only the machine has; empty in a request: as before
+    #[prost(bytes = "bytes", tag = "2")]
+    pub masked: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EscrowCheckInRequest {
+    /// what the secret is for
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// of the secret in use; empty: the machine knows none
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    /// of the secret that it has replaced
+    #[prost(string, tag = "3")]
+    pub previous_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "EscrowCheck", tag = "4")]
+    pub check: i32,
+    /// the check has not been reported yet
+    #[prost(bool, tag = "5")]
+    pub fresh: bool,
+    /// why the machine cannot check or replace the secret
+    #[prost(string, tag = "6")]
+    pub problem: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub host: ::prost::alloc::string::String,
+    /// of its last check-in
+    #[prost(string, tag = "8")]
+    pub previous_host: ::prost::alloc::string::String,
+    /// a digest that differs between copies of a machine
+    #[prost(string, tag = "9")]
+    pub hardware: ::prost::alloc::string::String,
+    /// from the last response; shows whether the cluster has lost that check-in
+    #[prost(uint64, tag = "10")]
+    pub heard_at_ms: u64,
+    #[prost(message, optional, tag = "11")]
+    pub next: ::core::option::Option<EscrowNext>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct EscrowCheckInResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// why the secret must be replaced at once; empty: it need not
+    #[prost(string, tag = "2")]
+    pub replace: ::prost::alloc::string::String,
+    /// that cause may repeat, so the machine pauses after many deposits
+    #[prost(bool, tag = "3")]
+    pub paced: bool,
+    /// the newest ones of this name, newest first
+    #[prost(message, repeated, tag = "4")]
+    pub deposits: ::prost::alloc::vec::Vec<EscrowDeposit>,
+    /// cluster time of the stored check-in; 0: the cluster stores none
+    #[prost(uint64, tag = "5")]
+    pub heard_at_ms: u64,
+    /// absent: none, or it must not be used any more
+    #[prost(message, optional, tag = "6")]
+    pub next: ::core::option::Option<EscrowNext>,
+    #[prost(bool, tag = "7")]
+    pub next_is_backed_up: bool,
+}
+/// What a machine has found on its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum EscrowCheck {
+    /// it cannot look
+    Unspecified = 0,
+    Present = 1,
+    Gone = 2,
+}
+impl EscrowCheck {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ESCROW_CHECK_UNSPECIFIED",
+            Self::Present => "ESCROW_CHECK_PRESENT",
+            Self::Gone => "ESCROW_CHECK_GONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ESCROW_CHECK_UNSPECIFIED" => Some(Self::Unspecified),
+            "ESCROW_CHECK_PRESENT" => Some(Self::Present),
+            "ESCROW_CHECK_GONE" => Some(Self::Gone),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+#[cfg(feature = "grpc")]
+pub mod escrow_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    #[derive(Debug, Clone)]
+    pub struct EscrowClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl EscrowClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> EscrowClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> EscrowClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            EscrowClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Searches the deposits that the caller may list.
+        pub async fn find(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EscrowFindRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EscrowFindResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static("/holdfast.v1.Escrow/Find");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Escrow", "Find"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists what is wrong with the deposits of all machines. Requires `list` on escrow/.
+        pub async fn report(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EscrowReportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EscrowReportResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Escrow/Report",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("holdfast.v1.Escrow", "Report"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// A machine says which secret it uses, and learns whether to replace it. Requires `read` and `create` on its folder.
+        pub async fn check_in(
+            &mut self,
+            request: impl tonic::IntoRequest<super::EscrowCheckInRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EscrowCheckInResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/holdfast.v1.Escrow/CheckIn",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("holdfast.v1.Escrow", "CheckIn"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+#[cfg(feature = "grpc")]
+pub mod escrow_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with EscrowServer.
+    #[async_trait]
+    pub trait Escrow: std::marker::Send + std::marker::Sync + 'static {
+        /// Searches the deposits that the caller may list.
+        async fn find(
+            &self,
+            request: tonic::Request<super::EscrowFindRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EscrowFindResponse>,
+            tonic::Status,
+        >;
+        /// Lists what is wrong with the deposits of all machines. Requires `list` on escrow/.
+        async fn report(
+            &self,
+            request: tonic::Request<super::EscrowReportRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EscrowReportResponse>,
+            tonic::Status,
+        >;
+        /// A machine says which secret it uses, and learns whether to replace it. Requires `read` and `create` on its folder.
+        async fn check_in(
+            &self,
+            request: tonic::Request<super::EscrowCheckInRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::EscrowCheckInResponse>,
+            tonic::Status,
+        >;
+    }
+    #[derive(Debug)]
+    pub struct EscrowServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> EscrowServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for EscrowServer<T>
+    where
+        T: Escrow,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/holdfast.v1.Escrow/Find" => {
+                    #[allow(non_camel_case_types)]
+                    struct FindSvc<T: Escrow>(pub Arc<T>);
+                    impl<T: Escrow> tonic::server::UnaryService<super::EscrowFindRequest>
+                    for FindSvc<T> {
+                        type Response = super::EscrowFindResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EscrowFindRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Escrow>::find(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = FindSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Escrow/Report" => {
+                    #[allow(non_camel_case_types)]
+                    struct ReportSvc<T: Escrow>(pub Arc<T>);
+                    impl<
+                        T: Escrow,
+                    > tonic::server::UnaryService<super::EscrowReportRequest>
+                    for ReportSvc<T> {
+                        type Response = super::EscrowReportResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EscrowReportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Escrow>::report(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ReportSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/holdfast.v1.Escrow/CheckIn" => {
+                    #[allow(non_camel_case_types)]
+                    struct CheckInSvc<T: Escrow>(pub Arc<T>);
+                    impl<
+                        T: Escrow,
+                    > tonic::server::UnaryService<super::EscrowCheckInRequest>
+                    for CheckInSvc<T> {
+                        type Response = super::EscrowCheckInResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::EscrowCheckInRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Escrow>::check_in(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CheckInSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for EscrowServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "holdfast.v1.Escrow";
+    impl<T> tonic::server::NamedService for EscrowServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -1,146 +1,97 @@
-//! The server's part of [escrow](holdfast_model::escrow): it marks revealed secrets, and knows who should deposit one.
-//!
-//! Markers are written from the audit logs, not by the reveal itself. So a reveal needs no quorum, and a marker is
-//! not lost when the node restarts before there is one.
+//! The server's part of [escrow](holdfast_model::escrow): it stores what machines say about their secrets, decides the
+//! state of each, marks the revealed ones, and names the machines in doubt.
 
-use std::{
-    collections::BTreeSet,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+mod api;
+mod machines;
+mod reveals;
+mod rules;
 
-use holdfast_core::{State, access::Capability};
+use std::{sync::Arc, time::Instant};
+
+use holdfast_disk::Store;
 use holdfast_kernel::{
-    admission::{Actor, Write},
-    audit::{Follower, Log, action, exchange},
-    context::NodeContext,
+    admission::{Failure, Step, review::Review},
+    context::{
+        NodeContext,
+        findings::{Finding, Visibility},
+    },
     feature::Feature,
+    health::Survey,
 };
 use holdfast_model::{
-    escrow::{self, REVEALED},
-    transaction::{Operation, Transaction},
+    escrow::{FOLDER, Machine},
+    finding::Severity,
 };
-use holdfast_proto::{
-    Key, KeyRange, Value,
-    v1::{self, AuditDecision, AuditRecord},
-};
-use tokio::task::JoinSet;
+use holdfast_proto::v1::escrow_server::EscrowServer;
+use parking_lot::Mutex;
 use tokio_util::task::TaskTracker;
-use tonic::{Code, Status};
+use tonic::service::RoutesBuilder;
+
+use self::machines::Machines;
+pub(crate) use self::machines::depositors;
 
 /// Escrow of the keys of machines.
-pub(crate) struct Escrow;
+#[derive(Default)]
+pub(crate) struct Escrow {
+    /// The last finding, and until when it is used. With thousands of machines, computing it at every check would be costly.
+    latest: Mutex<Option<(Instant, Option<Finding>)>>,
+}
 
 impl Feature for Escrow {
+    fn serve(&self, context: &Arc<NodeContext>, routes: &mut RoutesBuilder) {
+        routes.add_service(EscrowServer::new(api::EscrowService(context.clone())));
+    }
+
     fn start(&self, context: &Arc<NodeContext>, tasks: &TaskTracker) {
-        tasks.spawn(run(context.clone()));
+        tasks.spawn(reveals::run(context.clone()));
     }
-}
 
-/// Marks the secrets that this node has revealed, and those that removed members may have left unmarked.
-async fn run(context: Arc<NodeContext>) {
-    let (mut followed, mut following) = (BTreeSet::new(), JoinSet::new());
-    following.spawn(follow(context.clone(), context.audit.log()));
-    let starting = async {
-        loop {
-            tokio::time::sleep(RETRY_DELAY).await;
-            let removed: Vec<_> = context.read(|state| {
-                let removed = state.members().filter(|one| one.removed);
-                removed.map(|one| one.id).collect()
-            });
-            for member in removed {
-                if followed.insert(member)
-                    && let Ok(copy) = exchange::copy_of(&context, member).await
-                {
-                    following.spawn(follow(context.clone(), copy));
-                }
-            }
+    fn needs_review(&self, _: &Store, steps: &[Step<'_>]) -> bool {
+        steps.iter().any(rules::applies_to)
+    }
+
+    fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
+        rules::review(review)
+    }
+
+    fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
+        let (mut latest, start) = (self.latest.lock(), Instant::now());
+        if let Some((_, finding)) = latest.as_ref().filter(|(until, _)| start < *until) {
+            return Vec::from_iter(finding.clone());
         }
-    };
-    context.closing.run_until_cancelled(starting).await;
-    following.shutdown().await;
-}
-
-async fn follow(context: Arc<NodeContext>, log: Log) {
-    let mut follower = Follower::start(log, "escrow").await;
-    loop {
-        let records = follower.next().await;
-        for record in records.iter().filter(|record| is_reveal(record)) {
-            while let Err(status) = mark(&context, record).await {
-                tracing::debug!(
-                    why = status.message(),
-                    "a revealed secret is not marked yet"
-                );
-                if status.code() == Code::InvalidArgument {
-                    break;
-                }
-                tokio::time::sleep(RETRY_DELAY).await;
-            }
-        }
-        follower.handled(&records).await;
+        let machines = Machines::new(survey.context, survey.state).with_reports();
+        let names = machines.names().into_iter();
+        let present = names.filter(|name| !machines.is_revoked(name));
+        let in_doubt = present.filter_map(|name| describe(&machines.get(&name)));
+        let finding = finding(&in_doubt.collect::<Vec<_>>());
+        *latest = Some((start + start.elapsed() * REUSE_FACTOR, finding.clone()));
+        Vec::from_iter(finding)
     }
 }
 
-fn is_reveal(record: &AuditRecord) -> bool {
-    record.act == action::REVEAL
-        && record.decision() == AuditDecision::Allowed
-        && escrow::parts(&record.target).is_some()
+/// The name and the kinds of problems, if there are any.
+fn describe(machine: &Machine) -> Option<String> {
+    let kinds = Vec::from_iter(machine.alarms().iter().map(|kind| kind.as_str()));
+    (!kinds.is_empty()).then(|| format!("{} ({})", machine.name, kinds.join(", ")))
 }
 
-async fn mark(context: &Arc<NodeContext>, reveal: &AuditRecord) -> Result<(), Status> {
-    let Ok(marker) = Key::new([&reveal.target[..], REVEALED.as_bytes()].concat()) else {
-        return Ok(());
-    };
-    let deadline = Instant::now() + TIMEOUT;
-    context.barrier(deadline).await?;
-    let is_needed = context.read(|state| {
-        let revision = |key: &[u8]| state.get(key).map_or(0, |entry| entry.meta.revision.get());
-        revision(&reveal.target) == reveal.revision && revision(marker.as_bytes()) < reveal.revision
-    });
-    if is_needed {
-        let change = Transaction::new().then(Operation::put(&marker, Value::from(true)));
-        let write = Write {
-            ignores_schemas: true,
-            ..Write::new(Actor::Node(reveal.identity.clone()), change)
-        };
-        context.write(write, deadline).await?;
+fn finding(machines: &[String]) -> Option<Finding> {
+    let (named, more) = machines.split_at(machines.len().min(MAX_NAMED));
+    let mut description = format!("keys in escrow are in doubt: {}", named.join(", "));
+    if !more.is_empty() {
+        description += &format!(", and {} more", more.len());
     }
-    Ok(())
+    let solution = "kvctl escrow report # says what to do for each machine";
+    let finding = Finding::new(
+        "escrow-in-doubt",
+        Severity::Warning,
+        FOLDER,
+        description,
+        solution,
+    );
+    (!named.is_empty()).then(|| finding.visible_to(Visibility::Prefix(FOLDER.into())))
 }
 
-/// `Access.Depositors`, without the header.
-pub(crate) fn depositors(state: &State) -> v1::DepositorsResponse {
-    let access = state.access();
-    let name = |identity: &str| identity.trim_start_matches("client/").to_owned();
-    let names = access.grants().into_iter().filter_map(|(identity, _)| {
-        let (ranges, name) = (
-            access.rights(&identity).ranges(Capability::Create),
-            name(&identity),
-        );
-        let own = KeyRange::prefix(escrow::folder_of(&name));
-        ranges
-            .iter()
-            .any(|range| range.is_within(&own))
-            .then_some(name)
-    });
-    let revoked = access
-        .identities()
-        .filter(|(_, known)| known.revoked.is_some());
-    let has_keys = |name: &String| {
-        state
-            .range(&KeyRange::prefix(escrow::folder_of(name)))
-            .next()
-            .is_some()
-    };
-    v1::DepositorsResponse {
-        header: None,
-        names: names.collect(),
-        revoked: revoked
-            .map(|(identity, _)| name(identity))
-            .filter(has_keys)
-            .collect(),
-    }
-}
-
-const TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_DELAY: Duration = Duration::from_secs(1);
+const MAX_NAMED: usize = 20;
+/// The finding takes at most a hundredth of one core.
+const REUSE_FACTOR: u32 = 100;

@@ -38,3 +38,5 @@ pub const DERIVED_KEYS: u32 = 3;
 pub const NODE_ROOTS: u32 = 3;
 /// Sign-in tokens, tokens that replace machines, and machines that wait for their admission.
 pub const ADMISSIONS: u32 = 3;
+/// Records of what machines say about their secrets in escrow. Older nodes would let anyone write or roll back one.
+pub const ESCROW_RECORDS: u32 = 3;

@@ -1,13 +1,33 @@
-//! The keys of escrow: secrets that machines deposit, and markers beside them.
+//! Escrow: secrets that machines deposit, markers beside them, and [the rule](Machine) that decides their state.
 //!
 //! | key | written by | says |
 //! |---|---|---|
 //! | `escrow/MACHINE/NAME/ID` | the machine, with [`NOTE`] | the secret |
-//! | `….active` | the machine | it has put the secret to use |
+//! | `….active` | the machine, or a node in its name | it has put the secret to use |
 //! | `….revealed` | a node, in the name of the reader | when the secret was first revealed |
+//! | `….rotate` | an operator | the machine is to replace the secret |
+//! | `….accepted` | an operator | this secret works, whatever was heard before |
+//! | `holdfast/escrow/MACHINE` | a node | a [`MachineRecord`]: what the machine last said |
 //!
-//! Every key is written once, so a machine needs only the capability `create`. Markers are plain keys, whose author and
+//! A machine writes each key once, so it needs only the capability `create`. Markers are plain keys, whose author and
 //! time `list` shows.
+
+mod check_in;
+mod deposit;
+mod holder;
+mod machine;
+mod problem;
+mod purpose;
+#[cfg(test)]
+mod tests;
+
+pub use self::{
+    check_in::{CheckedIn, check_request},
+    deposit::{Deposit, DepositState},
+    holder::{Heard, MachineRecord},
+    machine::{Facts, Listed, Machine},
+    problem::{EscrowProblem, ProblemKind, report},
+};
 
 /// Contains a folder for each machine, named like its identity.
 pub const FOLDER: &str = "escrow/";
@@ -15,6 +35,14 @@ pub const FOLDER: &str = "escrow/";
 pub const ACTIVE: &str = ".active";
 /// The suffix of the marker for a revealed secret.
 pub const REVEALED: &str = ".revealed";
+/// The suffix of the marker for a secret that is to be replaced.
+pub const ROTATE: &str = ".rotate";
+/// The suffix of the marker for a secret that an operator vouches for.
+pub const ACCEPTED: &str = ".accepted";
+/// Contains a [`MachineRecord`] for each machine. Only nodes write there.
+pub const RECORDS: &str = "holdfast/escrow/";
+/// The cluster time in ms of the latest check-in that a revert has lost. No machine has this name.
+pub const REVERTED: &str = "holdfast/escrow/@reverted";
 /// The note of a secret that counts only with its [`ACTIVE`] marker.
 pub const NOTE: &str = "deposited before use";
 
@@ -36,6 +64,17 @@ pub fn folder_of(machine: &str) -> String {
 /// The key of the secret, if this is the key of a marker.
 pub fn marked(key: &[u8]) -> Option<&[u8]> {
     parts(key)?;
-    let mut suffixes = [ACTIVE, REVEALED].into_iter();
+    let mut suffixes = [ACTIVE, REVEALED, ROTATE, ACCEPTED].into_iter();
     suffixes.find_map(|suffix| key.strip_suffix(suffix.as_bytes()))
+}
+
+/// Whether an id begins with this text, apart from case, hyphens, braces and spaces.
+pub fn id_starts_with(id: &str, start: &str) -> bool {
+    fn plain(id: &str) -> impl Iterator<Item = u8> {
+        id.bytes()
+            .filter(|byte| !b"- {}".contains(byte))
+            .map(|byte| byte.to_ascii_lowercase())
+    }
+    let length = plain(start).count();
+    length > 0 && plain(id).take(length).eq(plain(start))
 }

@@ -108,6 +108,7 @@ pub const IDS: &[&str] = &[
     "service-stopped",
     "service-moved",
     "key-lost",
+    "escrow-in-doubt",
     "transit-unusable",
     "transit-waiting",
 ];

@@ -29,6 +29,8 @@ pub enum Record {
     Service,
     /// A part of a [named key](crate::transit).
     Transit,
+    /// What a machine has said about its [secrets in escrow](crate::escrow).
+    Escrow,
 }
 
 /// A key with its value, as a client or a node has it.
@@ -53,12 +55,13 @@ pub struct Violation(pub String);
 
 impl Record {
     /// The folders that contain records. Staged values are beside the keys that they replace.
-    pub const FOLDERS: [(Self, &str); 7] = [
+    pub const FOLDERS: [(Self, &str); 8] = [
         (Self::Certificate, CertificateName::PREFIX),
         (Self::Proposal, ProposedChange::PREFIX),
         (Self::Alert, ALERTS),
         (Self::Service, crate::service::FOLDER),
         (Self::Transit, crate::transit::FOLDER),
+        (Self::Escrow, crate::escrow::RECORDS),
         (Self::Rollout, Rollout::PREFIX),
         (Self::Schema, ConfigSchema::PREFIX),
     ];
@@ -76,7 +79,7 @@ impl Record {
     pub fn of(key: &Key, value_of: impl Fn(&Key) -> Option<Value>) -> Option<Self> {
         let kind = Self::possible_at(key.as_bytes())?;
         let is_record = match kind {
-            Self::Staged | Self::Alert | Self::Service | Self::Transit => true,
+            Self::Staged | Self::Alert | Self::Service | Self::Transit | Self::Escrow => true,
             Self::Schema => resembles::<ConfigSchema>(value_of(key)),
             Self::Rollout => resembles::<Rollout>(value_of(key)),
             Self::Proposal if proposal::unstaged(key.as_bytes()).is_some() => true,
@@ -106,7 +109,11 @@ impl Record {
         let mut folders = Self::FOLDERS.into_iter().filter(|(kind, _)| *kind == self);
         range.as_single().is_some()
             || folders.any(|(_, folder)| {
-                let first = folder.split('/').next().unwrap_or(folder);
+                let first = match self {
+                    // Clients cannot write these, so they would make a rollback of `holdfast/` fail.
+                    Self::Escrow => folder,
+                    _ => folder.split('/').next().unwrap_or(folder),
+                };
                 range.is_within(&KeyRange::prefix(first))
             })
     }

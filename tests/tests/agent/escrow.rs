@@ -1,6 +1,8 @@
 //! An agent enrols itself and keeps a secret in escrow. Whatever happens, the one in use is stored.
 
+mod doubts;
 mod mishaps;
+mod model;
 mod years;
 
 use std::{fs, path::Path, process::Command};
@@ -18,6 +20,12 @@ use crate::{TIMEOUT, one_node, until};
 const SET_PASSWORD: &str =
     r#"cd "$(dirname "$0")"; cat >new; cat new >>all; echo >>all; mv new password"#;
 
+/// Like a disk that knows the id of its key. It cannot be changed while the file `broken` exists.
+const DISK: &str = r#"# holdfast-escrow: --check
+cd "$(dirname "$0")"
+if [ "$1" = --check ]; then [ "$(cat id)" = "$HOLDFAST_ESCROW_ID" ] || exit 3; exit 0; fi
+[ ! -e broken ] && cat >password && printf %s "$HOLDFAST_ESCROW_ID" >id"#;
+
 struct Subject {
     agent: Agent,
     admin: Operator,
@@ -28,7 +36,10 @@ struct Subject {
 impl Subject {
     /// The agent is not started yet. `settings` are those of `[[escrow]]`, and run `@DIR@/use` by default.
     async fn new(settings: &str) -> Self {
-        let (cluster, _) = one_node().await;
+        Self::on(one_node().await.0, settings).await
+    }
+
+    async fn on(cluster: Cluster, settings: &str) -> Self {
         let admin = Operator::of(&cluster);
         recovery::set_up(&admin.context, &cluster.folder().join("shares"))
             .await
@@ -72,6 +83,46 @@ impl Subject {
         found
             .await
             .unwrap_or_else(|error| panic!("{error}: {}", self.agent.log()))
+    }
+
+    /// The kinds of problems that the report has for a machine.
+    async fn problems_of(&self, machine: &str) -> Vec<String> {
+        let report = self.desk.json("escrow report").await;
+        let problems = report["problems"].as_array().unwrap().iter();
+        let own = problems.filter(|it| it["machine"] == machine);
+        own.map(|it| it["problem"].as_str().unwrap().to_owned())
+            .collect()
+    }
+
+    /// Returns the path of a new backup.
+    async fn backup(&self) -> String {
+        let name = format!("{:08x}.backup", rand::random::<u32>());
+        let backup = self.cluster.folder().join(name).display().to_string();
+        let line = format!("backup create --out {backup}");
+        self.admin.ok(&line).await;
+        backup
+    }
+
+    /// Replaces the cluster with a backup. Clients keep their identities.
+    async fn restore(&mut self, backup: &str) {
+        let folder = self.cluster.folder().path();
+        let [shares, ca] =
+            ["all-shares", "ca.crt"].map(|name| folder.join(name).display().to_string());
+        let files = fs::read_dir(folder.join("shares")).unwrap();
+        let texts = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
+        fs::write(&shares, texts.collect::<String>()).unwrap();
+        fs::copy(self.desk.context.with_file_name("ca.crt"), &ca).unwrap();
+        self.cluster.destroy_all().unwrap();
+        let arguments = [
+            "--keep-identity",
+            "--from",
+            backup,
+            "--shares-file",
+            &shares,
+            "--authority",
+            &ca,
+        ];
+        self.cluster.restore(&arguments).await.unwrap();
     }
 
     async fn reveal(&self, text: &str) -> String {
@@ -225,7 +276,7 @@ async fn after_a_crash_at_any_step_the_secret_in_use_is_stored() {
         let keys = subject.keys().await;
         assert_eq!(
             [&keys[0]["state"], &keys[1]["state"]],
-            ["unconfirmed", "active"],
+            ["unconfirmed", "doubtful"],
             "{step}"
         );
         let stored = subject.reveal(keys[in_use]["id"].as_str().unwrap()).await;
@@ -310,6 +361,22 @@ async fn the_deposited_key_opens_a_luks_image_also_after_an_interrupted_replacem
         assert!(opens(&key) && opens("the user's key") && !earlier.iter().any(|key| opens(key)));
         earlier.push(key);
     }
+
+    // The header shows that the key is gone. The slow default keeps the reveals above from replacing it.
+    let settings = subject.agent.read("kvagent.toml").replace("1ms", "8h");
+    subject.agent.write("kvagent.toml", &settings).unwrap();
+    for mishap in [
+        format!("luksChangeKey {fast} --key-file tried.key image left.key"),
+        format!("luksFormat -q --type luks2 {fast} --key-file own.key image"),
+    ] {
+        assert!(opens(&subject.reveal("pc-17").await));
+        cryptsetup(&mishap).unwrap();
+        subject.agent.start().unwrap();
+        id = subject.active_other_than(&id).await;
+        subject.agent.kill();
+    }
+    assert!(opens(&subject.reveal("pc-17").await));
+    assert_eq!(subject.keys().await[0]["checked"], true);
 }
 
 /// Thousands of machines once left a busy node together, and their handshakes kept it overloaded for over a minute.

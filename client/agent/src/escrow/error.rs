@@ -18,13 +18,18 @@ pub(super) enum EscrowError {
         capability: Capability,
     },
     #[error(
-        "the newest secret in the cluster is not the one in use here, and many were deposited lately; a new \
-         one follows after a pause. Check that the agent does not crash, and that no other machine has its \
-         identity"
+        "the secret has to be replaced, but many were deposited lately; a new one follows after a pause. Check \
+         that the agent does not crash, and that its programs work"
     )]
     TooManyDeposits,
     #[error("the program of an earlier agent still runs; end it if it hangs")]
     StillRunning,
+    #[error(
+        "the program has succeeded, but its check does not find the new secret; correct one of them"
+    )]
+    NotApplied,
+    #[error("cannot check the secret: {0}")]
+    Check(Box<Self>),
     #[error("cannot lock {path}: {1}", path = .0.display())]
     Lock(PathBuf, io::Error),
     #[error("cannot write {path}: {1}", path = .0.display())]
@@ -41,4 +46,15 @@ pub(super) enum EscrowError {
     Program(#[from] HookError),
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+impl EscrowError {
+    /// Whether it says nothing about this machine, so that the cluster need not hear of it later.
+    pub(super) fn is_outage(&self) -> bool {
+        matches!(
+            self,
+            Self::Read(ReadError::Unreachable { .. })
+                | Self::Write(WriteError::Unreachable { .. } | WriteError::Unknown { .. })
+        )
+    }
 }

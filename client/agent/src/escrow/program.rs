@@ -1,23 +1,71 @@
-//! Runs the program that puts a secret to use. It gets the secret on standard input, without a newline.
+//! Runs the programs that put a secret to use and that check it. Only the first gets the secret: on standard input, without
+//! a newline.
 
-use std::{fs::File, process::Stdio, time::Duration};
+use std::{fs::File, io::Read as _, process::Stdio, time::Duration};
 
 use holdfast_client::{Key, Secret};
 use holdfast_model::escrow;
+use holdfast_proto::v1::EscrowCheck;
 use tokio::{io::AsyncReadExt as _, process::Command};
 use zeroize::Zeroizing;
 
 use super::EscrowError;
-use crate::{reconcile::hook::program, settings::EscrowSettings};
+use crate::{
+    reconcile::hook::{HookError, program},
+    settings::EscrowSettings,
+};
 
-/// The program inherits `lock`, and so holds it if the agent is killed.
-pub(super) async fn run(
+/// Puts a secret to use.
+pub(super) async fn apply(
     settings: &EscrowSettings,
     key: &Key,
     secret: &Secret,
     lock: File,
 ) -> Result<(), EscrowError> {
-    let [name, arguments @ ..] = &settings.exec[..] else {
+    run(&settings.exec, settings, key, secret, lock).await
+}
+
+/// Looks whether a secret is still in use.
+pub(super) async fn verify(
+    settings: &EscrowSettings,
+    key: &Key,
+    lock: File,
+) -> Result<EscrowCheck, EscrowError> {
+    let mut command = settings.check.clone();
+    if command.is_empty() {
+        let program = settings.exec.first().cloned().unwrap_or_default();
+        let offers = tokio::task::spawn_blocking(move || offers_check(&program));
+        if !offers.await.unwrap_or(false) {
+            return Ok(EscrowCheck::Unspecified);
+        }
+        command.clone_from(&settings.exec);
+        command.insert(1, "--check".to_owned());
+    }
+    match run(&command, settings, key, &Secret::from(Vec::new()), lock).await {
+        Ok(()) => Ok(EscrowCheck::Present),
+        Err(EscrowError::Program(HookError::Failed {
+            code: Some(GONE), ..
+        })) => Ok(EscrowCheck::Gone),
+        Err(error) => Err(EscrowError::Check(Box::new(error))),
+    }
+}
+
+/// A program that does not say so might ignore the option, and put an empty secret to use.
+fn offers_check(program: &str) -> bool {
+    let mut start = Vec::new();
+    let read = File::open(program).and_then(|file| file.take(4_096).read_to_end(&mut start));
+    read.is_ok() && String::from_utf8_lossy(&start).contains(CHECK_MARK)
+}
+
+/// The program inherits `lock`, and so holds it if the agent is killed.
+async fn run(
+    command: &[String],
+    settings: &EscrowSettings,
+    key: &Key,
+    secret: &Secret,
+    lock: File,
+) -> Result<(), EscrowError> {
+    let [name, arguments @ ..] = command else {
         // The settings were validated when they were loaded.
         return Ok(());
     };
@@ -72,23 +120,30 @@ fn without(secret: &Secret, text: &[u8]) -> String {
     // The last word of a cut text may be the beginning of the secret, which would not be recognised.
     let text = text.trim_end_matches(|character: char| is_cut && !character.is_whitespace());
     let mut text = text.trim().to_owned();
-    for group in secret.text().unwrap_or_default().split('-') {
+    for group in secret.text().unwrap_or_default().split_terminator('-') {
         text = text.replace(group, "*");
     }
     text
 }
 
-/// Says if the program does not exist.
+/// Says if a program does not exist.
 pub(crate) fn check(settings: &EscrowSettings) -> Option<String> {
-    let name = settings.exec.first()?;
-    (!holdfast_os::is_program(name)).then(|| {
-        format!(
-            "{}.exec: {name} is not an executable file; install it, or give its full path",
-            settings.table()
-        )
+    let commands = [("exec", &settings.exec), ("check", &settings.check)];
+    commands.into_iter().find_map(|(field, command)| {
+        let name = command.first()?;
+        (!holdfast_os::is_program(name)).then(|| {
+            format!(
+                "{}.{field}: {name} is not an executable file; install it, or give its full path",
+                settings.table()
+            )
+        })
     })
 }
 
+/// In the first lines of a script that has the option.
+const CHECK_MARK: &str = "holdfast-escrow: --check";
+/// The exit code of a check that has not found the secret.
+const GONE: i32 = 3;
 const MAX_ERROR_BYTES: u64 = 2_048;
 
 #[cfg(test)]

@@ -5,42 +5,53 @@ use std::{
     fs::{File, TryLockError},
     io,
     path::{Path, PathBuf},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
-use holdfast_client::{Key, escrow::Deposit, guarded_fs};
+use holdfast_client::{escrow::Deposit, guarded_fs};
+use holdfast_model::escrow;
 use holdfast_os::{modes, replace_file, write_options};
 use serde::{Deserialize, Serialize};
 
-use super::EscrowError;
+use super::{EscrowError, next::Next};
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
 pub(super) struct Record {
     pub(super) key: String,
     /// By this machine's clock.
     pub(super) at_ms: u64,
     /// When this machine learned that the secret was revealed. The cluster may forget that in a restore.
     pub(super) revealed_ms: Option<u64>,
+    /// The id of the secret that this one has replaced on the disk.
+    pub(super) previous_id: String,
+    /// The host name of the last check-in.
+    pub(super) host: String,
+    /// The cluster's time of that check-in.
+    pub(super) heard_at_ms: u64,
+    pub(super) next: Option<Next>,
 }
 
 pub(super) struct RecordFile(PathBuf);
 
 impl Record {
-    pub(super) fn new(key: &Key, at: SystemTime) -> Self {
-        Self {
-            key: key.to_string(),
-            at_ms: millis(at),
-            revealed_ms: None,
-        }
+    pub(super) fn id(&self) -> &str {
+        let [_, _, id] = escrow::parts(self.key.as_bytes()).unwrap_or_default();
+        id
     }
 
-    /// Returns whether the reveal of this secret is news.
-    pub(super) fn notice_reveal(&mut self, deposits: &[Deposit], now: SystemTime) -> bool {
-        let is_revealed = |one: &Deposit| one.revealed.is_some() && one.key.to_string() == self.key;
-        let is_news = self.revealed_ms.is_none() && deposits.iter().any(is_revealed);
-        self.revealed_ms = self.revealed_ms.or(is_news.then(|| millis(now)));
-        is_news
+    /// Takes note of the first reveal of this secret.
+    pub(super) fn notice_reveal(&mut self, deposits: &[Deposit], now: SystemTime) {
+        let is_revealed = |one: &Deposit| one.revealed.is_some() && one.id == self.id();
+        if deposits.iter().any(is_revealed) {
+            self.revealed_ms.get_or_insert(millis(now));
+        }
     }
+}
+
+/// Also into the future, so that a clock that was wrong postpones nothing.
+pub(super) fn age(at_ms: u64, now: SystemTime) -> Duration {
+    Duration::from_millis(millis(now).abs_diff(at_ms))
 }
 
 pub(super) fn millis(at: SystemTime) -> u64 {

@@ -135,7 +135,8 @@ fn read(settings: &Settings) -> Vec<(String, PathBuf)> {
         );
     }
     for escrow in &settings.escrow {
-        add(&escrow.table(), Vec::from_iter(program(&escrow.exec)));
+        let programs = [&escrow.exec, &escrow.check].map(|command| program(command));
+        add(&escrow.table(), programs.into_iter().flatten().collect());
     }
     files
 }

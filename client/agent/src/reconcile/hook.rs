@@ -38,7 +38,11 @@ pub(crate) enum HookError {
         source: std::io::Error,
     },
     #[error("{program} ended with {status}; see its output")]
-    Failed { program: String, status: String },
+    Failed {
+        program: String,
+        status: String,
+        code: Option<i32>,
+    },
     #[error("{program} did not exit within {limit:?} and was killed")]
     TimedOut { program: String, limit: Duration },
     #[error("the PID file {} {why}", path.display())]

@@ -13,6 +13,9 @@ pub(crate) struct EscrowSettings {
     pub(crate) name: String,
     /// Program and arguments that put the secret on standard input to use, in place of the previous one.
     pub(crate) exec: Vec<String>,
+    /// Program and arguments that say whether a secret is still in use. Default: `exec` with `--check`, if it offers that.
+    #[serde(default)]
+    pub(crate) check: Vec<String>,
     /// The form of the secret. Default: `digits`.
     #[serde(default)]
     pub(crate) format: SecretFormat,
@@ -22,7 +25,9 @@ pub(crate) struct EscrowSettings {
     /// How long it still works after it was first revealed. Default: 8h.
     #[serde(default = "default_after_reveal")]
     pub(crate) after_reveal: DurationSetting,
-    /// Time limit of the program, after which it and its child processes are killed. Default: 5m.
+    /// How long a routine replacement waits for a backup with the new secret. Default: 2d, or `max_age` if that is shorter.
+    backup_wait: Option<DurationSetting>,
+    /// Time limit of the programs, after which they and their child processes are killed. Default: 5m.
     #[serde(default = "default_timeout")]
     pub(crate) timeout: DurationSetting,
 }
@@ -40,6 +45,11 @@ pub(crate) enum SecretFormat {
 impl EscrowSettings {
     pub(crate) fn table(&self) -> String {
         format!("escrow[{}]", self.name)
+    }
+
+    pub(crate) fn backup_wait(&self) -> Duration {
+        let default = self.max_age.get().min(Duration::from_hours(48));
+        self.backup_wait.as_ref().map_or(default, |wait| wait.get())
     }
 
     pub(super) fn check(&self) -> Result<(), InvalidField> {

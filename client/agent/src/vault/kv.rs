@@ -252,7 +252,7 @@ impl Call<'_> {
         let keys = snapshot.entries.iter().filter(|entry| {
             !matches!(
                 Record::possible_at(&entry.key),
-                Some(Record::Alert | Record::Service | Record::Transit)
+                Some(Record::Alert | Record::Service | Record::Transit | Record::Escrow)
             )
         });
         let names = keys.filter_map(|entry| {

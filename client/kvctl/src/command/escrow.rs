@@ -1,16 +1,23 @@
 //! `escrow`: finds and reveals the secrets that machines have deposited.
 
 pub(crate) mod report;
+pub(crate) mod search;
 
 use clap::Subcommand;
-use holdfast_client::escrow::{Deposit, DepositState};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use holdfast_client::escrow::Deposit;
 use holdfast_model::cluster_version::MACHINES;
 use serde_json::{Value as Json, json};
 
+use self::search::Search;
 use crate::{
     command::secret::get::Get,
-    convert::{text::count, time},
+    convert::{
+        text::{count, escape},
+        time,
+    },
     error::CommandError,
+    prompt,
     session::Session,
 };
 
@@ -29,6 +36,9 @@ enum Action {
     Find {
         /// Name of a machine or a part of it, or the start of an id [default: all keys]
         text: Option<String>,
+        /// Ask a single node at once, which may be outdated. Without a majority this happens anyway, after the timeout
+        #[arg(long)]
+        local: bool,
     },
     /// Open the key that a machine uses, or the one with an id. The machine then replaces it
     Reveal {
@@ -45,44 +55,113 @@ enum Action {
             hide_default_value = true
         )]
         reason: String,
+        /// Ask a single node at once, which may be outdated. Without a majority this happens anyway, after the timeout
+        #[arg(long)]
+        local: bool,
     },
     Report(report::Report),
+    /// Ask machines for new keys. A running machine answers within a minute, and the others when they start
+    Rotate {
+        /// Names of machines, or at least the first 8 characters of ids
+        #[arg(required_unless_present = "all", value_name = "MACHINE")]
+        machines: Vec<String>,
+        /// Ask all machines
+        #[arg(long, conflicts_with = "machines")]
+        all: bool,
+        /// Only the keys with this name, such as disk [default: all]
+        #[arg(long)]
+        name: Option<String>,
+        /// Do not ask for confirmation of --all
+        #[arg(long, short)]
+        yes: bool,
+    },
+    /// Vouch for a key that is reported as cloned or unheard
+    ///
+    /// The cluster forgets the other copies of the machine. A copy that still runs raises the doubt again.
+    Accept {
+        /// Name of a machine, or at least the first 8 characters of an id
+        text: String,
+        /// Which of the machine's keys, such as disk [default: its only one]
+        #[arg(long)]
+        name: Option<String>,
+    },
 }
 
 impl Escrow {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         match self.action {
-            Action::Find { text } => find(session, &text.unwrap_or_default()).await,
-            Action::Reveal { text, name, reason } => {
-                let mut found = search(session, &text).await?;
-                found.retain(|one| name.as_ref().is_none_or(|name| one.name == *name));
-                let chosen = choose(session, &text, &found)?;
-                session
-                    .output
-                    .info(format_args!("{} ({})", chosen.key, chosen.state.as_str()));
-                Get::of(chosen.key.clone(), reason).run(session).await
+            Action::Find { text, local } => find(session, &text.unwrap_or_default(), local).await,
+            Action::Reveal {
+                text,
+                name,
+                reason,
+                local,
+            } => {
+                let found = search(session, &text, name.as_deref(), local).await?;
+                let chosen = found.choose()?;
+                let [_, _, _, state, _, _, confirmed] = columns(chosen);
+                let separator = if confirmed.is_empty() {
+                    ""
+                } else {
+                    ", confirmed "
+                };
+                let output = &session.output;
+                output.info(format_args!(
+                    "{} ({state}{separator}{confirmed})",
+                    chosen.key
+                ));
+                if let Some(doubt) = search::doubt(chosen) {
+                    output.warn(doubt);
+                }
+                let all = found.of_machine(&session.connect().await?, chosen).await;
+                for (other, why) in search::others(chosen, &all) {
+                    let id = escape(&other.id);
+                    output.info(format_args!("if it does not work, reveal {id}: {why}"));
+                }
+                let get = Get::of(chosen.key.clone(), reason, found.is_local);
+                get.run(session).await
             }
             Action::Report(report) => report.run(session).await,
+            Action::Rotate {
+                machines,
+                all,
+                name,
+                yes,
+            } => rotate(session, &machines, name.as_deref(), all && !yes).await,
+            Action::Accept { text, name } => accept(session, &text, name.as_deref()).await,
         }
     }
 }
 
-async fn search(session: &Session, text: &str) -> Result<Vec<Deposit>, CommandError> {
+async fn search(
+    session: &Session,
+    text: &str,
+    name: Option<&str>,
+    local: bool,
+) -> Result<Search, CommandError> {
     let client = session.connect().await?;
-    let found = client.escrow().find(text).await?;
-    if found.is_empty() && client.cluster().info().await?.version < MACHINES {
+    let mut found = Search::run(&client, text, local).await?;
+    if found.is_local && !local {
+        session.output.warn(search::WITHOUT_MAJORITY);
+    }
+    if found.deposits.is_empty()
+        && !found.is_local
+        && client.cluster().info().await?.version < MACHINES
+    {
         return Err(CommandError::failed(
             "older nodes cannot search for deposits; update every node first, or use `kvctl secret get`",
         ));
     }
+    found
+        .deposits
+        .retain(|one| name.is_none_or(|name| one.name == name));
     Ok(found)
 }
 
-async fn find(session: &Session, text: &str) -> Result<(), CommandError> {
-    let found = search(session, text).await?;
+async fn find(session: &Session, text: &str, local: bool) -> Result<(), CommandError> {
+    let found = search(session, text, None, local).await?.deposits;
     if session.is_json() {
-        let keys: Vec<Json> = found.iter().map(deposit_json).collect();
-        return session.output.json(&json!({ "keys": keys }));
+        return print_json(session, &found);
     }
     if found.is_empty() {
         session.output.info("no machine and no id matches");
@@ -95,63 +174,89 @@ async fn find(session: &Session, text: &str) -> Result<(), CommandError> {
         "STATE",
         "DEPOSITED (UTC)",
         "REVEALED",
+        "CONFIRMED",
     ];
     session
         .output
         .rows(headings, found.iter().map(columns).collect())
 }
 
-/// The one key that is meant. A part of a name is not enough: a reveal cannot be taken back.
-fn choose<'a>(
+/// Without `machines`, asks all.
+async fn rotate(
     session: &Session,
-    text: &str,
-    found: &'a [Deposit],
-) -> Result<&'a Deposit, CommandError> {
-    let text = text.trim();
-    let of_machine: Vec<_> = found
-        .iter()
-        .filter(|one| one.machine.eq_ignore_ascii_case(text))
-        .collect();
-    let is_active = |one: &&Deposit| one.state == DepositState::Active;
-    // A shorter one may be the name of a machine that has no key.
-    let is_long = text.chars().filter(char::is_ascii_alphanumeric).count() >= MIN_ID;
-    let has_id = |one: &&Deposit| one.has_id(text) && (is_long || one.id.len() == text.len());
-    let candidates: Vec<_> = match of_machine.iter().any(is_active) {
-        true => of_machine.iter().copied().filter(is_active).collect(),
-        false if of_machine.is_empty() => found.iter().filter(has_id).collect(),
-        false => of_machine.clone(),
-    };
-    let [chosen] = candidates[..] else {
-        return Err(CommandError::failed(
-            match (candidates.len(), found.len()) {
-                (0, 0) => format!("no machine and no id matches {text}; nothing was opened"),
-                (0, _) => format!(
-                    "{text} is only a part of a name, or less than {MIN_ID} characters of an id; nothing was opened, see `kvctl escrow find`"
-                ),
-                (keys, _) => format!(
-                    "{} match {text}; nothing was opened, choose one by its id (`kvctl escrow find`) or with --name",
-                    count(keys as u64, "key")
-                ),
-            },
-        ));
-    };
-    let newer = of_machine
-        .iter()
-        .filter(|one| one.name == chosen.name && one.revision > chosen.revision);
-    for other in newer {
-        session.output.warn(format_args!(
-            "the machine was replacing this key; if it does not work, reveal {}",
-            other.id
-        ));
+    machines: &[String],
+    name: Option<&str>,
+    asks: bool,
+) -> Result<(), CommandError> {
+    let mut keys = Vec::new();
+    if machines.is_empty() {
+        keys = search(session, "", name, false).await?.deposits;
+        keys.retain(Deposit::is_in_use);
     }
-    Ok(chosen)
+    for text in machines {
+        let found = search(session, text, name, false).await?;
+        keys.extend(found.in_use()?.into_iter().cloned());
+    }
+    let number = count(keys.len() as u64, "key");
+    prompt::confirm_unless(
+        !asks,
+        &format!("This asks the machines to replace {number}. Continue?"),
+    )?;
+    let escrow = session.connect().await?.escrow();
+    let requests = stream::iter(&keys).map(|one| escrow.rotate(&one.key));
+    let requests = requests.buffer_unordered(CONCURRENT_REQUESTS);
+    requests.try_collect::<()>().await?;
+    if session.is_json() {
+        return print_json(session, &keys);
+    }
+    session.output.info(format_args!(
+        "asked to replace {number}; `kvctl escrow report` lists them as requested until that is done"
+    ));
+    Ok(())
 }
 
-/// Machine, name, id, state, time and reveal.
-pub(crate) fn columns(deposit: &Deposit) -> [String; 6] {
+async fn accept(session: &Session, text: &str, name: Option<&str>) -> Result<(), CommandError> {
+    let found = search(session, text, name, false).await?;
+    let [chosen] = found.in_use()?[..] else {
+        return Err(CommandError::failed(format!(
+            "{text} uses several keys; nothing was changed, choose one by its id (`kvctl escrow find`) or with --name"
+        )));
+    };
+    session
+        .connect()
+        .await?
+        .escrow()
+        .accept(&chosen.key)
+        .await?;
+    let mut now = search(session, &chosen.machine, name, false)
+        .await?
+        .deposits;
+    now.retain(|one| one.key == chosen.key);
+    if session.is_json() {
+        return print_json(session, &now);
+    }
+    session.output.info(format_args!("accepted {}", chosen.key));
+    if let Some(doubt) = now.first().and_then(search::doubt) {
+        session.output.warn(doubt);
+    }
+    Ok(())
+}
+
+/// Machine, name, id, state, time, reveal and confirmation.
+pub(crate) fn columns(deposit: &Deposit) -> [String; 7] {
     let revealed = deposit.revealed.as_ref();
+    let is_renamed = |host: &&String| !host.eq_ignore_ascii_case(&deposit.machine);
+    let host = Some(&deposit.host).filter(|host| !host.is_empty());
+    let unchecked = if deposit.is_checked {
+        ""
+    } else {
+        ", unchecked"
+    };
     [
-        deposit.machine.clone(),
+        match host.or(deposit.hosts.first()).filter(is_renamed) {
+            Some(host) => format!("{} ({host})", deposit.machine),
+            None => deposit.machine.clone(),
+        },
         deposit.name.clone(),
         deposit.id.clone(),
         deposit.state.as_str().to_owned(),
@@ -159,7 +264,13 @@ pub(crate) fn columns(deposit: &Deposit) -> [String; 6] {
         revealed.map_or_else(String::new, |(by, at)| {
             format!("{} by {by}", time::short(*at))
         }),
+        (deposit.confirmed).map_or_else(String::new, |at| time::short(at) + unchecked),
     ]
+}
+
+fn print_json(session: &Session, deposits: &[Deposit]) -> Result<(), CommandError> {
+    let keys: Vec<Json> = deposits.iter().map(deposit_json).collect();
+    session.output.json(&json!({ "keys": keys }))
 }
 
 fn deposit_json(deposit: &Deposit) -> Json {
@@ -172,7 +283,12 @@ fn deposit_json(deposit: &Deposit) -> Json {
         "deposited_at": time::rfc3339(deposit.at),
         "revealed_at": deposit.revealed.as_ref().map(|(_, at)| time::rfc3339(*at)),
         "revealed_by": deposit.revealed.as_ref().map(|(by, _)| by),
+        "confirmed_at": deposit.confirmed.map(time::rfc3339),
+        "checked": deposit.is_checked,
+        "doubts": Vec::from_iter(deposit.doubts.iter().map(|kind| kind.as_str())),
+        "host": Some(&deposit.host).filter(|host| !host.is_empty()),
+        "hosts": deposit.hosts,
     })
 }
 
-const MIN_ID: usize = 8;
+const CONCURRENT_REQUESTS: usize = 16;

@@ -140,6 +140,8 @@ async fn route(console: &Console, method: &str, page: &str, request: &Request) -
         ("GET", "secrets-key") => secrets::show(console, request).boxed(),
         ("POST", "secrets-reveal") => secrets::reveal(console, request).boxed(),
         ("GET", "escrow") => escrow::find(console, request).boxed(),
+        ("GET", "escrow-key") => escrow::show(console, request).boxed(),
+        ("POST", "escrow-reveal") => escrow::reveal(console, request).boxed(),
         ("GET", "escrow-report") => escrow::report(console, request).boxed(),
         ("GET", "escrow-download") => escrow::download(console, request).boxed(),
         ("GET", "certificates") => certificates::list(console, request).boxed(),

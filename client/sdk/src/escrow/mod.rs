@@ -17,24 +17,25 @@
 //! # Ok(()) }
 //! ```
 
-mod deposit;
-mod report;
+mod older;
 
-use holdfast_model::escrow::{self, ACTIVE, FOLDER, NOTE};
-use holdfast_proto::{Key, KeyRange, access::Capability};
+use std::time::Duration;
 
-pub use self::{
-    deposit::{Deposit, DepositState},
-    report::{EscrowProblem, ProblemKind},
-};
+use holdfast_model::escrow::{ACCEPTED, ACTIVE, NOTE, ROTATE};
+pub use holdfast_model::escrow::{Deposit, DepositState, EscrowProblem, ProblemKind};
+use holdfast_proto::{Key, v1};
+
+use self::older::is_unknown;
 use crate::{
-    Client, Expected, PutOptions, RangeOptions, ReadError, Secret, SecretPutOptions, WriteError,
+    Client, Consistency, Expected, PutOptions, ReadError, Secret, SecretPutOptions, WriteError,
+    transport::node::Needs,
 };
 
 /// Deposits and finds secrets of machines. Created by [`Client::escrow`].
 #[derive(Clone, Debug)]
 pub struct EscrowClient {
     client: Client,
+    consistency: Consistency,
 }
 
 impl Client {
@@ -42,6 +43,7 @@ impl Client {
     pub fn escrow(&self) -> EscrowClient {
         EscrowClient {
             client: self.clone(),
+            consistency: Consistency::Linearizable,
         }
     }
 }
@@ -65,55 +67,116 @@ impl EscrowClient {
 
     /// Says that a deposited secret is in use, in place of the earlier ones of its name.
     pub async fn confirm(&self, key: &Key) -> Result<(), WriteError> {
-        let options = PutOptions {
-            expected: Some(Expected::Absent),
-            ..PutOptions::default()
-        };
-        let marker = String::from_utf8_lossy(key.as_bytes()).into_owned() + ACTIVE;
-        once(self.client.put_with(marker, true, options).await)
+        self.mark(marker(key, ACTIVE)).await
+    }
+
+    /// Asks the machine to replace a secret that is in use. Needs `write` on the machine's folder.
+    pub async fn rotate(&self, key: &Key) -> Result<(), WriteError> {
+        self.client.put(marker(key, ROTATE), true).await.map(drop)
+    }
+
+    /// Vouches for a secret that is in use: the cluster forgets other copies of the machine, and that it has not heard
+    /// from it. A machine that says otherwise later raises the doubt again. Needs `write` on the machine's folder.
+    pub async fn accept(&self, key: &Key) -> Result<(), WriteError> {
+        self.client.put(marker(key, ACCEPTED), true).await.map(drop)
+    }
+
+    /// Searches the state of a single node, which works without a majority and may be outdated.
+    #[must_use]
+    pub fn local(mut self) -> Self {
+        self.consistency = Consistency::Local;
+        self
     }
 
     /// The deposits of one machine, by name and then newest first, and the revision of the store.
     pub async fn of_machine(&self, machine: &str) -> Result<(Vec<Deposit>, u64), ReadError> {
-        self.read(vec![KeyRange::prefix(escrow::folder_of(machine))])
-            .await
+        self.search(machine, true).await
     }
 
-    /// The deposits of the machine with this name. Otherwise those whose id begins with the text or whose machine's name
-    /// contains it, in any case. Searches what this client may list.
+    /// The deposits of the machines that have or had this name or host name. Otherwise those whose id begins with the text
+    /// or whose machine has a name that contains it. Case does not matter. Searches what this client may list.
     pub async fn find(&self, text: &str) -> Result<Vec<Deposit>, ReadError> {
-        let (access, text) = (self.client.access(), text.trim());
-        let own = access
-            .allowed(Capability::List, escrow::folder_of(text))
-            .await?;
-        let (deposits, _) = self.read(own).await?;
-        if !deposits.is_empty() {
-            return Ok(deposits);
-        }
-        let mut ranges = access.allowed(Capability::List, FOLDER).await?;
-        if ranges.is_empty() {
-            // For the server's explanation.
-            ranges.push(FOLDER.into());
-        }
-        let (mut deposits, _) = self.read(ranges).await?;
-        let text = text.to_lowercase();
-        deposits.retain(|one| one.has_id(&text) || one.machine.to_lowercase().contains(&text));
-        Ok(deposits)
+        Ok(self.search(text, false).await?.0)
     }
 
-    async fn read(&self, ranges: Vec<KeyRange>) -> Result<(Vec<Deposit>, u64), ReadError> {
-        let (mut entries, mut revision) = (Vec::new(), 0);
-        for range in ranges {
-            let options = RangeOptions {
-                keys_only: true,
-                ..RangeOptions::default()
-            };
-            let page = self.client.range_all(range, options).await?;
-            revision = page.revision;
-            entries.extend(page.entries);
+    /// Lists the problems of all machines that are not revoked, by kind and name. Needs `list` on `escrow/`.
+    pub async fn report(&self, max_age: Duration) -> Result<Vec<EscrowProblem>, ReadError> {
+        let max_age_ms = max_age.as_millis().try_into().unwrap_or(u64::MAX);
+        let response = self.client.call(self.client.read_call(), |attempt| {
+            let request = attempt.request(v1::EscrowReportRequest { max_age_ms });
+            async move { attempt.escrow().report(request).await }
+        });
+        match response.await.map_err(ReadError::from) {
+            Err(ReadError::Refused { reason, .. }) if is_unknown(&reason) => {
+                self.report_from_listing(max_age).await
+            }
+            response => {
+                let problems = response?.message.problems.into_iter();
+                Ok(problems.map(EscrowProblem::from_wire).collect())
+            }
         }
-        Ok((deposit::all(&entries), revision))
     }
+
+    /// For `kvagent`. `machine` is the name of this client.
+    #[doc(hidden)]
+    pub async fn check_in(
+        &self,
+        machine: &str,
+        request: &v1::EscrowCheckInRequest,
+    ) -> Result<v1::EscrowCheckInResponse, WriteError> {
+        let response = self.client.call(self.client.write_call(), |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.escrow().check_in(request).await }
+        });
+        match response.await.map_err(WriteError::from) {
+            Err(WriteError::Refused { reason, .. }) if is_unknown(&reason) => {
+                self.check_in_with_markers(machine, request).await
+            }
+            response => Ok(response?.message),
+        }
+    }
+
+    async fn search(&self, text: &str, exact: bool) -> Result<(Vec<Deposit>, u64), ReadError> {
+        let mut request = v1::EscrowFindRequest {
+            text: text.to_owned(),
+            exact,
+            consistency: v1::Consistency::Linearizable.into(),
+        };
+        let mut call = self.client.read_call();
+        if self.consistency == Consistency::Local {
+            request.set_consistency(v1::Consistency::Local);
+            call.needs = Needs::Node;
+        }
+        let response = self.client.call(call, |attempt| {
+            let request = attempt.request(request.clone());
+            async move { attempt.escrow().find(request).await }
+        });
+        match response.await.map_err(ReadError::from) {
+            Err(ReadError::Refused { reason, .. }) if is_unknown(&reason) => {
+                self.find_in_listing(&request).await
+            }
+            response => {
+                let found = response?.message;
+                let deposits = found.deposits.into_iter().filter_map(Deposit::from_wire);
+                Ok((
+                    deposits.collect(),
+                    found.header.unwrap_or_default().revision,
+                ))
+            }
+        }
+    }
+
+    async fn mark(&self, marker: String) -> Result<(), WriteError> {
+        let options = PutOptions {
+            expected: Some(Expected::Absent),
+            ..PutOptions::default()
+        };
+        once(self.client.put_with(marker, true, options).await)
+    }
+}
+
+fn marker(key: &Key, suffix: &str) -> String {
+    String::from_utf8_lossy(key.as_bytes()).into_owned() + suffix
 }
 
 /// A key that exists was written by an earlier attempt.

@@ -123,6 +123,11 @@ impl Attempt {
             .max_decoding_message_size(limits::MESSAGE_BYTES)
     }
 
+    pub(crate) fn escrow(&self) -> v1::escrow_client::EscrowClient<CheckedChannel> {
+        // One response has the keys of all machines.
+        v1::escrow_client::EscrowClient::new(self.channel()).max_decoding_message_size(usize::MAX)
+    }
+
     pub(crate) fn lost_keys(&self) -> v1::lost_keys_client::LostKeysClient<CheckedChannel> {
         v1::lost_keys_client::LostKeysClient::new(self.channel())
     }

@@ -31,6 +31,7 @@ pub(crate) struct Backups {
     busy: tokio::sync::Mutex<()>,
     problem: Mutex<String>,
     newest_at_ms: AtomicU64,
+    newest_revision: AtomicU64,
     drilled_at_ms: AtomicU64,
 }
 
@@ -50,6 +51,7 @@ impl Backups {
             busy: tokio::sync::Mutex::new(()),
             problem: Mutex::default(),
             newest_at_ms: AtomicU64::new(0),
+            newest_revision: AtomicU64::new(0),
         }
     }
 
@@ -73,6 +75,11 @@ impl Backups {
     /// When the newest existing backup was made, as cluster time in milliseconds, or 0.
     pub(crate) fn newest_at_ms(&self) -> u64 {
         self.newest_at_ms.load(Ordering::Relaxed)
+    }
+
+    /// The revision of that backup, or 0.
+    pub(crate) fn newest_revision(&self) -> u64 {
+        self.newest_revision.load(Ordering::Relaxed)
     }
 
     /// When a backup of this node was last restored for a test, as cluster time in milliseconds, or 0.
@@ -103,6 +110,8 @@ impl Backups {
             .max_by_key(|backup| (backup.header().at_ms <= now_ms, backup.header().at_ms));
         let at_ms = newest.map_or(0, |backup| backup.header().at_ms);
         self.newest_at_ms.store(at_ms, Ordering::Relaxed);
+        let revision = newest.map_or(0, |backup| backup.header().revision);
+        self.newest_revision.store(revision, Ordering::Relaxed);
         metrics::gauge!("holdfast_backup_newest_timestamp_seconds").set(at_ms as f64 / 1_000.0);
         metrics::gauge!("holdfast_backup_newest_bytes")
             .set(newest.map_or(0.0, |backup| backup.bytes() as f64));

@@ -49,6 +49,13 @@ pub fn host_name() -> String {
     system.nodename().to_string_lossy().into_owned()
 }
 
+/// A text that differs between the copies of a machine, if their hardware or their installation tells them apart.
+pub fn machine_id() -> String {
+    let sources = ["/sys/class/dmi/id/product_uuid", "/etc/machine-id"];
+    let read = sources.iter().map(std::fs::read_to_string);
+    read.filter_map(Result::ok).collect()
+}
+
 /// Options that write, and give a new file this Unix mode less the umask.
 pub fn write_options(mode: u32) -> OpenOptions {
     let mut options = OpenOptions::new();

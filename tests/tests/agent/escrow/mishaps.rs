@@ -74,7 +74,7 @@ async fn bulk_commands_leave_deposits_alone_and_those_that_come_back_are_unconfi
         .await;
     let unsure = subject.desk.run("escrow reveal pc-17 --reason x").await;
     unsure.fails(1, &["2 keys match"]);
-    assert!(subject.desk.ok("escrow report").await.contains("missing"));
+    assert!(subject.desk.ok("escrow report").await.contains("lost"));
     subject.agent.start().unwrap();
     assert_ne!(subject.active_other_than(&new).await, old);
 }
@@ -82,31 +82,11 @@ async fn bulk_commands_leave_deposits_alone_and_those_that_come_back_are_unconfi
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_machine_that_a_restore_has_lost_is_reported_and_deposits_again() {
     let mut subject = Subject::new("max_age = \"4s\"").await;
-    let (admin, folder) = (
-        subject.admin.clone(),
-        subject.cluster.folder().path().to_owned(),
-    );
-    let [backup, shares] =
-        ["old.backup", "all-shares"].map(|name| folder.join(name).display().to_string());
-    admin.ok(&format!("backup create --out {backup}")).await;
-    let files = fs::read_dir(folder.join("shares")).unwrap();
-    let texts = files.map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
-    fs::write(&shares, texts.collect::<String>()).unwrap();
+    let (admin, backup) = (subject.admin.clone(), subject.backup().await);
     subject.agent.start().unwrap();
     let lost = subject.active_other_than("").await;
     subject.agent.kill();
-    let ca = subject.agent.join("identity/ca.crt").display().to_string();
-    subject.cluster.destroy_all().unwrap();
-    let arguments = [
-        "--keep-identity",
-        "--from",
-        &backup,
-        "--shares-file",
-        &shares,
-        "--authority",
-        &ca,
-    ];
-    subject.cluster.restore(&arguments).await.unwrap();
+    subject.restore(&backup).await;
     subject.agent.start().unwrap();
     let is_reported = async |expected| {
         let found = wait::until("the finding", TIMEOUT, || async {

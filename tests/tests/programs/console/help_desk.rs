@@ -18,7 +18,7 @@ async fn a_key_is_found_and_revealed_with_a_narrow_role_and_appears_in_both_repo
         "escrow/vip/disk/0B0B-22",
         "shop/password",
     ] {
-        secrets.put(key, "the recovery key").await.unwrap();
+        secrets.put(key, "123456-654321").await.unwrap();
     }
     admin
         .ok("role set desk --allow list,reveal+reason:escrow/ --deny list:escrow/vip/")
@@ -41,9 +41,15 @@ async fn a_key_is_found_and_revealed_with_a_narrow_role_and_appears_in_both_repo
     browser.follow("Find");
     browser.check_layout("escrow");
     browser.follow("7F3A-11");
+    browser.expect(".card", "unchecked");
+    browser.follow("New search");
+    browser.fill("search", "PC-17");
+    browser.follow("Find");
     browser.fill("reason", &format!("={HTML}"));
     browser.click("Reveal");
-    browser.expect("#secret", "the recovery key");
+    browser.expect("#secret span:last-child", "654321");
+    assert_eq!(browser.count("#secret span"), 2);
+    browser.check_layout("escrow-key");
 
     let auditor = Console::start(&admin.context);
     browser.open(&format!("file://{}", auditor.sign_in_file().display()));

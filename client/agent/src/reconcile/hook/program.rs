@@ -52,6 +52,7 @@ pub(crate) async fn wait(
         Err(RunError::Failed(status)) => HookError::Failed {
             program,
             status: describe(status),
+            code: status.code(),
         },
     })
 }

@@ -66,6 +66,7 @@ const BACKUPS: Requirement = operators("backups");
 const POLICY: Requirement = operators("roles and identities");
 const MONITORING: Requirement = operators("findings and alerts");
 const APPROVALS: Requirement = operators("the approval of changes");
+const ESCROW: Requirement = operators("escrow");
 const RETENTION: Requirement = operators("compaction and retention");
 
 pub(super) const METHODS: &[Method] = &[
@@ -268,6 +269,9 @@ pub(super) const METHODS: &[Method] = &[
         Route::Write,
         keys(authorize::offer_key),
     ),
+    row("holdfast.v1.Escrow/Find", Route::Read, ESCROW),
+    row("holdfast.v1.Escrow/Report", Route::Read, ESCROW),
+    row("holdfast.v1.Escrow/CheckIn", Route::Write, ESCROW),
     row("holdfast.v1.Fleet/Administrators", Route::Read, ANY_GRANT),
 ];
 

@@ -1,4 +1,4 @@
-//! `escrow report`: machines without a key, with an old key, or with a revealed one.
+//! `escrow report`: machines whose key is missing, in doubt, revealed or old.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{
     session::Session,
 };
 
-/// Show machines without a key, with an old key, or with a revealed key that was not replaced
+/// Show machines whose key is missing, in doubt, revealed or old, and what to do
 ///
 /// A machine is expected to have a key if a rule allows it to create keys below escrow/NAME/. Revoked ones are left out.
 #[derive(Debug, clap::Args)]
@@ -47,6 +47,7 @@ impl Report {
                     "ID",
                     "DEPOSITED (UTC)",
                     "REVEALED",
+                    "DETAIL",
                 ];
                 session
                     .output
@@ -61,9 +62,9 @@ pub(crate) fn parse_age(text: &str) -> Result<Duration, String> {
     duration::parse_up_to(text, 36_500)
 }
 
-/// Problem, machine, name, id, time and reveal.
-pub(crate) fn columns(problem: &EscrowProblem) -> [String; 6] {
-    let [_, name, id, _, at, revealed] = problem
+/// Problem, machine, name, id, time, reveal and detail.
+pub(crate) fn columns(problem: &EscrowProblem) -> [String; 7] {
+    let [_, name, id, _, at, revealed, ..] = problem
         .deposit
         .as_ref()
         .map(super::columns)
@@ -75,6 +76,7 @@ pub(crate) fn columns(problem: &EscrowProblem) -> [String; 6] {
         id,
         at,
         revealed,
+        problem.detail.clone(),
     ]
 }
 
@@ -103,6 +105,7 @@ struct ProblemView<'a> {
     id: Option<&'a str>,
     key: Option<String>,
     revealed_by: Option<&'a str>,
+    detail: &'a str,
 }
 
 impl<'a> ProblemView<'a> {
@@ -118,11 +121,12 @@ impl<'a> ProblemView<'a> {
             id: deposit.map(|deposit| deposit.id.as_str()),
             key: deposit.map(|deposit| deposit.key.to_string()),
             revealed_by: revealed.map(|(by, _)| by.as_str()),
+            detail: &problem.detail,
         }
     }
 
     /// In the order of [`FIELDS`].
-    fn cells(&self) -> [&str; 8] {
+    fn cells(&self) -> [&str; 9] {
         [
             self.problem,
             self.deposited_at.as_deref().unwrap_or_default(),
@@ -132,11 +136,12 @@ impl<'a> ProblemView<'a> {
             self.id.unwrap_or_default(),
             self.key.as_deref().unwrap_or_default(),
             self.revealed_by.unwrap_or_default(),
+            self.detail,
         ]
     }
 }
 
-const FIELDS: [&str; 8] = [
+const FIELDS: [&str; 9] = [
     "problem",
     "deposited_at",
     "revealed_at",
@@ -145,6 +150,7 @@ const FIELDS: [&str; 8] = [
     "id",
     "key",
     "revealed_by",
+    "detail",
 ];
 /// The agent's default, and a month for a machine that was switched off.
 pub(crate) const DEFAULT_AGE: &str = "210d";

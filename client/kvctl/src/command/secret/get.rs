@@ -59,11 +59,11 @@ pub(crate) struct Get {
 
 impl Get {
     /// Prints the current version of a key.
-    pub(crate) fn of(key: Key, reason: String) -> Self {
+    pub(crate) fn of(key: Key, reason: String, local: bool) -> Self {
         Self {
             key,
             revision: None,
-            local: false,
+            local,
             reason,
             file: None,
             binary: false,

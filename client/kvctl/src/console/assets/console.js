@@ -3,6 +3,7 @@
 
 const REFRESH_MS = 2_000;
 const REVEAL_MS = 30_000;
+const READ_ALOUD_MS = 600_000;
 
 /**
  * @param {string} selector An element that the page is known to have.
@@ -108,9 +109,13 @@ function setUpReveal(form) {
   onSubmit(form, async (fields) => {
     hide();
     fields.set("script", "yes");
-    secret.textContent = await (await request(form.action, { method: "POST", body: fields })).text();
+    const text = await (await request(form.action, { method: "POST", body: fields })).text();
+    const isAloud = "aloud" in form.dataset;
+    // Each group keeps its hyphen, so that the text stays the secret.
+    const groups = isAloud ? text.split(/(?<=-)/) : [text];
+    secret.replaceChildren(...groups.map((textContent) => Object.assign(document.createElement("span"), { textContent })));
     panel.hidden = false;
-    timer = setTimeout(hide, REVEAL_MS);
+    timer = setTimeout(hide, isAloud ? READ_ALOUD_MS : REVEAL_MS);
   });
   element("#copy").addEventListener("click", () => attempt(() => navigator.clipboard.writeText(secret.textContent ?? "")));
   element("#hide").addEventListener("click", hide);

@@ -1,49 +1,147 @@
-//! Finds the key of a machine, and lists machines that need attention. The page of a secret reveals it.
+//! The help desk's way to a key: the search, the reason, the key. Also lists the machines that need attention.
 
 use holdfast_client::{
-    Capability,
-    escrow::{DepositState, EscrowProblem},
+    Capability, RevealOptions,
+    escrow::{Deposit, DepositState, EscrowProblem},
 };
-use holdfast_model::escrow::FOLDER;
+use holdfast_model::escrow::{self, FOLDER};
 use maud::{Markup, html};
 
-use super::{Outcome, Reply};
+use super::{Outcome, Reply, secrets};
 use crate::{
-    command::escrow::{columns, report},
+    command::escrow::{
+        columns, report,
+        search::{self, Search},
+    },
     console::{
         download,
         request::{Link, Request},
         state::Console,
         view::{Tone, field, paged, table},
     },
-    convert::text::escape,
+    convert::{arguments::consistency, text::escape},
     error::CommandError,
 };
 
+/// Shows the key that is meant, or else a list to choose from.
 pub(super) async fn find(console: &Console, request: &Request) -> Outcome {
-    let search = request.text("search");
-    let found = match search.trim() {
+    let text = request.text("search");
+    let found = match text.trim() {
         "" => None,
-        text => Some(console.client.escrow().find(text).await?),
+        text => Some(Search::run(&console.client, text, is_local(request)).await?),
     };
-    let (shown, links) = paged(
-        found.as_deref().unwrap_or_default(),
-        request,
-        request.link("escrow", &["search"]),
-    )?;
+    let (is_local, mut result) = (found.as_ref().is_some_and(|it| it.is_local), html! {});
+    if let Some(found) = &found {
+        result = match found.choose() {
+            Ok(chosen) => key(
+                chosen,
+                &found.of_machine(&console.client, chosen).await,
+                is_local,
+            ),
+            Err(_) => list(&found.deposits, request, is_local)?,
+        };
+    }
+    let may_report = console.may_below(Capability::List, FOLDER.as_bytes());
+    let may_report = !is_local && may_report.await.unwrap_or(false);
+    let content = html! {
+        form.row action="escrow" role="search" {
+            label {
+                "Machine or key id"
+                input name="search" value=(text) placeholder="pc-17" autocomplete="off" spellcheck="false"
+                    autofocus[found.is_none()];
+            }
+            button.primary[found.is_none()] { "Find" }
+            @if may_report { a.button href="escrow-report" { "Report" } }
+        }
+        @if is_local { (Tone::Warning.message(search::WITHOUT_MAJORITY)) }
+        (result)
+    };
+    Ok(Reply::page("Escrow", content))
+}
+
+/// A key that was chosen from a list.
+pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
+    let wanted = request.key()?;
+    let [machine, ..] = escrow::parts(wanted.as_bytes()).unwrap_or_default();
+    let found = Search::run(&console.client, machine, is_local(request)).await?;
+    let Some(chosen) = found.deposits.iter().find(|one| one.key == wanted) else {
+        return Err(CommandError::failed("there is no such key; search again"));
+    };
+    let content = html! {
+        p { a href="escrow" { "New search" } }
+        (key(chosen, &found.deposits, found.is_local))
+    };
+    Ok(Reply::page("Escrow", content))
+}
+
+pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
+    let options = RevealOptions {
+        reason: secrets::reason(request)?,
+        consistency: consistency(is_local(request)),
+        ..RevealOptions::default()
+    };
+    let revealed = console.client.secrets();
+    let revealed = revealed.reveal_with(request.key()?, options).await?;
+    Ok(secrets::plaintext(revealed.secret.expose()))
+}
+
+/// Once a search has found no majority, the following steps do not wait for one.
+fn is_local(request: &Request) -> bool {
+    !request.bytes("local").is_empty()
+}
+
+fn link(page: &'static str, deposit: &Deposit, is_local: bool) -> Link {
+    Link::key(page, &deposit.key).with("local", if is_local { "yes" } else { "" })
+}
+
+fn key(chosen: &Deposit, all: &[Deposit], is_local: bool) -> Markup {
+    let [machine, name, id, _, _, revealed, confirmed] = columns(chosen);
+    let others = search::others(chosen, all);
+    html! {
+        div.card.stack {
+            div {
+                strong { (escape(&machine)) " " (escape(&name)) } " " (badge(chosen))
+                div.faint {
+                    "Key " (escape(&id))
+                    @if !confirmed.is_empty() { " · confirmed (UTC) " (confirmed) }
+                    @if !revealed.is_empty() { " · revealed " (escape(&revealed)) }
+                }
+            }
+            @if let Some(doubt) = search::doubt(chosen) { (Tone::Warning.message(doubt)) }
+            form.row id="reveal" method="post" action=(link("escrow-reveal", chosen, is_local)) data-aloud {
+                label { "Reason, for the audit log" input name="reason" autocomplete="off" required autofocus; }
+                button.primary { "Reveal" }
+            }
+            div id="revealed" hidden {
+                pre.aloud id="secret" translate="no" {}
+                div.actions {
+                    button id="copy" { "Copy" }
+                    button id="hide" { "Hide" }
+                    span.faint { "The user types the hyphens too. Hidden after 10 minutes, or when you leave this tab." }
+                }
+            }
+        }
+        @if !others.is_empty() {
+            h2 { "If this key does not work" }
+            ul {
+                @for (other, why) in others {
+                    li { a href=(link("escrow-key", other, is_local)) { (escape(&other.id)) } ": " (why) }
+                }
+            }
+        }
+    }
+}
+
+fn list(deposits: &[Deposit], request: &Request, is_local: bool) -> Result<Markup, CommandError> {
+    let (shown, links) = paged(deposits, request, request.link("escrow", &["search"]))?;
     let rows = html! {
         @for deposit in shown {
-            @let [machine, name, id, state, at, revealed] = columns(deposit);
-            @let tone = match deposit.state {
-                DepositState::Active => Tone::Good,
-                DepositState::Unconfirmed => Tone::Warning,
-                _ => Tone::Neutral,
-            };
+            @let [machine, name, id, _, at, revealed, confirmed] = columns(deposit);
             tr {
                 (cells([machine, name]))
-                td { a href=(Link::key("secrets-key", &deposit.key)) { (escape(&id)) } }
-                td { (tone.badge(&state)) }
-                (cells([at, revealed]))
+                td { a href=(link("escrow-key", deposit, is_local)) { (escape(&id)) } }
+                td { (badge(deposit)) }
+                (cells([confirmed, at, revealed]))
             }
         }
     };
@@ -52,21 +150,24 @@ pub(super) async fn find(console: &Console, request: &Request) -> Outcome {
         "Name",
         "Id",
         "State",
-        "Deposited (UTC)",
+        "Confirmed (UTC)",
+        "Deposited",
         "Revealed",
     ];
-    let content = html! {
-        div.toolbar {
-            span.faint { "Find a key, then select its id to reveal it." }
-            @if console.may_below(Capability::List, FOLDER.as_bytes()).await? { a.button href="escrow-report" { "Report" } }
-        }
-        form.row action="escrow" role="search" {
-            (field("Machine, or the start of a key's id", "search", &search, "Press / to search"))
-            button { "Find" }
-        }
-        @if found.is_some() { (table(&headings, "No machine and no id matches.", rows)) (links) }
+    Ok(html! {
+        @if !shown.is_empty() { p.faint { "Select the id of the key that you need." } }
+        (table(&headings, "No machine and no id matches.", rows))
+        (links)
+    })
+}
+
+fn badge(deposit: &Deposit) -> Markup {
+    let tone = match deposit.state {
+        DepositState::Active => Tone::Good,
+        DepositState::Replaced => Tone::Neutral,
+        _ => Tone::Warning,
     };
-    Ok(Reply::page("Escrow", content))
+    tone.badge(deposit.state.as_str())
 }
 
 pub(super) async fn report(console: &Console, request: &Request) -> Outcome {
@@ -88,6 +189,7 @@ pub(super) async fn report(console: &Console, request: &Request) -> Outcome {
         "Id",
         "Deposited (UTC)",
         "Revealed",
+        "Detail",
     ];
     let content = html! {
         form.row action="escrow-report" {
