@@ -1,4 +1,5 @@
-//! Creates the agent's context with a token, at its first start. A token also replaces a certificate that has expired.
+//! Creates the agent's context with a token, at its first start. A token also replaces a certificate that has expired,
+//! or whose CA was retired.
 
 use std::{
     path::Path,
@@ -6,7 +7,7 @@ use std::{
 };
 
 use holdfast_client::{
-    Client, Context,
+    Client, ReadError,
     identity::{Enrolment, EnrolmentError},
 };
 use holdfast_proto::Backoff;
@@ -47,18 +48,6 @@ pub(crate) fn require_done(settings: &Settings) -> Result<(), CommandError> {
 /// Enrols if that is pending. With `waits`, also after the servers were unreachable, or the name was taken, for any time.
 pub(crate) async fn if_pending(settings: &Settings, waits: bool) -> Result<(), CommandError> {
     let Some((enrolment, context)) = pending(settings)? else {
-        if let Some((enroll, context)) = settings.enroll.as_ref().zip(settings.context.as_deref())
-            && is_newer(&enroll.token_file, context)
-            && !Context::load(context).is_ok_and(|it| has_passed(it.validity().map(|(_, end)| end)))
-        {
-            crate::logging::start();
-            let folder = context.with_file_name("");
-            tracing::warn!(
-                folder = %folder.display(),
-                "the token is not used, because this machine has an identity; to enrol again, delete the context \
-                 with its certificates and key"
-            );
-        }
         return Ok(());
     };
     crate::logging::start();
@@ -91,7 +80,8 @@ pub(crate) async fn if_pending(settings: &Settings, waits: bool) -> Result<(), C
     }
 }
 
-/// Tries the token whenever the certificate has expired and the cluster does not renew it.
+/// Tries the token whenever the certificate has expired and the cluster does not renew it. Also tries a token that is newer
+/// than the context, if the agent and the cluster no longer trust each other.
 pub(crate) fn when_expired(
     client: &Client,
     settings: &Settings,
@@ -107,10 +97,11 @@ pub(crate) fn when_expired(
         let (mut logged, mut pause) = (String::new(), WAITING.pauses());
         loop {
             // Reads the file each time, so that a new token needs no restart.
-            if has_passed(client.certificate_expiry())
-                && client.renew_certificate().await.is_err()
-                && let Ok(enrolment) = Enrolment::from_file(&token)
-            {
+            let is_locked_out = match has_passed(client.certificate_expiry()) {
+                true => client.renew_certificate().await.is_err(),
+                false => is_newer(&token, &context) && is_untrusted(&client).await,
+            };
+            if is_locked_out && let Ok(enrolment) = Enrolment::from_file(&token) {
                 match enrolment
                     .renew_context(&context)
                     .await
@@ -122,7 +113,7 @@ pub(crate) fn when_expired(
                     }
                     Err(why) if why == logged => {}
                     Err(why) => {
-                        tracing::warn!(why, "the token does not replace the expired certificate");
+                        tracing::warn!(why, "the token does not replace the certificate");
                         logged = why;
                     }
                 }
@@ -130,6 +121,11 @@ pub(crate) fn when_expired(
             tokio::time::sleep(pause()).await;
         }
     }
+}
+
+async fn is_untrusted(client: &Client) -> bool {
+    let answer = client.cluster().info().await;
+    matches!(answer, Err(ReadError::Unauthorized { .. }))
 }
 
 fn has_passed(time: Option<SystemTime>) -> bool {

@@ -184,7 +184,7 @@ impl Enrolment {
     }
 
     /// Gives the context at `path` a new certificate, also after the CA was replaced. The context keeps its key and its
-    /// name. `None`: it is not a context of the token's cluster whose certificate has expired.
+    /// name. `None`: it is not a context of the token's cluster, or it has a valid certificate and knows the token's CA.
     pub async fn renew_context(
         &self,
         path: impl AsRef<Path>,
@@ -192,8 +192,8 @@ impl Enrolment {
         let files = ContextFiles(path.as_ref().to_owned());
         let Some((name, key)) = files
             .blocking({
-                let cluster = self.token.cluster.clone();
-                move |files| Ok(files.expired(&cluster))
+                let token = self.token.clone();
+                move |files| Ok(files.outdated(&token))
             })
             .await?
         else {
@@ -397,10 +397,12 @@ impl ContextFiles {
         Ok((key, true))
     }
 
-    /// The name and the key, if it is a context of this cluster whose certificate has expired.
-    fn expired(&self, cluster: &str) -> Option<(String, ClientKey)> {
-        let context = Context::load(&self.0).ok()?;
-        if context.cluster != cluster || context.validity()?.1 > SystemTime::now() {
+    /// The name and the key, if it is a context of the token's cluster that has expired, or has missed a replacement of the CA.
+    fn outdated(&self, token: &TokenText<2>) -> Option<(String, ClientKey)> {
+        let (context, cluster) = (Context::load(&self.0).ok()?, &token.cluster);
+        let mut trusted = CertificateDer::pem_slice_iter(&context.ca).flatten();
+        let knows_ca = trusted.any(|ca| tls::is_pinned(&ca, &token.pins));
+        if context.cluster != *cluster || knows_ca && context.validity()?.1 > SystemTime::now() {
             return None;
         }
         let certificate = CertificateDer::from_pem_slice(&context.cert).ok()?;

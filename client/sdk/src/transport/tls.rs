@@ -45,6 +45,13 @@ pub(crate) fn client_config(context: &Context) -> Result<Arc<ClientConfig>, Conn
     Ok(with_http2(config.map_err(|e| invalid_key(&e))?))
 }
 
+/// Whether the key of a certificate has one of these digests.
+pub(crate) fn is_pinned(der: &CertificateDer<'_>, pins: &[[u8; 32]]) -> bool {
+    let key = parse_x509_certificate(der).map(|(_, it)| it.tbs_certificate.subject_pki.raw);
+    let pin = key.map(|key| ::aws_lc_rs::digest::digest(&::aws_lc_rs::digest::SHA256, key));
+    pin.is_ok_and(|pin| pins.iter().any(|one| one == pin.as_ref()))
+}
+
 /// The TLS configuration of a client that has no certificate yet, and knows the CA by the hash of its key.
 #[cfg(feature = "identities")]
 pub(crate) fn pinned_config(cluster: &str, pins: &[[u8; 32]]) -> Arc<ClientConfig> {
@@ -117,13 +124,11 @@ impl ServerCertVerifier for NodeVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let is_pinned = |der: &&CertificateDer<'_>| {
-            let key = parse_x509_certificate(der).map(|(_, it)| it.tbs_certificate.subject_pki.raw);
-            let pin = key.map(|key| ::aws_lc_rs::digest::digest(&::aws_lc_rs::digest::SHA256, key));
-            pin.is_ok_and(|pin| self.pins.iter().any(|one| one == pin.as_ref()))
-        };
+        let pinned = intermediates
+            .iter()
+            .filter(|der| is_pinned(der, &self.pins));
         let mut roots = self.roots.clone();
-        roots.add_parsable_certificates(intermediates.iter().filter(is_pinned).cloned());
+        roots.add_parsable_certificates(pinned.cloned());
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(end_entity)?,
             &roots,

@@ -234,20 +234,33 @@ impl Attempt<'_> {
         if let Some(waiting) = waiting.filter(|one| !access.is_token_revoked(one.token)) {
             return Ok(Answer::Waits(waiting.clone()));
         }
-        Ok(
-            match access.check_enrolment(self.token, identity, key, now, state.cluster_version())? {
-                (token, Claim::Waits) => Answer::Waits(v1::WaitingMachine {
-                    identity: identity.to_owned(),
-                    key,
-                    token: token.id,
-                    roles: token.roles.clone(),
-                    validity_ms: token.validity_ms,
-                    temporary: token.temporary,
-                    ..v1::WaitingMachine::default()
-                }),
-                (token, _) => Answer::New(token.clone()),
-            },
-        )
+        let waits = |token: &v1::EnrolmentToken, roles| {
+            Answer::Waits(v1::WaitingMachine {
+                identity: identity.to_owned(),
+                key,
+                token: token.id,
+                roles,
+                validity_ms: token.validity_ms,
+                temporary: token.temporary,
+                ..v1::WaitingMachine::default()
+            })
+        };
+        // The token in an image has often ended when a machine is reinstalled. It then brings no roles.
+        let ended = || {
+            let listed = &known?.certificates;
+            let is_reinstalled = listed.iter().any(|one| one.token != 0)
+                && listed.iter().all(|one| one.id != key)
+                && !access.is_from_sign_in(identity);
+            let token = access.tokens().find(|one| one.id == token)?;
+            let has_ended = token.used >= token.uses || token.expires_at_ms <= now.as_millis();
+            let may_wait = state.cluster_version() >= ADMISSIONS && token.revoked_at_ms == 0;
+            (is_reinstalled && has_ended && may_wait && !token.sign_in).then_some(token)
+        };
+        match access.check_enrolment(self.token, identity, key, now, state.cluster_version()) {
+            Ok((token, Claim::Waits)) => Ok(waits(token, token.roles.clone())),
+            Ok((token, _)) => Ok(Answer::New(token.clone())),
+            Err(refusal) => Ok(waits(ended().ok_or(refusal)?, Vec::new())),
+        }
     }
 
     /// Decides by the newest state. An address that has failed too often is refused without asking the leader.
