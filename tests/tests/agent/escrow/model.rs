@@ -157,6 +157,10 @@ impl World {
                 shell(&folder, "rm -r id password state identity");
                 // A restore revokes all tokens.
                 let token = admin.token("--role machine").await;
+                if self.random.random() {
+                    let uses_up = format!("enroll --token {token} --name other");
+                    admin.create(&uses_up).await;
+                }
                 self.machines[victim].write("token", &token).unwrap();
                 self.boot_briefly(victim).await;
             }
