@@ -3,6 +3,7 @@
 mod doubts;
 mod mishaps;
 mod model;
+mod upgrade;
 mod years;
 
 use std::{fs, path::Path, process::Command};
