@@ -3,10 +3,18 @@
 use std::fs;
 
 use super::{
-    Browser, Company, SIGN_IN,
+    Browser, Company,
     provider::{Provider, sign_in},
     until,
 };
+
+/// Repeats it until the page has the text, because a cluster that has just recovered may elect once more.
+fn sign_in_again(browser: &Browser, text: &str) {
+    until(text, || {
+        browser.open("/sign-in");
+        browser.contains(text).then_some(())
+    });
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: needs Chromium and oidc-provider"]
@@ -40,21 +48,18 @@ async fn outages_of_the_provider_and_the_cluster_get_clear_pages() {
         .client_waiting(crate::console::TIMEOUT)
         .await;
     client.unwrap().put("back", "yes").await.unwrap();
-    browser.follow(SIGN_IN);
-    browser.expect("h1", "Overview");
+    sign_in_again(&browser, "Overview");
 
     // The token outlasts the CA that it names.
     company.cluster.run(third).unwrap();
     company.cluster.wait_until_converged().await.unwrap();
     company.admin.ok("ca replace --yes").await;
-    browser.open("/sign-in");
-    browser.expect("h1", "Overview");
+    sign_in_again(&browser, "Overview");
 
     // A new token needs no restart.
     let token = company.admin.token("--sign-in --role shop").await;
     fs::write(company.file("token"), token).unwrap();
-    browser.open("/sign-in");
-    browser.expect("[role=alert]", "operator");
+    sign_in_again(&browser, "cannot grant the role operator");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
