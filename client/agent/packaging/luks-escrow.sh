@@ -3,8 +3,8 @@
 #
 #   luks-escrow.sh [--check] DEVICE KEY-FILE [OPTION OF luksAddKey...]
 #
-# KEY-FILE opens the device. Key slots and tokens 30 and 31 belong to this script. It adds the new key to one slot before it
-# removes the old key from the other, so a deposited key works whenever it is interrupted.
+# KEY-FILE opens the device. Token 31 describes the recovery key, and token 30 a replacement that is under way. The script
+# adds the new key before it removes the old one, so a deposited key works whenever it is interrupted.
 #
 # With --check it only reads the header, and exits with 3 if the key HOLDFAST_ESCROW_ID is gone. The next line tells kvagent so.
 # holdfast-escrow: --check
@@ -14,53 +14,79 @@ if [ "$1" = --check ]; then action=check; shift; fi
 device=$1 key_file=$2
 shift 2
 
+fail() { echo "$*" >&2; exit 1; }
 read_header() { header=$(cryptsetup luksDump "$device" </dev/null); }
-has() { printf '%s\n' "$header" | sed '/^Digests:/q' | grep -q "^  $1"; }
-is_used() { has "$1: luks2\$"; }
-is_marked() { has "$1: holdfast-escrow\$"; }
-# Every change of a slot's key changes its salt.
-salt() { printf '%s\n' "$header" | sed -n "/^  $1: luks2\$/,/Salt:/s/.*Salt://p" | tr -d ' \t'; }
+tokens() { printf '%s\n' "$header" | sed '1,/^Tokens:/d;/^Digests:/q'; }
+is_marked() { tokens | grep -q "^  $1: holdfast-escrow\$"; }
+is_used() { printf '%s\n' "$header" | grep -q "^  $1: luks2"; }
+# slot_field SLOT NAME
+slot_field() { printf '%s\n' "$header" | sed -n "/^  $1: luks2\$/,/Digest ID:/s/.*$2://p" | tr -d ' \t'; }
+# token_field TOKEN NAME
+token_field() {
+    is_marked "$1" || return 0
+    token=$(cryptsetup token export --token-id "$1" "$device" </dev/null)
+    printf %s "$token" | tr -d ' \t\n' | sed -n "s/.*\"$2\":\\[*\"\\([^\"]*\\)\".*/\\1/p"
+}
+# is_ours SLOT SALT. A user may have changed the key into a passphrase, which changes its salt. Earlier releases noted no salt.
+is_ours() { is_used "$1" && { [ -z "$2" ] || [ "$2" = "$(slot_field "$1" Salt)" ]; }; }
+
 read_header
+old=$(token_field 31 keyslots)
+salt=$(token_field 31 salt)
 
 if [ $action = check ]; then
-    is_marked 31 || exit 3
-    token=$(cryptsetup token export --token-id 31 "$device" </dev/null)
-    field() { printf %s "$token" | tr -d ' \t\n' | sed -n "s/.*\"$1\":\\[*\"\\([^\"]*\\)\".*/\\1/p"; }
-    slot=$(field keyslots) known=$(field salt)
-    # The tokens of earlier releases have no salt.
-    if [ "$(field id)" = "$HOLDFAST_ESCROW_ID" ] && is_used "$slot" && [ "${known:-$(salt "$slot")}" = "$(salt "$slot")" ]; then
+    id=$(token_field 31 id)
+    if [ "$id" = "$HOLDFAST_ESCROW_ID" ] && is_ours "$old" "$salt" && [ "$(slot_field "$old" Priority)" != ignored ]; then
         exit 0
     fi
     exit 3
 fi
 
+wrong_key="cannot change the keys of $device; check that $key_file opens it"
 # Asks for the key, so the last one that opens the device is never removed.
-remove() { cryptsetup luksKillSlot --key-file "$key_file" "$device" "$1" </dev/null; }
-# mark TOKEN SLOTS ID SALT
-mark() { printf '{"type":"holdfast-escrow","keyslots":[%s],"id":"%s","salt":"%s"}' "$2" "$3" "$4" |
-    cryptsetup token import --token-id "$1" "$device"; }
-unmark() { cryptsetup token remove --token-id "$1" "$device" </dev/null; }
+remove() { cryptsetup luksKillSlot --key-file "$key_file" "$device" "$1" </dev/null || fail "$wrong_key"; read_header; }
+# mark TOKEN FIELDS. Before version 2.5, cryptsetup cannot replace a token.
+mark() { unmark "$1"; printf '{"type":"holdfast-escrow",%s}' "$2" | cryptsetup token import --token-id "$1" "$device"; read_header; }
+unmark() { if is_marked "$1"; then cryptsetup token remove --token-id "$1" "$device" </dev/null; read_header; fi; }
 
-# Before version 2.5, cryptsetup cannot replace a token. So token 30 marks the slots as ours while token 31 changes.
-if ! is_marked 30; then
-    if ! is_marked 31 && has '3[01]: ' || printf '%s\n' "$header" | sed '1,/^Tokens:/d;/^Digests:/q' | grep -q '^  30: '; then
-        echo "key slot or token 30 or 31 of $device is in use; move it to another number" >&2
-        exit 1
-    fi
-    mark 30 '' '' ''
+if tokens | grep '^  3[01]: ' | grep -qv holdfast-escrow; then
+    fail "token 30 or 31 of $device is in use; move it to another number"
 fi
 
-if is_used 30 && ! is_used 31; then new=31 old=30; else new=30 old=31; fi
-# Both are used after an interruption, and both keys are deposited.
-if is_used $new; then remove $new; fi
+if is_marked 30; then
+    # A replacement was interrupted. It is complete if token 31 names the new key, and is undone otherwise.
+    added=$(token_field 30 new)
+    before=$(token_field 30 old)
+    before_salt=$(token_field 30 salt)
+    if [ "$old" = "$added" ]; then
+        if is_ours "$before" "$before_salt"; then remove "$before"; fi
+    else
+        old=$before salt=$before_salt
+        if is_ours "$old" "$salt" && ! is_marked 31; then mark 31 "\"keyslots\":[\"$old\"],\"id\":\"\",\"salt\":\"$salt\""; fi
+        if is_used "$added"; then remove "$added"; fi
+    fi
+elif is_marked 31 && [ -z "$salt" ]; then
+    # Earlier releases owned the slots 30 and 31, and could leave a key in the other one.
+    for slot in 30 31; do
+        if [ -z "$old" ] && is_used $slot; then old=$slot; fi
+        if [ $slot != "$old" ] && is_used $slot; then remove $slot; fi
+    done
+fi
+if is_ours "$old" "$salt"; then salt=$(slot_field "$old" Salt); else old=''; fi
 
+new=31
+while is_used $new; do new=$((new - 1)); done
+[ $new -ge 0 ] || fail "$device has no free key slot; remove a key"
+mark 30 "\"keyslots\":[],\"new\":\"$new\",\"old\":\"$old\",\"salt\":\"$salt\""
 # A random key of this length needs no slow derivation.
-cryptsetup luksAddKey --key-file "$key_file" --key-slot $new --pbkdf pbkdf2 --pbkdf-force-iterations 1000 "$@" \
-    "$device" /dev/stdin
-if is_used $old; then remove $old; fi
-
-# For the person at a locked machine: cryptsetup token export --token-id 31 DEVICE
+if ! cryptsetup luksAddKey --key-file "$key_file" --key-slot $new --pbkdf pbkdf2 --pbkdf-force-iterations 1000 "$@" \
+    "$device" /dev/stdin; then
+    # Somebody else may take that slot before the next attempt.
+    unmark 30
+    fail "$wrong_key"
+fi
 read_header
-if is_marked 31; then unmark 31; fi
-mark 31 "\"$new\"" "$HOLDFAST_ESCROW_ID" "$(salt $new)"
+# For the person at a locked machine: cryptsetup token export --token-id 31 DEVICE
+mark 31 "\"keyslots\":[\"$new\"],\"id\":\"$HOLDFAST_ESCROW_ID\",\"salt\":\"$(slot_field $new Salt)\""
+if [ -n "$old" ]; then remove "$old"; fi
 unmark 30

@@ -7,7 +7,7 @@ use std::{
 };
 
 use holdfast_client::{
-    Client, ReadError,
+    Client,
     identity::{Enrolment, EnrolmentError},
 };
 use holdfast_proto::Backoff;
@@ -80,8 +80,7 @@ pub(crate) async fn if_pending(settings: &Settings, waits: bool) -> Result<(), C
     }
 }
 
-/// Tries the token whenever the certificate has expired and the cluster does not renew it. Also tries a token that is newer
-/// than the context, if the agent and the cluster no longer trust each other.
+/// Tries a new token if the certificate has expired and the cluster does not renew it, or if the token names another CA.
 pub(crate) fn when_expired(
     client: &Client,
     settings: &Settings,
@@ -97,11 +96,13 @@ pub(crate) fn when_expired(
         let (mut logged, mut pause) = (String::new(), WAITING.pauses());
         loop {
             // Reads the file each time, so that a new token needs no restart.
-            let is_locked_out = match has_passed(client.certificate_expiry()) {
-                true => client.renew_certificate().await.is_err(),
-                false => is_newer(&token, &context) && is_untrusted(&client).await,
-            };
-            if is_locked_out && let Ok(enrolment) = Enrolment::from_file(&token) {
+            // An old token would extend a temporary certificate for ever. Each renewal writes the CA's file.
+            let is_new = is_newer(&token, &context.with_file_name("ca.crt"));
+            let is_expired = has_passed(client.certificate_expiry());
+            if is_new
+                && (!is_expired || client.renew_certificate().await.is_err())
+                && let Ok(enrolment) = Enrolment::from_file(&token)
+            {
                 match enrolment
                     .renew_context(&context)
                     .await
@@ -121,11 +122,6 @@ pub(crate) fn when_expired(
             tokio::time::sleep(pause()).await;
         }
     }
-}
-
-async fn is_untrusted(client: &Client) -> bool {
-    let answer = client.cluster().info().await;
-    matches!(answer, Err(ReadError::Unauthorized { .. }))
 }
 
 fn has_passed(time: Option<SystemTime>) -> bool {

@@ -19,6 +19,7 @@ mod identity;
 mod next;
 mod program;
 mod record;
+mod removed;
 mod secret;
 
 use std::time::{Duration, SystemTime};
@@ -28,6 +29,7 @@ use holdfast_client::{
 };
 use holdfast_model::escrow::folder_of;
 use holdfast_proto::v1::{self, EscrowCheck};
+use tokio::{sync::watch, task::JoinSet, time::timeout};
 
 pub(crate) use self::program::check as check_program;
 use self::{
@@ -41,8 +43,18 @@ use crate::{
     settings::{EscrowSettings, Settings},
 };
 
+/// Starts a task for each table of the settings.
+pub(crate) fn start(client: &Client, settings: &mut Settings) -> JoinSet<()> {
+    let (mut tasks, changes) = (JoinSet::new(), watch::Sender::new(()));
+    tasks.spawn(removed::report(client, settings));
+    for table in std::mem::take(&mut settings.escrow) {
+        tasks.spawn(Escrow::new(client, table, settings, &changes).run());
+    }
+    tasks
+}
+
 /// Keeps one secret.
-pub(crate) struct Escrow {
+struct Escrow {
     client: Client,
     settings: EscrowSettings,
     file: RecordFile,
@@ -58,6 +70,8 @@ pub(crate) struct Escrow {
     pending: Option<(Key, Secret)>,
     /// The revision of the store at the last check-in.
     revision: u64,
+    /// Tells of each new secret of any table. By mistake, two tables may change the same disk.
+    changes: watch::Sender<()>,
 }
 
 #[derive(Clone, Copy)]
@@ -78,7 +92,12 @@ impl Checked {
 }
 
 impl Escrow {
-    pub(crate) fn new(client: &Client, settings: EscrowSettings, agent: &Settings) -> Self {
+    fn new(
+        client: &Client,
+        settings: EscrowSettings,
+        agent: &Settings,
+        changes: &watch::Sender<()>,
+    ) -> Self {
         Self {
             client: client.clone(),
             file: RecordFile::new(&agent.state, &settings.name),
@@ -90,10 +109,11 @@ impl Escrow {
             problem: String::new(),
             pending: None,
             revision: 0,
+            changes: changes.clone(),
         }
     }
 
-    pub(crate) async fn run(mut self) {
+    async fn run(mut self) {
         let shortest = self
             .settings
             .max_age
@@ -101,6 +121,7 @@ impl Escrow {
             .min(self.settings.after_reveal.get());
         let interval = (shortest / 4).clamp(MIN_INTERVAL, MAX_INTERVAL);
         let (mut logged, mut retry) = (None, MIN_INTERVAL);
+        let mut changes = self.changes.subscribe();
         loop {
             let error = self.round().await.err();
             let problem = error.as_ref().map(ToString::to_string);
@@ -128,7 +149,9 @@ impl Escrow {
                 None => MIN_INTERVAL,
             };
             logged = problem;
-            tokio::time::sleep(pause).await;
+            if timeout(pause, changes.changed()).await.is_ok() {
+                self.checked = None;
+            }
         }
     }
 
@@ -270,6 +293,8 @@ impl Escrow {
         if matches!(verified, Ok(EscrowCheck::Gone)) {
             return Err(EscrowError::NotApplied);
         }
+        // This table is told too, so it notices a change that another has made meanwhile.
+        self.changes.send_replace(());
         let is_gone = self
             .checked
             .is_some_and(|it| it.result == EscrowCheck::Gone);

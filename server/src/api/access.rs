@@ -182,6 +182,10 @@ impl Access for AccessService {
     ) -> Result<Response<v1::GrantChangeResponse>, Status> {
         let (deadline, caller) = (deadline::of(request.metadata()), Caller::of(&request));
         let request = request.into_inner();
+        if !request.add.is_empty() {
+            self.context
+                .read(|state| sign_in::check_not_a_person(state, &request.identity))?;
+        }
         let body = Body::GrantChange(log::GrantChange {
             identity: request.identity,
             add: request.add,

@@ -329,23 +329,25 @@ async fn the_deposited_key_opens_a_luks_image_also_after_an_interrupted_replacem
     ))
     .unwrap();
 
-    let foreign = format!("luksAddKey {fast} --key-file own.key --key-slot 31 image own.key");
+    let foreign = format!("luksAddKey {fast} --key-file own.key --key-slot 31 image foreign.key");
+    fs::write(folder.join("foreign.key"), "foreign").unwrap();
     cryptsetup(&foreign).unwrap();
-    subject.agent.start().unwrap();
-    until("a refusal", || {
-        subject.agent.log().contains("is in use; move it")
-    })
-    .await;
-    subject.agent.kill();
-    cryptsetup("luksKillSlot --key-file own.key image 31").unwrap();
 
     let (mut id, mut earlier) = (String::new(), Vec::<String>::new());
     for round in 0..3 {
         if round == 2 {
             // As if the script had been killed after it added a key.
+            let token: Json =
+                serde_json::from_str(&cryptsetup("token export --token-id 31 image").unwrap())
+                    .unwrap();
+            let begun = serde_json::json!({
+                "type": "holdfast-escrow", "keyslots": [], "new": "20", "old": token["keyslots"][0], "salt": token["salt"],
+            });
+            fs::write(folder.join("token.json"), begun.to_string()).unwrap();
+            cryptsetup("token import --token-id 30 --json-file token.json image").unwrap();
             fs::write(folder.join("left.key"), "left over").unwrap();
             cryptsetup(&format!(
-                "luksAddKey {fast} --key-file own.key --key-slot 30 image left.key"
+                "luksAddKey {fast} --key-file own.key --key-slot 20 image left.key"
             ))
             .unwrap();
             earlier.push("left over".to_owned());
@@ -370,11 +372,13 @@ async fn the_deposited_key_opens_a_luks_image_also_after_an_interrupted_replacem
         format!("luksChangeKey {fast} --key-file tried.key image left.key"),
         format!("luksFormat -q --type luks2 {fast} --key-file own.key image"),
     ] {
-        assert!(opens(&subject.reveal("pc-17").await));
+        assert!(opens("foreign") && opens(&subject.reveal("pc-17").await));
         cryptsetup(&mishap).unwrap();
         subject.agent.start().unwrap();
         id = subject.active_other_than(&id).await;
         subject.agent.kill();
+        // The user has made it a passphrase.
+        assert_eq!(opens("left over"), mishap.starts_with("luksChangeKey"));
     }
     assert!(opens(&subject.reveal("pc-17").await));
     assert_eq!(subject.keys().await[0]["checked"], true);

@@ -8,7 +8,7 @@ use crate::{
     agent::Agent,
     arguments::Run,
     error::CommandError,
-    escrow::Escrow,
+    escrow,
     monitor::{HttpServer, OwnReport, withdraw_removed},
     preflight,
     reload::{self, Control},
@@ -59,10 +59,7 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
         }
         None => None,
     };
-    let mut escrow = JoinSet::new();
-    for secret in std::mem::take(&mut settings.escrow) {
-        escrow.spawn(Escrow::new(&agent.client, secret, &settings).run());
-    }
+    let mut escrow = escrow::start(&agent.client, &mut settings);
     tokio::spawn(withdrawing);
     let health = agent.health(&sets);
     let problems = || {

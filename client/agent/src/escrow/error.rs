@@ -19,7 +19,7 @@ pub(super) enum EscrowError {
     },
     #[error(
         "the secret has to be replaced, but many were deposited lately; a new one follows after a pause. Check \
-         that the agent does not crash, and that its programs work"
+         that the agent does not crash, that its programs work, and that no two tables change the same secret"
     )]
     TooManyDeposits,
     #[error("the program of an earlier agent still runs; end it if it hangs")]

@@ -64,6 +64,21 @@ impl RecordFile {
         Self(state.join("escrow").join(format!("{name}.json")))
     }
 
+    /// The names that have a record. Blocks.
+    pub(super) fn names(state: &Path) -> Vec<String> {
+        let files = std::fs::read_dir(state.join("escrow"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let names = files
+            .filter_map(|file| Some(file.file_name().to_str()?.strip_suffix(".json")?.to_owned()));
+        names.collect()
+    }
+
+    pub(super) fn remove(&self) -> io::Result<()> {
+        std::fs::remove_file(guarded_fs::entry(&self.0)?)
+    }
+
     pub(super) async fn load(&self) -> Option<Record> {
         let path = self.0.clone();
         let read = tokio::task::spawn_blocking(move || guarded_fs::read(path));

@@ -147,6 +147,12 @@ impl Action<'_> {
 /// The command that gives a rule to an identity.
 fn grant(author: &str, rule: &str) -> String {
     let identity = author.strip_prefix("client/").unwrap_or(author);
+    if identity.starts_with(holdfast_core::access::SIGN_IN_PREFIX) {
+        let rule = quoted(rule);
+        return format!(
+            "`kvctl role change ROLE --allow {rule}`, for a role of this person's groups"
+        );
+    }
     format!(
         "`kvctl grant add {} --allow {}`",
         quoted(identity),

@@ -47,6 +47,8 @@ enum Answer {
     Listed(v1::IdentityCertificate),
     New(v1::EnrolmentToken),
     Waits(v1::WaitingMachine),
+    /// A known machine has a new key and a revoked token. It is recorded as rejected, because its disk may be new too.
+    Refused(v1::WaitingMachine, Refusal),
 }
 
 pub(super) async fn create_token(
@@ -167,6 +169,10 @@ impl Attempt<'_> {
                     waiting::refuse(self.context, self.caller, machine, self.deadline).await,
                 );
             }
+            Answer::Refused(machine, refusal) => {
+                waiting::note_refusal(self.context, self.caller, machine, self.deadline).await;
+                return Err(status::refused(&refusal));
+            }
             Answer::Listed(listed) => {
                 let left_ms = listed
                     .expires_at_ms
@@ -234,32 +240,39 @@ impl Attempt<'_> {
         if let Some(waiting) = waiting.filter(|one| !access.is_token_revoked(one.token)) {
             return Ok(Answer::Waits(waiting.clone()));
         }
-        let waits = |token: &v1::EnrolmentToken, roles| {
-            Answer::Waits(v1::WaitingMachine {
-                identity: identity.to_owned(),
-                key,
-                token: token.id,
-                roles,
-                validity_ms: token.validity_ms,
-                temporary: token.temporary,
-                ..v1::WaitingMachine::default()
-            })
+        let machine = |token: &v1::EnrolmentToken, roles| v1::WaitingMachine {
+            identity: identity.to_owned(),
+            key,
+            token: token.id,
+            roles,
+            validity_ms: token.validity_ms,
+            temporary: token.temporary,
+            ..v1::WaitingMachine::default()
+        };
+        let version = state.cluster_version();
+        let refusal = match access.check_enrolment(self.token, identity, key, now, version) {
+            Ok((token, Claim::Waits)) => {
+                return Ok(Answer::Waits(machine(token, token.roles.clone())));
+            }
+            Ok((token, _)) => return Ok(Answer::New(token.clone())),
+            Err(refusal) => refusal,
         };
         // The token in an image has often ended when a machine is reinstalled. It then brings no roles.
-        let ended = || {
-            let listed = &known?.certificates;
-            let is_reinstalled = listed.iter().any(|one| one.token != 0)
-                && listed.iter().all(|one| one.id != key)
-                && !access.is_from_sign_in(identity);
-            let token = access.tokens().find(|one| one.id == token)?;
-            let has_ended = token.used >= token.uses || token.expires_at_ms <= now.as_millis();
-            let may_wait = state.cluster_version() >= ADMISSIONS && token.revoked_at_ms == 0;
-            (is_reinstalled && has_ended && may_wait && !token.sign_in).then_some(token)
-        };
-        match access.check_enrolment(self.token, identity, key, now, state.cluster_version()) {
-            Ok((token, Claim::Waits)) => Ok(waits(token, token.roles.clone())),
-            Ok((token, _)) => Ok(Answer::New(token.clone())),
-            Err(refusal) => Ok(waits(ended().ok_or(refusal)?, Vec::new())),
+        let is_reinstalled = known.is_some_and(|known| {
+            let listed = || known.certificates.iter();
+            listed().any(|one| one.token != 0)
+                && listed().all(|one| one.id != key)
+                && !known.is_from_sign_in()
+        });
+        let shown = access.tokens().find(|one| one.id == token && !one.sign_in);
+        match shown.filter(|_| is_reinstalled && version >= ADMISSIONS) {
+            Some(token) if token.revoked_at_ms != 0 => {
+                Ok(Answer::Refused(machine(token, Vec::new()), refusal))
+            }
+            Some(token) if token.used >= token.uses || token.expires_at_ms <= now.as_millis() => {
+                Ok(Answer::Waits(machine(token, Vec::new())))
+            }
+            _ => Err(refusal),
         }
     }
 

@@ -36,6 +36,7 @@ pub(super) async fn issue(
 ) -> Result<v1::IdentityIssueResponse, Status> {
     let context = &service.context;
     let (identity, renewal) = (identity(&request.name)?, request.renewal());
+    context.read(|state| super::sign_in::check_not_a_person(state, &identity))?;
     let validity = validity(request.validity_ms)?;
     let public_key = PublicKey::from_request(&request.certificate_request).map_err(invalid)?;
     if renewal != v1::Renewal::Unspecified {

@@ -4,8 +4,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use holdfast_core::{
-    TokenDigest,
-    access::{Claim, SignIn},
+    Refusal, State, TokenDigest,
+    access::{Claim, SIGN_IN_PREFIX, SignIn},
 };
 use holdfast_kernel::{access::Caller, context::NodeContext, status::Reason};
 use holdfast_proto::{
@@ -31,11 +31,18 @@ pub(super) async fn sign_in(
             token: attempt.token,
         };
         // Before the search, which only a valid token may cause.
-        access.check_sign_in(&sign_in, now)?;
-        // An account keeps its first name. Under a second one, it could approve its own proposals.
+        if let Err(refusal) = access.check_sign_in(&sign_in, now)
+            && refusal.reason != holdfast_core::Reason::NameTaken
+        {
+            return Err(refusal);
+        }
+        // An account keeps its first name. Under a second one, it could approve its own proposals, or escape a revocation.
         let mut all = access.identities();
-        let first = all.find(|(_, known)| known.subject == subject && known.revoked.is_none());
-        if let Some((first, _)) = first {
+        if let Some((first, known)) = all.find(|(_, known)| known.subject == subject) {
+            if known.revoked.is_some() {
+                let message = format!("{first} was revoked, so this account cannot sign in");
+                return Err(Refusal::new(holdfast_core::Reason::NameTaken, message));
+            }
             sign_in.identity = first.clone();
         }
         let (token, claim) = access.check_sign_in(&sign_in, now)?;
@@ -85,6 +92,24 @@ pub(super) async fn sign_in(
     Ok(signed.map_or_else(Default::default, |signed| {
         attempt.response(identity, roles, signed)
     }))
+}
+
+/// Refuses to give roles or a certificate to the name of a person. The next sign-in would remove the roles, or be locked out.
+pub(super) fn check_not_a_person(state: &State, identity: &str) -> Result<(), Status> {
+    let access = state.access();
+    let is_free = access.identity(identity).is_none() && access.roles_of(identity).is_empty();
+    let is_reserved = identity
+        .trim_start_matches("client/")
+        .starts_with(SIGN_IN_PREFIX)
+        && is_free
+        && access.tokens().any(|token| token.sign_in);
+    match is_reserved || access.is_from_sign_in(identity) {
+        true => Err(Reason::NameTaken.status(format!(
+            "{identity} is reserved for a person who signs in at a console, and gets roles only from groups; nothing was \
+             changed, change a role in [groups] of the console instead"
+        ))),
+        false => Ok(()),
+    }
 }
 
 pub(super) async fn sign_out(

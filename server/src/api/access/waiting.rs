@@ -79,3 +79,40 @@ pub(super) async fn refuse(
         .insert(WAITING, MetadataValue::from_static("true"));
     status
 }
+
+/// Records a machine as rejected, unless that was done within the hour. Its agent tries again and again, with new keys.
+pub(super) async fn note_refusal(
+    context: &NodeContext,
+    caller: &Caller,
+    mut machine: v1::WaitingMachine,
+    deadline: Instant,
+) {
+    let (identity, now_ms) = (machine.identity.clone(), context.replica.now_ms());
+    let is_noted = context.read(|state| {
+        let mut earlier = state
+            .access()
+            .identity(&identity)
+            .into_iter()
+            .flat_map(|known| &known.waiting);
+        earlier.any(|one| now_ms.abs_diff(one.since_ms) < NOTED_MS)
+    });
+    if is_noted {
+        return;
+    }
+    (machine.since_ms, machine.rejected) = (now_ms, true);
+    machine.address = caller
+        .address()
+        .map(|it| it.ip().to_string())
+        .unwrap_or_default();
+    let proposed = context.propose_own(
+        identity,
+        String::new(),
+        body_of(Change::Wait(machine)),
+        deadline,
+    );
+    if let Err(why) = proposed.await {
+        tracing::debug!(why = why.message(), "a refused machine is not recorded");
+    }
+}
+
+const NOTED_MS: u64 = 60 * 60 * 1_000;

@@ -99,7 +99,10 @@ impl<'a> Machines<'a> {
         let record = record.map(|entry| MachineRecord::read(&entry.value));
         let known = state.access().identity(&identity);
         let revoked = known.and_then(|known| known.unlisted_revoked.max(known.replaced));
+        let asked = known.iter().flat_map(|known| &known.waiting);
+        let asked = asked.map(|one| Timestamp::from_millis(one.since_ms)).max();
         let facts = Facts {
+            asked_ms: asked.map_or(0, |at| state.corrected_time(at).as_millis()),
             revoked_ms: revoked.map_or(0, |at| state.corrected_time(at).as_millis()),
             is_waiting: known.is_some_and(|known| known.waiting.iter().any(|one| !one.rejected)),
             reports: self.reports.get(name).cloned().unwrap_or_default(),

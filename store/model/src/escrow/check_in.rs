@@ -152,8 +152,9 @@ impl Machine {
                 holder.confirmed_ms = now.at_ms;
             }
         }
+        let doubted_ms = self.facts.revoked_ms.max(self.facts.asked_ms);
         let is_outdated =
-            earlier.heard.is_before(self.facts.lost) || earlier.heard.at_ms < self.facts.revoked_ms;
+            earlier.heard.is_before(self.facts.lost) || earlier.heard.at_ms < doubted_ms;
         let is_heard = match is_outdated {
             // A machine that does not know its secret cannot end a doubt about it.
             true => holder.id == request.id || holder.id.is_empty(),

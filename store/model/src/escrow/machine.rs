@@ -51,6 +51,8 @@ pub struct Facts {
     pub backup: Heard,
     /// Whether a new installation waits for its admission.
     pub is_waiting: bool,
+    /// When another installation last asked for its name, and was not admitted.
+    pub asked_ms: u64,
     /// The latest report to the fleet, and its problem, for each name. Agents that do not check in send only these.
     pub reports: BTreeMap<String, (Heard, String)>,
 }

@@ -32,6 +32,8 @@ pub enum ProblemKind {
     Contradicted,
     /// A new installation with the machine's name waits for its admission.
     Waiting,
+    /// Such an installation was refused, and the machine was not heard since.
+    Refused,
     /// Several hosts use the machine's identity.
     Cloned,
     /// The machine cannot check or replace its key.
@@ -53,11 +55,12 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    const NAMES: [(Self, &str); 13] = [
+    const NAMES: [(Self, &str); 14] = [
         (Self::Missing, "missing"),
         (Self::Lost, "lost"),
         (Self::Contradicted, "contradicted"),
         (Self::Waiting, "waiting"),
+        (Self::Refused, "refused"),
         (Self::Cloned, "cloned"),
         (Self::Failing, "failing"),
         (Self::Replacing, "replacing"),

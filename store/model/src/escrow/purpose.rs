@@ -18,6 +18,8 @@ pub(super) struct Purpose {
     /// Newest first.
     pub(super) secrets: Vec<Stored>,
     pub(super) holders: Vec<Holder>,
+    /// The revision of the last acceptance.
+    pub(super) accepted: u64,
 }
 
 /// A secret with its markers.
@@ -48,6 +50,7 @@ impl Purpose {
             name: name.to_owned(),
             secrets: secrets.collect(),
             holders: holders.cloned().collect(),
+            accepted: 0,
         };
         purpose
             .secrets
@@ -108,6 +111,7 @@ impl Purpose {
         if own.heard.revision < accepted.revision {
             own.heard = accepted;
         }
+        self.accepted = accepted.revision;
         self.holders
             .retain(|one| one.heard.revision >= accepted.revision);
     }
@@ -136,7 +140,7 @@ impl Purpose {
     pub(super) fn replacement(&self) -> Option<&Deposit> {
         let newest = &self.secrets.first()?.deposit;
         let mut waiting = self.holders.iter().filter_map(|one| one.next.as_ref());
-        let is_begun = newest.revision.get() > self.newest_in_use();
+        let is_begun = newest.revision.get() > self.newest_in_use().max(self.accepted);
         (is_begun && !waiting.any(|next| next.id == newest.id)).then_some(newest)
     }
 
@@ -164,6 +168,9 @@ impl Purpose {
         if facts.is_waiting {
             let detail = format!("it asks for a new certificate; `kvctl identity admit {machine}`");
             add(ProblemKind::Waiting, &detail);
+        } else if holder.heard.at_ms < facts.asked_ms {
+            let detail = "a new installation with its name was refused; give that a new token, or start the machine";
+            add(ProblemKind::Refused, detail);
         }
         if self.holders.len() > 1 {
             let detail = format!(
@@ -191,7 +198,8 @@ impl Purpose {
             add(ProblemKind::Unheard, detail);
         }
         if used.is_some() && holder.deposited <= facts.exposed {
-            let detail = "a compromised node could open the key; start the machine";
+            let detail =
+                "a compromised node could open the key; start the machine, with a new token";
             add(ProblemKind::Exposed, detail);
         }
         if used.is_some_and(|one| one.is_requested) {

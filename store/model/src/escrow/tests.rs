@@ -193,6 +193,25 @@ fn a_new_key_replaces_the_copy_whose_key_was_gone() {
 }
 
 #[test]
+fn the_newer_key_of_a_forgotten_copy_is_no_replacement() {
+    let mut store = with_two_keys();
+    store.check_in(&uses("", "A"));
+    store.put("A.accepted", "client/admin", "");
+    assert_eq!(store.describe(), "B unconfirmed, A active");
+    assert_eq!(store.check_in(&uses("", "A")).response.replace, "");
+}
+
+#[test]
+fn a_refused_installation_is_a_doubt_until_the_machine_is_heard() {
+    let mut store = with_two_keys();
+    store.tick();
+    store.facts.asked_ms = store.facts.now.at_ms;
+    assert_eq!(store.describe(), "B doubtful, A replaced, refused");
+    store.check_in(&uses("A", "B"));
+    assert_eq!(store.describe(), "B active, A replaced");
+}
+
+#[test]
 fn a_successor_ends_the_doubt_only_with_a_key_of_its_own() {
     let mut store = with_two_keys();
     store.tick();

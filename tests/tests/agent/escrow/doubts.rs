@@ -59,6 +59,50 @@ async fn a_doubt_is_explained_and_stays_while_the_machine_is_off() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn mistakes_in_the_settings_and_a_revoked_token_are_doubts() {
+    let mut subject = Subject::new("").await;
+    let settings = subject.agent.read("kvagent.toml");
+    let copied = format!(
+        "[[escrow]]\nname = \"copy\"\nexec = [{:?}]",
+        subject.agent.join("use")
+    );
+    subject.agent.write_script("use", DISK).unwrap();
+    subject
+        .agent
+        .write("kvagent.toml", &(settings.clone() + &copied))
+        .unwrap();
+    subject.agent.start().unwrap();
+    let is_doubted = async |subject: &Subject, words: &str| {
+        let is_so = || async {
+            subject
+                .desk
+                .ok("escrow report")
+                .await
+                .contains(words)
+                .then_some(())
+        };
+        wait::until(words, TIMEOUT, is_so).await.unwrap();
+    };
+    is_doubted(&subject, "two tables").await;
+
+    subject.agent.write("kvagent.toml", &settings).unwrap();
+    subject.agent.start().unwrap();
+    is_doubted(&subject, "no table for copy").await;
+
+    subject.agent.kill();
+    fs::remove_dir_all(subject.agent.join("identity")).unwrap();
+    let token = subject.admin.json("identity token --role machine").await;
+    let revoke = format!("identity token revoke {}", token["id"].as_str().unwrap());
+    subject.admin.ok(&revoke).await;
+    subject
+        .agent
+        .write("token", token["token"].as_str().unwrap())
+        .unwrap();
+    subject.agent.start().unwrap();
+    subject.until_finding(Some("refused")).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_routine_replacement_waits_for_a_backup_also_across_a_restart() {
     let mut subject = Subject::new("max_age = \"1s\"\nbackup_wait = \"2d\"").await;
     // Otherwise the first scheduled one might have the next key.
@@ -131,6 +175,8 @@ async fn a_name_never_selects_another_machine_and_no_machine_fills_the_store() {
         desk.run(&line).await.fails(1, &["PC-17 and pc-17"]);
     }
     assert_eq!(subject.reveal(&id).await, password);
+    secrets.put("escrow/n1/disk/NEW", "new").await.unwrap();
+    assert_eq!(subject.reveal("n1").await, "new");
 
     desk.run(&format!("escrow rotate {id}"))
         .await

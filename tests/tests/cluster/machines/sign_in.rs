@@ -84,6 +84,10 @@ async fn a_console_gets_neither_the_policy_nor_other_identities() {
         .run("identity token --sign-in --role admin")
         .await
         .fails(1, &["admin:policy"]);
+    admin
+        .create("identity issue sso.service --role reader")
+        .await;
+    admin.ok("grant add sso.granted reader").await;
     let console =
         Enrolment::new(&admin.token("--sign-in --role machine --role reader").await).unwrap();
     admin
@@ -95,13 +99,18 @@ async fn a_console_gets_neither_the_policy_nor_other_identities() {
         "cannot grant the role operator",
     );
     let bob = sign_in(&console, "bob", "idp 1", "reader").await.unwrap();
-    admin.ok("grant add sso.bob admin").await;
-    fails(bob.access().roles().await, "denies");
+    fails(bob.access().roles().await, "this person's groups");
+    for line in [
+        "grant add sso.bob admin",
+        "grant add sso.future reader",
+        &format!(
+            "identity issue sso.future --out {}",
+            cluster.folder().join("unused").display()
+        ),
+    ] {
+        admin.run(line).await.fails(1, &["reserved"]);
+    }
 
-    admin
-        .create("identity issue sso.service --role reader")
-        .await;
-    admin.ok("grant add sso.granted reader").await;
     fails(
         sign_in(&console, "service", "idp 2", "reader").await,
         "not created by a sign-in",
@@ -130,7 +139,13 @@ async fn a_console_gets_neither_the_policy_nor_other_identities() {
     );
     fails(access.sign_out().await, "not from a sign-in");
     admin.ok("identity revoke sso.bob --yes").await;
-    fails(sign_in(&console, "bob", "idp 1", "reader").await, "revoked");
+    for name in ["bob", "renamed"] {
+        fails(sign_in(&console, name, "idp 1", "reader").await, "revoked");
+    }
+    let other = admin.create("identity issue other --role admin").await;
+    other.token("--sign-in --role reader").await;
+    let said = admin.run("identity revoke other --yes").await.stderr;
+    assert!(said.contains("nobody can sign in"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -51,6 +51,17 @@ async fn a_key_is_found_and_revealed_with_a_narrow_role_and_appears_in_both_repo
     assert_eq!(browser.count("#secret span"), 2);
     browser.check_layout("escrow-key");
 
+    // The page is still open when the key is replaced.
+    let newer = secrets.put("escrow/pc-17/disk/7F3A-33", "newer");
+    newer.await.unwrap();
+    browser.click("Reveal");
+    browser.expect("#failure", "has become replaced");
+    subject
+        .client
+        .delete("escrow/pc-17/disk/7F3A-33")
+        .await
+        .unwrap();
+
     let auditor = Console::start(&admin.context);
     browser.open(&format!("file://{}", auditor.sign_in_file().display()));
     browser.expect(".identity", "client/admin");

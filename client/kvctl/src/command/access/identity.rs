@@ -133,7 +133,9 @@ fn identity_json(known: &AccessIdentity) -> Json {
 async fn revoke(session: &Session, identity: &str, yes: bool) -> Result<(), CommandError> {
     prompt::confirm_unless(yes, &format!("Revoke {identity} permanently?"))?;
     let client = session.connect().await?;
-    client.access().revoke(identity).await?;
+    let access = client.access();
+    token::warn_of_sign_in_tokens(session, &access, identity).await;
+    access.revoke(identity).await?;
     if session.is_json() {
         return session.output.json(&json!({ "identity": identity }));
     }

@@ -83,7 +83,15 @@ impl Search {
         let is_long = text.chars().filter(char::is_ascii_alphanumeric).count() >= MIN_ID;
         let has_id = |one: &Deposit| one.has_id(text) && (is_long || one.id.len() == text.len());
         let meant = self.deposits.iter();
-        let meant = Vec::from_iter(meant.filter(|one| one.is_of(text) || has_id(one)));
+        let mut meant = Vec::from_iter(meant.filter(|one| one.is_of(text) || has_id(one)));
+        // A former host name counts only if no machine has that name now.
+        let has_name = |one: &&&Deposit| {
+            [&one.machine, &one.host]
+                .iter()
+                .any(|name| name.eq_ignore_ascii_case(text))
+        };
+        let current = BTreeSet::from_iter(meant.iter().filter(has_name).map(|one| &one.machine));
+        meant.retain(|one| current.is_empty() || current.contains(&one.machine));
         let machines = BTreeSet::from_iter(meant.iter().map(|one| &one.machine[..]));
         Err(CommandError::failed(match machines.len() {
             1 => return Ok(meant),
@@ -136,7 +144,7 @@ pub(crate) fn others<'a>(chosen: &Deposit, all: &'a [Deposit]) -> Vec<(&'a Depos
 pub(crate) fn doubt(deposit: &Deposit) -> Option<String> {
     let causes = deposit.doubts.iter().map(|kind| match kind {
         ProblemKind::Contradicted => "the machine has not found it on its disk",
-        ProblemKind::Waiting => "the machine may have been installed again",
+        ProblemKind::Waiting | ProblemKind::Refused => "the machine may have been installed again",
         ProblemKind::Cloned => "there are several copies of the machine",
         ProblemKind::Replacing => "the machine was replacing it",
         ProblemKind::Unheard => "the machine may have a key that the cluster does not know",

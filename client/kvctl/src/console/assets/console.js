@@ -112,7 +112,7 @@ function setUpReveal(form) {
     const text = await (await request(form.action, { method: "POST", body: fields })).text();
     const isAloud = "aloud" in form.dataset;
     // Each group keeps its hyphen, so that the text stays the secret.
-    const groups = isAloud ? text.split(/(?<=-)/) : [text];
+    const groups = isAloud ? (text.match(text.includes("-") ? /[^-]*-|[^-]+/g : /.{1,6}/gsu) ?? []) : [text];
     secret.replaceChildren(...groups.map((textContent) => Object.assign(document.createElement("span"), { textContent })));
     panel.hidden = false;
     timer = setTimeout(hide, isAloud ? READ_ALOUD_MS : REVEAL_MS);

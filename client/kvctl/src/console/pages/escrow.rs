@@ -61,28 +61,43 @@ pub(super) async fn find(console: &Console, request: &Request) -> Outcome {
 
 /// A key that was chosen from a list.
 pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
-    let wanted = request.key()?;
-    let [machine, ..] = escrow::parts(wanted.as_bytes()).unwrap_or_default();
-    let found = Search::run(&console.client, machine, is_local(request)).await?;
-    let Some(chosen) = found.deposits.iter().find(|one| one.key == wanted) else {
-        return Err(CommandError::failed("there is no such key; search again"));
-    };
+    let (chosen, found) = look_up(console, request).await?;
     let content = html! {
         p { a href="escrow" { "New search" } }
-        (key(chosen, &found.deposits, found.is_local))
+        (key(&chosen, &found.deposits, found.is_local))
     };
     Ok(Reply::page("Escrow", content))
 }
 
 pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
+    let reason = secrets::reason(request)?;
+    let (chosen, found) = look_up(console, request).await?;
+    // The page may have been open for hours.
+    if chosen.state.as_str() != request.text("state") {
+        return Err(CommandError::failed(format!(
+            "this key has become {} since your search; nothing was opened, search for the machine again",
+            chosen.state.as_str()
+        )));
+    }
     let options = RevealOptions {
-        reason: secrets::reason(request)?,
-        consistency: consistency(is_local(request)),
+        reason,
+        consistency: consistency(found.is_local),
         ..RevealOptions::default()
     };
     let revealed = console.client.secrets();
     let revealed = revealed.reveal_with(request.key()?, options).await?;
     Ok(secrets::plaintext(revealed.secret.expose()))
+}
+
+/// The present state of the key in a request, and the other keys of its machine.
+async fn look_up(console: &Console, request: &Request) -> Result<(Deposit, Search), CommandError> {
+    let wanted = request.key()?;
+    let [machine, ..] = escrow::parts(wanted.as_bytes()).unwrap_or_default();
+    let found = Search::run(&console.client, machine, is_local(request)).await?;
+    match found.deposits.iter().find(|one| one.key == wanted) {
+        Some(chosen) => Ok((chosen.clone(), found)),
+        None => Err(CommandError::failed("there is no such key; search again")),
+    }
 }
 
 /// Once a search has found no majority, the following steps do not wait for one.
@@ -109,6 +124,7 @@ fn key(chosen: &Deposit, all: &[Deposit], is_local: bool) -> Markup {
             }
             @if let Some(doubt) = search::doubt(chosen) { (Tone::Warning.message(doubt)) }
             form.row id="reveal" method="post" action=(link("escrow-reveal", chosen, is_local)) data-aloud {
+                input type="hidden" name="state" value=(chosen.state.as_str());
                 label { "Reason, for the audit log" input name="reason" autocomplete="off" required autofocus; }
                 button.primary { "Reveal" }
             }
@@ -117,7 +133,7 @@ fn key(chosen: &Deposit, all: &[Deposit], is_local: bool) -> Markup {
                 div.actions {
                     button id="copy" { "Copy" }
                     button id="hide" { "Hide" }
-                    span.faint { "The user types the hyphens too. Hidden after 10 minutes, or when you leave this tab." }
+                    span.faint { "The user also types any hyphens. Hidden after 10 minutes, or when you leave this tab." }
                 }
             }
         }

@@ -79,7 +79,10 @@ impl Person {
 
 /// Whether userinfo is not needed.
 pub(super) fn is_complete(claims: &Claims, settings: &ProviderSettings) -> bool {
-    claim(claims, &settings.name_claim).is_some() && claim(claims, &settings.groups_claim).is_some()
+    let is_verifiable = settings.name_claim != "email" || claims.contains_key("email_verified");
+    is_verifiable
+        && claim(claims, &settings.name_claim).is_some()
+        && claim(claims, &settings.groups_claim).is_some()
 }
 
 /// A name may contain dots, or else be a path such as `realm_access.roles`.

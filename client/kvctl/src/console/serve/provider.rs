@@ -152,9 +152,12 @@ impl Provider {
             claims = more;
         }
         let logout = metadata.end_session_endpoint.map(|url| {
-            Link::to(&url)
-                .with("id_token_hint", &tokens.id_token)
-                .with("client_id", &own.client_id)
+            let mut link = Link::to(&url);
+            // Providers refuse long addresses. Without the hint, they ask the person.
+            if tokens.id_token.len() <= MAX_HINT_BYTES {
+                link = link.with("id_token_hint", &tokens.id_token);
+            }
+            link.with("client_id", &own.client_id)
                 .with(
                     "post_logout_redirect_uri",
                     format!("{}/", self.settings.url),
@@ -285,6 +288,7 @@ fn is_untrusted(error: &std::io::Error) -> bool {
 }
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+const MAX_HINT_BYTES: usize = 4_096;
 const MAX_RESPONSE_BYTES: u64 = 1024 * 1024;
 /// Not all providers decode the pair, so no more is encoded than must be.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC

@@ -7,6 +7,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode},
     response::{AppendHeaders, IntoResponse as _, Redirect, Response},
 };
+use holdfast_client::{Capability, ReadError};
 use maud::html;
 use tokio::sync::Semaphore;
 
@@ -18,6 +19,7 @@ use crate::console::{
     auth::{equal, header, is_same_origin},
     request::{Link, Request},
     server,
+    state::Console,
     view::{Tone, layout},
 };
 
@@ -93,7 +95,14 @@ impl Site {
             ([set_cookie(SESSION, "", Some(0))], page).into_response()
         } else if let Some(console) = console {
             console.refresh_for(&page).await;
-            server::serve(console, page, request).await
+            let response = server::serve(Arc::clone(&console), page, request).await;
+            if response.status() == StatusCode::UNPROCESSABLE_ENTITY && is_revoked(&console).await {
+                self.sessions.end(&id).await;
+                let message = "An administrator has revoked your session. Sign in again.";
+                problem_page(&Problem::refused("You are not signed in", message), "")
+            } else {
+                response
+            }
         } else if is_get && page.is_empty() {
             layout::entrance("Sign in", sign_in_button("")).into_response()
         } else {
@@ -174,6 +183,13 @@ impl Site {
         });
         answer.await.map_err(|_| Problem::busy())?
     }
+}
+
+/// Every valid certificate may ask for its own rights.
+async fn is_revoked(console: &Console) -> bool {
+    let access = console.client.access();
+    let answer = access.can("", Capability::AdminPolicy, None).await;
+    matches!(answer, Err(ReadError::Denied { .. }))
 }
 
 /// Another site may lead to a page: the provider does, and so may a ticket. A `GET` changes nothing.

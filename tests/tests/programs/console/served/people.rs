@@ -135,7 +135,7 @@ async fn two_people_at_once_have_their_own_rights_and_names() {
         .ok("identity revoke sso.bob --certificate all --yes")
         .await;
     bob.open("parameters");
-    bob.expect("[role=alert]", "revoked");
+    bob.expect("[role=alert]", "revoked your session");
     ann.open("parameters");
     ann.expect("td", "shop/");
 }

@@ -112,6 +112,7 @@ pub(super) async fn revoke(
         .can(identity, Capability::AdminPolicy, None)
         .await?
         .allowed;
+    super::token::warn_of_sign_in_tokens(session, &access, identity).await;
     access.revoke_certificate(identity, id).await?;
     if is_administrator {
         session.output.warn(format_args!(

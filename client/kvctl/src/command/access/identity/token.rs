@@ -119,6 +119,25 @@ impl Token {
     }
 }
 
+/// A revocation also ends the tokens that the identity has created.
+pub(super) async fn warn_of_sign_in_tokens(
+    session: &Session,
+    access: &holdfast_client::AccessClient,
+    identity: &str,
+) {
+    let tokens = access.tokens().await.unwrap_or_default();
+    let own = tokens
+        .iter()
+        .filter(|token| token.author == identity && token.options.sign_in);
+    for token in own.filter(|token| token.state == holdfast_client::identity::TokenState::Valid) {
+        session.output.warn(format_args!(
+            "this also revokes the sign-in token {:016x}, so nobody can sign in at its console; replace it with \
+             `kvctl identity token --sign-in`",
+            token.id
+        ));
+    }
+}
+
 async fn list(session: &Session) -> Result<(), CommandError> {
     let tokens = session.connect().await?.access().tokens().await?;
     if session.is_json() {
