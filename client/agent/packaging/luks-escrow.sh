@@ -21,6 +21,7 @@ is_marked() { tokens | grep -q "^  $1: holdfast-escrow\$"; }
 is_used() { printf '%s\n' "$header" | grep -q "^  $1: luks2"; }
 # slot_field SLOT NAME
 slot_field() { printf '%s\n' "$header" | sed -n "/^  $1: luks2\$/,/Digest ID:/s/.*$2://p" | tr -d ' \t'; }
+volume() { printf '%s\n' "$header" | sed -n '/^Digests:/,$s/.*Digest://p' | head -n 1 | tr -d ' \t'; }
 # token_field TOKEN NAME
 token_field() {
     is_marked "$1" || return 0
@@ -53,6 +54,10 @@ if tokens | grep '^  3[01]: ' | grep -qv holdfast-escrow; then
     fail "token 30 or 31 of $device is in use; move it to another number"
 fi
 
+# A re-encryption changes the salt too, but the slot then still has the recovery key.
+before_volume=$(token_field 31 volume)
+if [ -n "$before_volume" ] && [ "$before_volume" != "$(volume)" ]; then salt=$(slot_field "$old" Salt); fi
+
 if is_marked 30; then
     # A replacement was interrupted. It is complete if token 31 names the new key, and is undone otherwise.
     added=$(token_field 30 new)
@@ -65,7 +70,7 @@ if is_marked 30; then
         if is_ours "$old" "$salt" && ! is_marked 31; then mark 31 "\"keyslots\":[\"$old\"],\"id\":\"\",\"salt\":\"$salt\""; fi
         if is_used "$added"; then remove "$added"; fi
     fi
-elif is_marked 31 && [ -z "$salt" ]; then
+elif is_marked 31 && [ -z "$salt$before_volume" ]; then
     # Earlier releases owned the slots 30 and 31, and could leave a key in the other one.
     for slot in 30 31; do
         if [ -z "$old" ] && is_used $slot; then old=$slot; fi
@@ -87,6 +92,6 @@ if ! cryptsetup luksAddKey --key-file "$key_file" --key-slot $new --pbkdf pbkdf2
 fi
 read_header
 # For the person at a locked machine: cryptsetup token export --token-id 31 DEVICE
-mark 31 "\"keyslots\":[\"$new\"],\"id\":\"$HOLDFAST_ESCROW_ID\",\"salt\":\"$(slot_field $new Salt)\""
+mark 31 "\"keyslots\":[\"$new\"],\"id\":\"$HOLDFAST_ESCROW_ID\",\"salt\":\"$(slot_field $new Salt)\",\"volume\":\"$(volume)\""
 if [ -n "$old" ]; then remove "$old"; fi
 unmark 30

@@ -368,6 +368,18 @@ async fn the_deposited_key_opens_a_luks_image_also_after_an_interrupted_replacem
     // The header shows that the key is gone. The slow default keeps the reveals above from replacing it.
     let settings = subject.agent.read("kvagent.toml").replace("1ms", "8h");
     subject.agent.write("kvagent.toml", &settings).unwrap();
+    let revealed = subject.reveal("pc-17").await;
+    let mut reencrypt = Command::new("sh");
+    // It asks for the key of each slot, in their order.
+    let line = format!(
+        "printf \"the user's key\\n{revealed}\\nforeign\\n\" | cryptsetup reencrypt -q --force-offline-reencrypt {fast} image"
+    );
+    let reencrypted = reencrypt.args(["-c", &line]).current_dir(&folder).status();
+    assert!(reencrypted.unwrap().success() && opens(&revealed));
+    subject.agent.start().unwrap();
+    id = subject.active_other_than(&id).await;
+    subject.agent.kill();
+    assert!(!opens(&revealed));
     for mishap in [
         format!("luksChangeKey {fast} --key-file tried.key image left.key"),
         format!("luksFormat -q --type luks2 {fast} --key-file own.key image"),

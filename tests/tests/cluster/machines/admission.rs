@@ -234,7 +234,7 @@ async fn an_agent_waits_for_its_admission_over_restarts_and_takes_a_new_token_af
     );
     admin.ok("put app/a second").await;
     agent.start().unwrap();
-    until("a refusal", || agent.log().contains("90 days")).await;
+    until("a refusal", || agent.log().contains("was not renewed")).await;
     agent
         .write("token", &admin.token("--role reader --name pc").await)
         .unwrap();

@@ -99,7 +99,8 @@ async fn a_console_gets_neither_the_policy_nor_other_identities() {
         "cannot grant the role operator",
     );
     let bob = sign_in(&console, "bob", "idp 1", "reader").await.unwrap();
-    fails(bob.access().roles().await, "this person's groups");
+    fails(bob.access().roles().await, "denies");
+    fails(bob.put("a", "b").await, "this person's groups");
     for line in [
         "grant add sso.bob admin",
         "grant add sso.future reader",

@@ -153,6 +153,10 @@ async fn inspect(shell: &mut Shell, release: &Release, file: &str) {
         if step.line == "kvctl list" && ["fbba416", "ad48458"].contains(&&*release.0) {
             step.line += " --records";
         }
+        // The machine was not heard since the restore.
+        if step.line == "kvctl escrow find pc1" && file == "restored.jsonl" {
+            step.output["keys"][0]["state"] = "doubtful".into();
+        }
         problems.extend(step.repeat(shell, &[]).await);
     }
     assert!(

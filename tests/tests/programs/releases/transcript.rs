@@ -14,7 +14,7 @@ pub(super) struct Step {
     pub(super) line: String,
     code: Option<i32>,
     /// The JSON documents, or else the text.
-    output: Value,
+    pub(super) output: Value,
 }
 
 impl Step {
