@@ -155,7 +155,7 @@ async fn inspect(shell: &mut Shell, release: &Release, file: &str) {
         }
         // The machine was not heard since the restore.
         if step.line == "kvctl escrow find pc1" && file == "restored.jsonl" {
-            step.output["keys"][0]["state"] = "doubtful".into();
+            step.output[0]["keys"][0]["state"] = "doubtful".into();
         }
         problems.extend(step.repeat(shell, &[]).await);
     }
