@@ -59,7 +59,7 @@ impl Feature for Escrow {
         if let Some((_, finding)) = latest.as_ref().filter(|(until, _)| start < *until) {
             return Vec::from_iter(finding.clone());
         }
-        let machines = Machines::new(survey.context, survey.state).with_reports();
+        let machines = Machines::new(survey.context, survey.state).with_reports(FOLDER.as_bytes());
         let names = machines.names().into_iter();
         let present = names.filter(|name| !machines.is_revoked(name));
         let in_doubt = present.filter_map(|name| describe(&machines.get(&name)));

@@ -47,7 +47,7 @@ impl Escrow for EscrowService {
             permit.list(&folder)?;
         }
         let found = on_blocking_thread(move || {
-            let machines = Machines::new(&context, &state).with_reports();
+            let machines = Machines::new(&context, &state).with_reports(folder.start());
             let is_listable = |one: &Deposit| {
                 let mut ranges = listable.iter();
                 ranges.any(|range| range.contains(one.key.as_bytes()))
@@ -78,7 +78,7 @@ impl Escrow for EscrowService {
         let oldest_ms = context.replica.now_ms();
         let oldest = Timestamp::from_millis(oldest_ms.saturating_sub(request.get_ref().max_age_ms));
         let report = on_blocking_thread(move || {
-            let machines = Machines::new(&context, &state).with_reports();
+            let machines = Machines::new(&context, &state).with_reports(FOLDER.as_bytes());
             let names = machines.names().into_iter();
             let present = names.filter(|name| !machines.is_revoked(name));
             let all = present.map(|name| machines.get(&name));

@@ -42,9 +42,9 @@ impl<'a> Machines<'a> {
         }
     }
 
-    /// Also considers the reports to the fleet, which takes a pass over all of them.
-    pub(super) fn with_reports(mut self) -> Self {
-        for (key, stored) in self.state.fleet().reports(FOLDER.as_bytes()) {
+    /// Also considers the reports to the fleet about a folder, which takes a pass over all reports.
+    pub(super) fn with_reports(mut self, folder: &'a [u8]) -> Self {
+        for (key, stored) in self.state.fleet().reports(folder) {
             let Some([machine, name, ""]) = escrow::parts(&key.prefix) else {
                 continue;
             };

@@ -9,10 +9,13 @@ use holdfast_client::{
     Capability, Client, ClientKey, ClientOptions, Key, Report, Reporter, Secret, Subject,
     identity::{Enrolment, EnrolmentError},
 };
+use holdfast_proto::v1;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 struct Machine {
     name: String,
+    /// Of its secret.
+    id: String,
     client: Client,
     reporter: Reporter,
 }
@@ -73,10 +76,10 @@ impl Machine {
         let machine = Arc::new(Self {
             reporter: client.reporter(&name),
             name,
+            id: format!("{:016X}", rand::random::<u64>()),
             client,
         });
-        let id = format!("{:016X}", rand::random::<u64>());
-        let key = Key::try_from(format!("escrow/{}/disk/{id}", machine.name))?;
+        let key = Key::try_from(format!("escrow/{}/disk/{}", machine.name, machine.id))?;
         while machine.deposit(&key).await.is_err() {}
         let polling = machine.clone();
         tokio::spawn(async move {
@@ -97,14 +100,25 @@ impl Machine {
                 .await?;
         }
         let escrow = self.client.escrow();
-        escrow.of_machine(&self.name).await?;
+        self.check_in("").await?;
         escrow.deposit(key, Secret::from(vec![b'7'; 55])).await?;
-        escrow.confirm(key).await?;
         self.look().await
     }
 
+    /// Returns the revision of the store.
+    async fn check_in(&self, id: &str) -> anyhow::Result<u64> {
+        let request = v1::EscrowCheckInRequest {
+            name: "disk".to_owned(),
+            id: id.to_owned(),
+            host: self.name.clone(),
+            ..v1::EscrowCheckInRequest::default()
+        };
+        let response = self.client.escrow().check_in(&self.name, &request).await?;
+        Ok(response.header.unwrap_or_default().revision)
+    }
+
     async fn look(&self) -> anyhow::Result<()> {
-        let (_, revision) = self.client.escrow().of_machine(&self.name).await?;
+        let revision = self.check_in(&self.id).await?;
         let subject = Subject::set("escrow", format!("escrow/{}/disk/", self.name));
         self.reporter.tell(Report::applied(subject, revision));
         Ok(())
