@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use holdfast_tests::harness::{Cluster, wait};
+use holdfast_tests::harness::{Cluster, ClusterOptions, wait};
 
 use super::{DISK, Subject};
 use crate::{TIMEOUT, until};
@@ -104,9 +104,14 @@ async fn mistakes_in_the_settings_and_a_revoked_token_are_doubts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_routine_replacement_waits_for_a_backup_also_across_a_restart() {
-    let mut subject = Subject::new("max_age = \"1s\"\nbackup_wait = \"2d\"").await;
-    // Otherwise the first scheduled one might have the next key.
-    subject.backup().await;
+    // The test decides when there is a backup.
+    let options = ClusterOptions {
+        nodes: 1,
+        settings: vec![("backup", "{ every_seconds = 0 }".to_owned())],
+        ..ClusterOptions::default()
+    };
+    let cluster = Cluster::start_with(options).await.unwrap();
+    let mut subject = Subject::on(cluster, "max_age = \"1s\"\nbackup_wait = \"2d\"").await;
     subject.agent.start().unwrap();
     let waiting = async |subject: &Subject, number| {
         let found = wait::until("a waiting key", TIMEOUT, || async {
