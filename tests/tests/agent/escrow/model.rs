@@ -210,6 +210,11 @@ impl World {
     async fn repair(&mut self, machine: usize) {
         let (name, agent) = (name(machine), &mut self.machines[machine]);
         drop(fs::remove_file(agent.join("broken")));
+        if !agent.join("identity/context.toml").exists() {
+            // A restore may have revoked the token with which it waits.
+            let token = self.subject.admin.token("--role machine").await;
+            agent.write("token", &token).unwrap();
+        }
         let before = agent.read("state/escrow/disk.json");
         agent.start().unwrap();
         let (agent, subject) = (&self.machines[machine], &self.subject);
