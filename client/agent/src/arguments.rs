@@ -1,8 +1,9 @@
 //! The command line.
 
-use std::{ffi::OsString, path::PathBuf};
+use std::{ffi::OsString, fmt, path::PathBuf};
 
 use clap::{ArgAction, Parser, Subcommand};
+use zeroize::Zeroizing;
 
 use crate::{exec::OnChange, settings::DurationSetting};
 
@@ -38,13 +39,87 @@ pub(crate) enum Command {
     /// List, restore or remove the copies of files that the agent has replaced, although it had not written them
     #[command(after_help = "Example:\n  kvagent copies --app shop")]
     Copies(Copies),
+    /// Wait until this node has the cluster's current state, or after a time the last good one; fail if it has neither
+    #[command(after_help = "Example:\n  kvagent wait --app shop --timeout 20s")]
+    Wait(Wait),
+    #[command(flatten)]
+    Windows(WindowsCommand),
+}
+
+/// The commands that only Windows can run.
+#[derive(Debug, Subcommand)]
+pub(crate) enum WindowsCommand {
+    /// On Windows: run the agent, and those of attached apps, as services. Repeat it after a change of the settings
+    #[command(after_help = "Example:\n  kvagent install --token-file token.txt")]
+    Install(Install),
+    /// On Windows: stop and delete these services. Settings, files and certificates stay
+    #[command(after_help = "Example:\n  kvagent uninstall")]
+    Uninstall(Agents),
+    /// For the service manager
+    #[command(hide = true)]
+    Service(Run),
+}
+
+/// Arguments of `kvagent install`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Install {
+    /// File with the token by which this machine enrols
+    #[arg(long, value_name = "FILE", conflicts_with = "app")]
+    pub(crate) token_file: Option<PathBuf>,
+
+    /// The token itself, which other programs can see while this runs
+    #[arg(long, value_name = "TOKEN", conflicts_with_all = ["app", "token_file"])]
+    pub(crate) token: Option<Token>,
+
+    #[command(flatten)]
+    pub(crate) agents: Agents,
+}
+
+/// Selects the agents of this machine.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Agents {
+    /// Only the agent of this app
+    #[arg(long, value_name = "NAME")]
+    pub(crate) app: Option<holdfast_app::AppName>,
+}
+
+/// A token to enrol with. `Debug` does not show it.
+#[derive(Clone)]
+pub(crate) struct Token(#[cfg_attr(not(windows), expect(dead_code))] pub(crate) Zeroizing<String>);
+
+impl From<String> for Token {
+    fn from(text: String) -> Self {
+        Self(Zeroizing::new(text))
+    }
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Token(..)")
+    }
+}
+
+/// Arguments of `kvagent wait`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Wait {
+    /// Settings file of the agent
+    #[arg(long, value_name = "FILE", default_value_os_t = default_settings())]
+    pub(crate) config: PathBuf,
+
+    /// Use the settings of this app's agent instead
+    #[arg(long, value_name = "NAME", conflicts_with = "config")]
+    pub(crate) app: Option<holdfast_app::AppName>,
+
+    /// Time after which the last good state suffices; units: ms, s, m, h
+    #[arg(long, value_name = "TIME", default_value = "30s")]
+    pub(crate) timeout: DurationSetting,
 }
 
 /// Arguments of `kvagent run`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Run {
     /// Settings file of the agent
-    #[arg(long, value_name = "FILE", default_value = DEFAULT_SETTINGS)]
+    #[arg(long, value_name = "FILE", default_value_os_t = default_settings())]
     pub(crate) config: PathBuf,
 }
 
@@ -52,7 +127,7 @@ pub(crate) struct Run {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Render {
     /// Settings file of the agent
-    #[arg(long, value_name = "FILE", default_value = DEFAULT_SETTINGS)]
+    #[arg(long, value_name = "FILE", default_value_os_t = default_settings())]
     pub(crate) config: PathBuf,
 
     /// Install only this set; repeat the option for several [default: all sets]
@@ -140,7 +215,7 @@ pub(crate) struct Exec {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Check {
     /// Settings file of the agent
-    #[arg(long, value_name = "FILE", default_value = DEFAULT_SETTINGS)]
+    #[arg(long, value_name = "FILE", default_value_os_t = default_settings())]
     pub(crate) config: PathBuf,
 
     /// Also build the files from the cluster's current values, and report keys that they cannot contain
@@ -156,7 +231,7 @@ pub(crate) struct Check {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Copies {
     /// Settings file of the agent
-    #[arg(long, value_name = "FILE", default_value = DEFAULT_SETTINGS)]
+    #[arg(long, value_name = "FILE", default_value_os_t = default_settings())]
     pub(crate) config: PathBuf,
 
     /// Use the settings of this app's agent instead
@@ -177,7 +252,9 @@ pub(crate) struct Copies {
 }
 
 /// Default path of the settings file.
-pub(crate) const DEFAULT_SETTINGS: &str = "/etc/holdfast/kvagent.toml";
+pub(crate) fn default_settings() -> PathBuf {
+    holdfast_app::places::settings("/".as_ref()).join("kvagent.toml")
+}
 
 #[cfg(test)]
 mod tests {

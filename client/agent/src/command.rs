@@ -4,7 +4,8 @@ mod check;
 mod copies;
 mod exec;
 mod render;
-mod run;
+pub(crate) mod run;
+mod wait;
 
 use std::{path::Path, process::ExitCode};
 
@@ -17,10 +18,12 @@ use crate::{
 
 pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> {
     match &arguments.command {
+        // Windows refuses such settings when it loads them.
+        _ if cfg!(windows) => {}
         Command::Run(run) => warn_if_shared(&run.config),
         Command::Render(render) => warn_if_shared(&render.config),
         Command::Check(check) => warn_if_shared(&check.config),
-        Command::Exec(_) | Command::Copies(_) | Command::Reload => {}
+        _ => {}
     }
     match arguments.command {
         Command::Run(run) => run::run(&run).await,
@@ -29,6 +32,14 @@ pub(crate) async fn run(arguments: Arguments) -> Result<ExitCode, CommandError> 
         Command::Exec(exec) => exec::run(exec).await,
         Command::Copies(copies) => copies::run(&copies),
         Command::Check(check) => check::run(&check).await,
+        Command::Wait(wait) => wait::run(&wait).await,
+        #[cfg(windows)]
+        Command::Windows(command) => crate::windows::run(command).await,
+        #[cfg(not(windows))]
+        Command::Windows(_) => Err(CommandError::new(
+            crate::error::Exit::Usage,
+            "this command is for Windows; here, use `systemctl enable --now kvagent`",
+        )),
     }
 }
 

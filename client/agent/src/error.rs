@@ -41,7 +41,11 @@ impl CommandError {
     }
 
     pub(crate) fn exit_code(&self) -> ExitCode {
-        ExitCode::from(self.exit as u8)
+        ExitCode::from(self.number())
+    }
+
+    pub(crate) fn number(&self) -> u8 {
+        self.exit as u8
     }
 
     /// Prints the error to standard error.

@@ -195,7 +195,7 @@ impl Escrow {
         }
         self.checked = None;
         let (key, lock) = (Key::new(record.key.clone())?, self.file.lock().await?);
-        let result = program::verify(&self.settings, &key, lock).await?;
+        let result = program::verify(&self.settings, &key, &record.protector, lock).await?;
         self.checked = Some(Checked::new(result));
         Ok(())
     }
@@ -236,6 +236,17 @@ impl Escrow {
         (record.host, record.heard_at_ms) = (request.host, response.heard_at_ms);
         if *record != before && !record.key.is_empty() {
             self.file.save(record.clone()).await?;
+        }
+        let lacks_protector = |one: &&Deposit| one.id == record.id() && one.protector.is_empty();
+        if let Some(used) = deposits
+            .iter()
+            .find(lacks_protector)
+            .filter(|_| !record.protector.is_empty())
+        {
+            self.client
+                .escrow()
+                .set_protector(&used.key, &record.protector)
+                .await?;
         }
         Ok((response, deposits))
     }
@@ -287,9 +298,11 @@ impl Escrow {
         let (escrow, copy) = (self.client.escrow(), Secret::from(secret.expose().clone()));
         escrow.deposit(key, copy).await?;
         crash_at("escrow stored");
-        program::apply(&self.settings, key, secret, lock).await?;
+        let protector =
+            program::apply(&self.settings, key, &record.protector, secret, lock).await?;
         crash_at("escrow used");
-        let verified = program::verify(&self.settings, key, self.file.lock().await?).await;
+        let verified =
+            program::verify(&self.settings, key, &protector, self.file.lock().await?).await;
         if matches!(verified, Ok(EscrowCheck::Gone)) {
             return Err(EscrowError::NotApplied);
         }
@@ -302,6 +315,7 @@ impl Escrow {
             key: key.to_string(),
             at_ms: millis(SystemTime::now()),
             revealed_ms: None,
+            protector,
             previous_id: if is_gone { "" } else { record.id() }.to_owned(),
             ..record
         };

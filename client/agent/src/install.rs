@@ -8,7 +8,7 @@
 //!
 //! ```text
 //! FOLDER/000012-r345/…      a version: serial number and revision
-//! FOLDER/current            link to the version in use
+//! FOLDER/current            link to the version in use; on Windows a copy of it, which FOLDER/.version names
 //! FOLDER/watched/…          a copy of that version, if the settings ask for one
 //! FOLDER/.new-000013/…      a version that is being written
 //! ```
@@ -121,7 +121,10 @@ pub(crate) fn stage(
 pub(crate) fn remove(settings: &SetSettings) -> Result<bool, InstallError> {
     match settings.target() {
         Target::Folder(folder) if versions::newest(folder)? > 0 => {
-            versions::remove(folder, settings.watched).map(|()| true)
+            versions::remove(folder, settings.watched)?;
+            #[cfg(windows)]
+            crate::windows::certificates::remove_unused(settings);
+            Ok(true)
         }
         _ => Ok(false),
     }
@@ -133,6 +136,16 @@ pub(crate) fn has_versions(settings: &SetSettings) -> bool {
         Target::Folder(folder) => versions::newest(folder).is_ok_and(|newest| newest > 0),
         Target::SingleFiles | Target::App(_) => false,
     }
+}
+
+/// The folders of all versions.
+#[cfg(windows)]
+pub(crate) fn version_folders(folder: &Path) -> Result<Vec<PathBuf>, InstallError> {
+    let names = Directory::open(folder)?.names()?.into_iter();
+    Ok(names
+        .filter(|name| versions::serial_of(name).is_some())
+        .map(|name| folder.join(name))
+        .collect())
 }
 
 /// Whether the link `current` leads to this version. Single files have no link and always count as in use; an
@@ -179,20 +192,23 @@ fn read_file(settings: &SetSettings, path: &Path) -> Result<Option<FileOnDisk>, 
     Ok(found.map(|(entry, content)| FileOnDisk {
         digest: desired::digest(&content),
         content,
-        mode: entry.access.mode,
-        uid: entry.access.owner.uid,
-        gid: entry.access.owner.gid,
+        access: entry.access,
     }))
 }
 
-/// Writes and syncs a new file.
+/// Writes and syncs a new file, which gets the ACL of `old`.
 fn write_file(
     folder: &Directory,
     name: &OsStr,
+    old: Option<&OsStr>,
     access: Access,
     content: &[u8],
 ) -> Result<(), InstallError> {
-    let mut file = folder.create_file(name, access).map_err(|error| match error {
+    let created = match old {
+        Some(old) => folder.create_successor(name, old, access),
+        None => folder.create_file(name, access),
+    };
+    let mut file = created.map_err(|error| match error {
         InstallError::OwnerRefused { path } => InstallError::Unusable {
             path,
             why: "needs an owner or group that the agent may not give it; run the agent as root, or set owner and \

@@ -28,9 +28,19 @@
 //! contents from them; `install` writes sets to disk; `reconcile` keeps each set up to date and runs its hook;
 //! `monitor` reports the status to the cluster, systemd and monitoring systems; `exec` runs a command with keys
 //! as environment variables; `enroll` gets the agent's identity; `escrow` deposits secrets of this machine;
-//! `service` runs a service on one node of several; `preflight` finds what would keep settings from working; `reload` applies new ones.
+//! `service` runs a service on one node of several; `preflight` finds what would keep settings from working; `reload` applies new ones;
+//! `windows` has what only that system needs.
 //!
 //! Templates cannot run commands or read the time: a file must depend on the keys only.
+
+#![cfg_attr(
+    windows,
+    allow(
+        dead_code,
+        unused_imports,
+        reason = "the socket and failover are refused, and Linux checks the rest"
+    )
+)]
 
 mod agent;
 mod arguments;
@@ -48,11 +58,14 @@ mod preflight;
 mod reconcile;
 mod reload;
 mod render;
+#[cfg_attr(windows, path = "windows/no_failover.rs")]
 mod service;
 mod settings;
 mod socket;
 mod values;
 mod vault;
+#[cfg(windows)]
+mod windows;
 
 use std::process::ExitCode;
 

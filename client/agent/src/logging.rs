@@ -1,4 +1,4 @@
-//! Logs on standard error. `HOLDFAST_LOG` sets the level, as for `kvd`.
+//! Logs on standard error, or as a service of Windows in the event log. `HOLDFAST_LOG` sets the level, as for `kvd`.
 
 use std::io::IsTerminal as _;
 
@@ -8,6 +8,10 @@ use tracing_subscriber::EnvFilter;
 pub(crate) fn start() {
     let rules = std::env::var("HOLDFAST_LOG").unwrap_or_else(|_| "info".to_owned());
     let filter = EnvFilter::try_new(rules).unwrap_or_else(|_| EnvFilter::new("info"));
+    #[cfg(windows)]
+    if holdfast_os::own_service::is_running() {
+        return crate::windows::log_events(filter);
+    }
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)

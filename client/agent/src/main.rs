@@ -8,6 +8,10 @@ use clap::Parser as _;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    holdfast_os::with_main_stack(run)
+}
+
+fn run() -> ExitCode {
     if let Some(code) = kvagent::run_if_guard() {
         return code;
     }

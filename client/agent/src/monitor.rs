@@ -7,6 +7,7 @@ mod http;
 mod own_report;
 mod removed;
 mod status;
+#[cfg_attr(windows, path = "windows/no_systemd.rs")]
 mod systemd;
 mod usage;
 

@@ -6,6 +6,7 @@
 //! 2. **Nothing of the old settings survives**, such as a connection with its rights: each version has a runtime of its own.
 //! 3. **Services keep running.** Their guards are adopted, as after a restart of the agent.
 
+#[cfg_attr(windows, path = "windows/reload_requests.rs")]
 mod requests;
 
 use std::{pin::pin, sync::Arc, time::Duration};

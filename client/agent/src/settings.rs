@@ -187,6 +187,8 @@ impl Settings {
             source,
         };
         let text = guarded_fs::read_to_string(path).map_err(unreadable)?;
+        #[cfg(windows)]
+        crate::windows::settings::check_writers(path)?;
         Self::from_text(&std::path::absolute(path).map_err(unreadable)?, text)
     }
 
@@ -247,6 +249,8 @@ impl Settings {
     /// Checks everything, removes what cannot be examined further, and turns the certificates into sets.
     fn check(&mut self, is_complete: bool) -> Vec<InvalidField> {
         let mut errors = Vec::new();
+        #[cfg(windows)]
+        errors.extend(crate::windows::settings::take_unavailable(self));
         errors.extend(node::check_name("node", &self.node).err());
         for role in &self.roles {
             errors.extend(node::check_name("roles", role).err());
@@ -288,6 +292,8 @@ impl Settings {
             }
         }
         errors.extend(self.duplicates());
+        #[cfg(windows)]
+        errors.extend(crate::windows::settings::check_names(&self.sets));
         errors
     }
 
@@ -326,7 +332,7 @@ impl Settings {
 }
 
 fn default_state() -> PathBuf {
-    "/var/lib/kvagent".into()
+    holdfast_app::places::state(Path::new("/"))
 }
 
 #[cfg(test)]

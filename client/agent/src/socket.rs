@@ -26,6 +26,7 @@ mod confirmation;
 mod forward;
 mod gateway;
 mod limits;
+#[cfg(unix)]
 mod listener;
 mod mirrors;
 mod offline;
@@ -40,15 +41,15 @@ use holdfast_client::Client;
 use tokio::task::JoinSet;
 use tonic::transport::Server;
 
+#[cfg(unix)]
+use self::listener::Listener;
+#[cfg(unix)]
+pub(crate) use self::listener::check_unused;
 pub(crate) use self::{
     access::Grants,
     gateway::{Gateway, Query, Snapshot},
-    listener::check_unused,
 };
-use self::{
-    listener::Listener, mirrors::PreloadedMirrors, reachability::Reachability,
-    service::ProxyService,
-};
+use self::{mirrors::PreloadedMirrors, reachability::Reachability, service::ProxyService};
 use crate::{settings::SocketSettings, values::MirrorPool};
 
 /// Why the socket cannot be opened.
@@ -76,6 +77,7 @@ struct Shared {
 }
 
 /// The socket while it is served.
+#[cfg(unix)]
 pub(crate) struct Socket {
     tasks: JoinSet<()>,
     listener: Arc<Listener>,
@@ -83,6 +85,7 @@ pub(crate) struct Socket {
     _mirrors: Arc<MirrorPool>,
 }
 
+#[cfg(unix)]
 impl Socket {
     /// Opens the socket and serves it in the background, where the mirrors are opened as well.
     pub(crate) fn open(

@@ -9,7 +9,7 @@ use holdfast_os::guarded_fs;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::{AppError, AppName, Definition, Manifest, Scope};
+use crate::{AppError, AppName, Definition, Manifest, Scope, places};
 
 /// Each app has an agent of its own, so that its rights cover no other app.
 #[derive(Clone, Debug)]
@@ -38,12 +38,15 @@ pub struct AppSettings {
     pub capture: bool,
     /// The digest of the definition that was attached.
     pub definition: String,
+    /// On Windows: the account of the service, which may use what the agent creates.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
 }
 
 impl AppSettings {
     /// Its paths.
     pub fn scope(&self) -> Result<Scope, AppError> {
-        Scope::new(&self.root, &self.paths, &self.exclude)
+        Ok(Scope::new(&self.root, &self.paths, &self.exclude)?.with_account(self.account.clone()))
     }
 }
 
@@ -58,15 +61,18 @@ impl Attachment {
                 exclude: definition.exclude.clone(),
                 capture: definition.capture,
                 definition: definition.digest(),
+                account: None,
             },
             node: node.to_owned(),
-            state: root.join("var/lib/kvagent/apps").join(name.as_str()),
+            state: places::state(root).join("apps").join(name.as_str()),
         }
     }
 
     /// The default place of the settings.
     pub fn file(name: &AppName, root: &Path) -> PathBuf {
-        root.join(format!("etc/holdfast/apps/{name}.toml"))
+        places::settings(root)
+            .join("apps")
+            .join(format!("{name}.toml"))
     }
 
     /// Where the settings in `file` stay after the app was detached. They still open the agent's copies.
@@ -89,9 +95,11 @@ impl Attachment {
         let invalid = |why: String| AppError::Invalid(format!("{} {why}", file.display()));
         let text = match guarded_fs::read_to_string(file) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            text => {
-                text.map_err(|error| invalid(format!("cannot be read: {error}; run this as root")))?
-            }
+            text => text.map_err(|error| {
+                invalid(format!(
+                    "cannot be read: {error}; run this as an administrator"
+                ))
+            })?,
         };
         let Settings {
             node,
@@ -105,7 +113,7 @@ impl Attachment {
 
     /// The context of the agent.
     pub fn context(&self) -> PathBuf {
-        self.state.join("identity/context.toml")
+        self.state.join("identity").join("context.toml")
     }
 
     /// The folder of the certificate's versions.
@@ -132,20 +140,29 @@ impl Attachment {
         user: Option<&str>,
     ) -> Result<String, AppError> {
         let (name, shell) = (&self.app.name, |command: &String| {
-            json!(["/bin/sh", "-c", command])
+            json!(holdfast_os::shell(command))
         });
         let of_unit = |unit| json!(["systemctl", "reload-or-restart", "--", unit]);
         let reload = definition.reload.as_ref().map(shell);
-        let hook = reload
-            .or(definition.unit.as_ref().map(of_unit))
-            .map(|exec| json!({ "exec": exec }));
+        let hook = match (reload, &definition.unit) {
+            (Some(exec), unit) if cfg!(windows) => {
+                Some(json!({ "exec": exec, "while_running": unit }))
+            }
+            (None, Some(unit)) if cfg!(windows) => Some(json!({ "restart": unit })),
+            (reload, unit) => reload
+                .or(unit.as_ref().map(of_unit))
+                .map(|exec| json!({ "exec": exec })),
+        };
         let health = definition.health.as_ref().map(|health| match health.split_once("://") {
             Some(("http" | "https", _)) => json!({ "url": health, "server_name": definition.dns.first().filter(|it| !it.contains('*')), "interval": "2s" }),
             Some(("tcp", address)) => json!({ "tcp": address, "interval": "2s" }),
             _ => json!({ "exec": shell(health), "interval": "2s" }),
         });
-        // With failover, the guard watches the unit.
-        let unit = definition.unit.as_ref().filter(|_| !definition.failover);
+        // With failover, the guard watches the unit. On Windows, it is stopped on a passive node.
+        let unit = definition
+            .unit
+            .as_ref()
+            .filter(|_| !definition.failover && !cfg!(windows));
         let is_active = |unit| json!({ "exec": ["systemctl", "is-active", "--quiet", "--", unit], "interval": "2s" });
         let health = health.or(unit.map(is_active));
         let check = definition
@@ -164,8 +181,7 @@ impl Attachment {
         let mut needs = vec![name.to_string()];
         if !definition.dns.is_empty() {
             let folder = self.certificate_folder();
-            settings["certificate"] =
-                json!([{ "name": name, "folder": folder.to_str(), "owner": user, "hook": hook }]);
+            settings["certificate"] = json!([{ "name": name, "folder": folder.to_str(), "owner": user, "store": cfg!(windows).then_some(true), "hook": hook }]);
             needs.push(format!("certificate:{name}"));
         }
         if definition.failover {

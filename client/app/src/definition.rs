@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     AppName, Scope,
     error::{AppError, require},
+    windows_path,
 };
 
 /// The same for all nodes. It takes effect on a node when the app is attached there.
@@ -18,7 +19,7 @@ pub struct Definition {
     pub paths: Vec<String>,
     /// Patterns of what is left out.
     pub exclude: Vec<String>,
-    /// The service of systemd.
+    /// The service of systemd or of Windows.
     pub unit: Option<String>,
     /// Instead, a shell command that runs the service in the foreground.
     pub exec: Option<String>,
@@ -78,6 +79,13 @@ impl Definition {
         Scope::new(root, &self.paths, &self.exclude)
     }
 
+    /// Whether its paths are those of Windows.
+    pub fn is_for_windows(&self) -> bool {
+        self.paths
+            .first()
+            .is_some_and(|path| windows_path::is_windows(path))
+    }
+
     /// The least rights of its agents.
     pub fn rules(&self, name: &AppName) -> Vec<Rule> {
         let prefix = name.prefix();
@@ -122,6 +130,9 @@ impl Definition {
                 || format!("{text:?} is empty or has a control character; write it in one line"),
             )?;
         }
+        if self.is_for_windows() {
+            return self.check_for_windows();
+        }
         if let Some(unit) = &self.unit {
             let is_allowed = |c: char| c.is_ascii_alphanumeric() || ":-_.@".contains(c);
             let is_unit = unit.ends_with(".service") && !unit.starts_with(['-', '.']);
@@ -150,6 +161,22 @@ impl Definition {
             self.failover || (self.exec.is_none() && self.addresses.is_empty()),
             || {
                 "Holdfast starts only services with failover; add --failover, or leave out --exec"
+                    .to_owned()
+            },
+        )
+    }
+
+    fn check_for_windows(&self) -> Result<(), AppError> {
+        require(
+            !self.failover && self.exec.is_none() && self.addresses.is_empty(),
+            || {
+                "--failover, --address and --exec are not available on Windows; let the failover cluster move the service, and name it with --unit".to_owned()
+            },
+        )?;
+        require(
+            !self.unit.iter().any(|unit| unit.contains(['/', '\\'])),
+            || {
+                "--unit is not the name of a service; `sc query state= all` shows the names"
                     .to_owned()
             },
         )

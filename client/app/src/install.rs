@@ -1,6 +1,7 @@
 //! Writes the files of an app to their real paths.
 //!
-//! All new files are written and synced beside their places before the first one is renamed, so a full disk changes no file.
+//! All new files are written and synced beside their places before the first one is renamed, so a full disk, or a file that
+//! another program keeps open on Windows, changes nothing.
 
 use std::{collections::BTreeMap, io::Write as _};
 
@@ -32,6 +33,15 @@ impl Owners {
         }
     }
 
+    /// On Windows, a private folder does not hide the public files in it, so those of an export must be private, too.
+    fn allowed_mode(&self) -> u32 {
+        if cfg!(windows) && self.is_lenient {
+            0o700
+        } else {
+            0o7777
+        }
+    }
+
     /// `path` is for the error.
     pub fn of(&mut self, path: &str, entry: &Entry) -> Result<Owner, AppError> {
         let names = (entry.user.clone(), entry.group.clone());
@@ -39,7 +49,7 @@ impl Owners {
             return Ok(*owner);
         }
         let owner = match Owner::resolve(Some(&names.0), Some(&names.1)) {
-            Ok(owner) if !self.is_lenient || Owner::current().uid == 0 => owner,
+            Ok(owner) if !self.is_lenient || holdfast_os::is_administrator() => owner,
             _ if self.is_lenient => Owner::current(),
             _ => {
                 let owner = format!("{}:{}", names.0, names.1);
@@ -64,6 +74,12 @@ pub fn install<'a>(
     mut before_loss: impl FnMut(&str, &Kind, Access, &[u8]) -> Result<(), AppError>,
 ) -> Result<(), AppError> {
     let changes = Vec::from_iter(changes.iter().filter(|(path, _)| scope.contains(path)));
+    let (_of_registry, changes): (Vec<_>, Vec<_>) = changes
+        .into_iter()
+        .partition(|(path, _)| scope.is_in_registry(path));
+    #[cfg(windows)]
+    let registry = crate::registry::Prepared::new(&_of_registry, &content)?;
+    let account = scope.owner()?;
     let added = changes
         .iter()
         .filter_map(|(path, entry)| Some((path.as_str(), entry.as_ref()?)));
@@ -71,23 +87,42 @@ pub fn install<'a>(
     let mut write = || {
         for (path, entry) in added.clone() {
             let access = Access {
-                owner: owners.of(path, entry)?,
-                mode: entry.kind.allowed(entry.mode),
+                owner: account.map_or_else(|| owners.of(path, entry), Ok)?,
+                mode: entry.kind.allowed(entry.mode) & owners.allowed_mode(),
             };
             let (folder, name) = open_or_create(scope, path)?;
             if entry.is_folder() {
                 if folder.stat(name)?.is_some_and(holdfast_os::Entry::is_dir) {
-                    folder.enter(name)?.set_access(access)?;
+                    // On Windows, each node keeps its own permissions.
+                    if !cfg!(windows) {
+                        folder.enter(name)?.set_access(access)?;
+                    }
                     continue;
                 }
                 announce(&folder, name, path, &mut before_loss)?;
                 folder.remove_file(name)?;
+                #[cfg(windows)]
+                let access = match scope.paths().iter().any(|own| own == path) {
+                    true => access,
+                    false => folder.inherited_if_possible(access)?,
+                };
                 folder.make(name, access)?;
             } else {
                 staged.push(path);
                 stage(&folder, name, &entry.kind, access, &content)?;
             }
         }
+        for (folder, name) in changes.iter().flat_map(|(path, _)| scope.open(path)) {
+            if folder.stat(name)?.is_some_and(holdfast_os::Entry::is_file) {
+                folder.until_replaceable(name)?;
+            }
+        }
+        #[cfg(windows)]
+        registry.apply(
+            scope,
+            account.unwrap_or_else(Owner::current),
+            &mut before_loss,
+        )?;
         for (path, _) in changes.iter().rev().filter(|(_, entry)| entry.is_none()) {
             let Ok((folder, name)) = scope.open(path) else {
                 continue;
@@ -160,8 +195,7 @@ fn stage<'a>(
                 )
             };
             let content = content(digest).ok_or_else(|| AppError::Invalid(missing()))?;
-            let mut file = folder.create_file(&new, access)?;
-            folder.copy_labels(name, &file)?;
+            let mut file = folder.create_successor(&new, name, access)?;
             let written = file.write_all(content).and_then(|()| file.sync_all());
             written.map_err(|cause| DirectoryError::Io {
                 path,

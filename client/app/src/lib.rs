@@ -15,6 +15,7 @@
 //! 3. **Nothing outside a [`Scope`] is read or written.** No link is followed, and no file gets a set-user-id or set-group-id bit.
 //!
 //! [`scan`] reads the files from a disk, [`install`] writes them there, and [`App`] reads and writes them in the store.
+//! On Windows, registry keys count as folders: see [`windows_path`].
 //!
 //! Not here: when to install, check, reload or fall back. For the agent, an app is a set like any other.
 
@@ -24,9 +25,14 @@ mod error;
 mod install;
 mod manifest;
 mod name;
+pub mod places;
+#[cfg(windows)]
+mod registry;
+pub mod registry_value;
 mod scan;
 mod scope;
 mod store;
+pub mod windows_path;
 
 pub use self::{
     attachment::{AppSettings, Attachment},

@@ -9,6 +9,7 @@ use crate::{
     Scope,
     error::{AppError, require},
     scope::{is_plain, is_within, split},
+    windows_path::check_names,
 };
 
 /// The files, folders and links of an app at one moment.
@@ -109,6 +110,7 @@ impl Manifest {
     }
 
     pub(crate) fn check_limits(&self) -> Result<(), AppError> {
+        check_names(self)?;
         check_limits(
             self.entries.len(),
             self.files()
@@ -247,13 +249,13 @@ const MAX_ENTRIES: usize = 2_500;
 const MAX_BYTES: u64 = 32 << 20;
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use std::path::Path;
 
     use super::*;
 
     /// A path that ends with `/` is a folder. Otherwise its content follows a `=`.
-    fn manifest(entries: &str) -> Manifest {
+    pub(crate) fn manifest(entries: &str) -> Manifest {
         let entry = |text: &str| {
             let (path, kind) = match text.split_once('=') {
                 Some((path, content)) => (path, Kind::of(content.as_bytes())),

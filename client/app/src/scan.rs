@@ -3,11 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::limits;
-use holdfast_os::{Directory, Owner};
+use holdfast_os::{Access, Directory, Owner, windows_names::folded};
 use zeroize::Zeroizing;
 
 use crate::{
-    AppError, Entry, Kind, Manifest, Owners, Scope, manifest::check_limits, scope::is_plain,
+    AppError, Entry, Kind, Manifest, Owners, Scope,
+    manifest::check_limits,
+    scope::is_plain,
+    windows_path::{self, is_windows, shown},
 };
 
 /// What is on the disk.
@@ -26,9 +29,11 @@ pub struct Scan {
 /// Contents by their digests.
 pub type Contents = BTreeMap<String, Zeroizing<Vec<u8>>>;
 
-struct Scanner<'a> {
-    scope: &'a Scope,
+pub(crate) struct Scanner<'a> {
+    pub(crate) scope: &'a Scope,
     known: &'a Manifest,
+    /// The known paths of Windows, by their folded forms.
+    spellings: BTreeMap<String, &'a String>,
     scan: Scan,
     bytes: u64,
     owners: Owners,
@@ -37,15 +42,26 @@ struct Scanner<'a> {
 
 /// Follows no link. A path of the scope that does not exist is left out.
 pub fn scan(scope: &Scope, known: &Manifest) -> Result<Scan, AppError> {
+    let of_windows = known.entries.keys().filter(|path| is_windows(path));
     let mut scanner = Scanner {
         scope,
         known,
+        spellings: of_windows.map(|path| (folded(path), path)).collect(),
         scan: Scan::default(),
         bytes: 0,
         owners: Owners::by_name(),
         names: BTreeMap::new(),
     };
     for path in scope.paths() {
+        #[cfg(windows)]
+        if scope.is_in_registry(path) {
+            scanner.add_key(path)?;
+            continue;
+        } else if let Some(foreign) =
+            holdfast_os::ForeignOwner::of(&scope.on_disk(path), scope.owner()?.map(|it| it.uid))
+        {
+            return Err(AppError::Invalid(foreign.to_string()));
+        }
         match scope.open(path) {
             Ok((folder, name)) => scanner.add(&folder, name, path)?,
             Err(error) if error.is_not_found() => {}
@@ -60,7 +76,10 @@ impl Scan {
     pub fn refusal(&self) -> Option<String> {
         let named = self.refused.iter().take(MAX_NAMED);
         let mut named: Vec<_> = named
-            .map(|(path, what)| format!("{} is {what}", path.escape_debug()))
+            .map(|(path, what)| match is_windows(path) {
+                true => format!("{} is {what}", shown(path)),
+                false => format!("{} is {what}", path.escape_debug()),
+            })
             .collect();
         if self.refused.len() > MAX_NAMED {
             named.push(format!("and {} more", self.refused.len() - MAX_NAMED));
@@ -74,13 +93,10 @@ impl Scanner<'_> {
         let Some(found) = folder.stat(name)?.filter(|_| self.scope.contains(path)) else {
             return Ok(());
         };
-        let known = self.known.entries.get(path);
-        let kind = match self.read(folder, name, found, known)? {
+        let kind = match self.read(folder, name, found, path)? {
             Some(Ok(kind)) => kind,
             Some(Err(what)) => {
-                self.scan.refused.insert(path.to_owned(), what);
-                let unchanged = known.map(|entry| (path.to_owned(), entry.clone()));
-                self.scan.manifest.entries.extend(unchanged);
+                self.refuse(path, what);
                 return Ok(());
             }
             None => return Ok(()),
@@ -88,9 +104,42 @@ impl Scanner<'_> {
         if found.is_file() && found.has_hard_links {
             self.scan.hard_links.insert(path.to_owned());
         }
-        let (user, group) = self.names_of(found.access.owner, known);
+        self.add_entry(path, kind, found.access)?;
+        match found.is_dir() {
+            true => self.add_folder(&folder.enter(name)?, path),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn refuse(&mut self, path: &str, what: &'static str) {
+        self.scan.refused.insert(path.to_owned(), what);
+        let unchanged = self
+            .known
+            .entries
+            .get(path)
+            .map(|entry| (path.to_owned(), entry.clone()));
+        self.scan.manifest.entries.extend(unchanged);
+    }
+
+    pub(crate) fn add_entry(
+        &mut self,
+        path: &str,
+        kind: Kind,
+        access: Access,
+    ) -> Result<(), AppError> {
+        let known = self.known.entries.get(path);
+        let (mode, (user, group)) = match is_windows(path) {
+            true => (
+                mode_on_windows(&kind, access, known),
+                (ADMINISTRATORS.to_owned(), ADMINISTRATORS.to_owned()),
+            ),
+            false => (
+                kind.allowed(access.mode),
+                self.names_of(access.owner, known),
+            ),
+        };
         let entry = Entry {
-            mode: kind.allowed(found.access.mode),
+            mode,
             kind,
             user,
             group,
@@ -98,17 +147,41 @@ impl Scanner<'_> {
             echoes: None,
         };
         self.scan.manifest.entries.insert(path.to_owned(), entry);
-        check_limits(self.scan.manifest.entries.len(), self.bytes)?;
-        match found.is_dir() {
-            true => self.add_folder(&folder.enter(name)?, path),
-            false => Ok(()),
+        check_limits(self.scan.manifest.entries.len(), self.bytes)
+    }
+
+    pub(crate) fn add_content(&mut self, path: &str, content: Zeroizing<Vec<u8>>) -> Kind {
+        self.bytes += content.len() as u64;
+        let kind = Kind::of(&content);
+        if let Kind::File(digest, _) = &kind
+            && self
+                .known
+                .entries
+                .get(path)
+                .is_none_or(|known| known.kind != kind)
+        {
+            self.scan.contents.insert(digest.clone(), content);
         }
+        kind
+    }
+
+    /// On Windows, a name that differs from a known one only in its case is that one.
+    pub(crate) fn spelled(&self, path: String) -> String {
+        let known = self.spellings.get(&folded(&path));
+        known.map_or(path, |known| (*known).clone())
     }
 
     fn add_folder(&mut self, folder: &Directory, path: &str) -> Result<(), AppError> {
         for name in folder.names()? {
-            let below = format!("{path}/{}", name.to_string_lossy());
+            let below = self.spelled(format!("{path}/{}", name.to_string_lossy()));
             match name.to_str().filter(|_| is_plain(&below)) {
+                Some(_)
+                    if is_windows(path)
+                        && !windows_path::is_valid(&below)
+                        && self.scope.contains(&below) =>
+                {
+                    self.refuse(&below, "named like a device or a short name of Windows");
+                }
                 Some(name) => self.add(folder, name, &below)?,
                 None if self.scope.contains(&below) => {
                     self.scan.refused.insert(below, "not named in plain UTF-8");
@@ -125,10 +198,13 @@ impl Scanner<'_> {
         folder: &Directory,
         name: &str,
         found: holdfast_os::Entry,
-        known: Option<&Entry>,
+        path: &str,
     ) -> Result<Option<Result<Kind, &'static str>>, AppError> {
         if found.is_dir() {
             return Ok(Some(Ok(Kind::Folder)));
+        }
+        if found.is_link() && is_windows(path) {
+            return Ok(Some(Err("a link or a junction")));
         }
         if found.is_link() {
             let target = folder
@@ -151,14 +227,7 @@ impl Scanner<'_> {
         {
             return Ok(Some(Err(what)));
         }
-        self.bytes += content.len() as u64;
-        let kind = Kind::of(&content);
-        if let Kind::File(digest, _) = &kind
-            && known.is_none_or(|known| known.kind != kind)
-        {
-            self.scan.contents.insert(digest.clone(), content);
-        }
-        Ok(Some(Ok(kind)))
+        Ok(Some(Ok(self.add_content(path, content))))
     }
 
     /// Another node may spell the same owner differently.
@@ -172,6 +241,17 @@ impl Scanner<'_> {
                 .clone(),
         }
     }
+}
+
+/// Each node has its own DACLs, so an entry only says whether it is private. It becomes so with a new content, and stays so.
+fn mode_on_windows(kind: &Kind, found: Access, known: Option<&Entry>) -> u32 {
+    let is_private = match known {
+        Some(known) if known.mode & 0o007 == 0 => true,
+        Some(known) if known.kind == *kind => false,
+        _ => found.is_private(),
+    };
+    let public = if *kind == Kind::Folder { 0o755 } else { 0o644 };
+    if is_private { public & 0o700 } else { public }
 }
 
 fn refusal(name: &str, found: holdfast_os::Entry) -> Option<&'static str> {
@@ -188,6 +268,8 @@ fn refusal(name: &str, found: holdfast_os::Entry) -> Option<&'static str> {
     }
 }
 
+/// The owner of all entries on Windows.
+const ADMINISTRATORS: &str = "S-1-5-32-544";
 const DATABASE: &str = "a database";
 const SQLITE: &[u8] = b"SQLite format 3\0";
 const MAX_NAMED: usize = 10;

@@ -3,9 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
-use holdfast_os::{Directory, DirectoryError};
+use holdfast_os::{Directory, DirectoryError, Owner, windows_names::folded};
 
-use crate::error::{AppError, require};
+use crate::{
+    error::{AppError, require},
+    places,
+    windows_path::{self, is_registry, is_windows, shown},
+};
 
 /// Paths are absolute text, as a manifest has them. They lie below the root on the disk.
 #[derive(Debug)]
@@ -13,6 +17,8 @@ pub struct Scope {
     root: PathBuf,
     paths: Vec<String>,
     excluded: GlobSet,
+    /// The account of the service on Windows, which may use all that is created for it.
+    account: Option<String>,
 }
 
 impl Scope {
@@ -21,31 +27,64 @@ impl Scope {
         require(!paths.is_empty(), || {
             "an app needs a path; name a file or a folder".to_owned()
         })?;
+        let own = windows_path::stored(&places::settings(Path::new("/")));
         for (index, path) in paths.iter().enumerate() {
             require(is_plain(path), || {
                 format!(
                     "{path:?} is not an absolute path below /; write it without `..`, as in /etc/shop"
                 )
             })?;
-            let others = paths[..index].iter().map(String::as_str);
-            if let Some(other) = others.chain(FORBIDDEN).find(|other| overlap(path, other)) {
+            require(
+                is_windows(path) == is_windows(&paths[0])
+                    && (!is_windows(path) || windows_path::is_valid(path)),
+                || {
+                    format!(
+                        "{} cannot be part of an app on Windows; name a file, a folder or a registry key",
+                        shown(path)
+                    )
+                },
+            )?;
+            let others = paths[..index].iter().map(String::as_str).chain(FORBIDDEN);
+            if let Some(other) = others
+                .chain([own.as_str()])
+                .find(|other| overlap(path, other))
+            {
+                let (path, other) = (shown(path), shown(other));
                 return Err(AppError::Invalid(format!(
                     "{path} overlaps {other}, which cannot be part of the same app; name narrower paths"
                 )));
             }
         }
         let invalid = |error| AppError::Invalid(format!("{error}; use a pattern such as '*.log'"));
-        let mut excluded = GlobSetBuilder::new();
-        for pattern in exclude.iter().map(String::as_str).chain(TEMPORARY) {
+        let (mut excluded, is_windows) = (GlobSetBuilder::new(), is_windows(&paths[0]));
+        // No editor leaves anything in the registry.
+        let temporary = TEMPORARY.map(|name| {
+            if is_windows {
+                format!("/?:/**/{name}")
+            } else {
+                name.to_owned()
+            }
+        });
+        for pattern in exclude.iter().chain(&temporary) {
+            let pattern = if is_windows {
+                stored_pattern(pattern)
+            } else {
+                pattern.clone()
+            };
             let pattern = match pattern.trim_end_matches('/') {
                 absolute if absolute.starts_with('/') => absolute.to_owned(),
                 end => format!("**/{end}"),
             };
-            let glob = GlobBuilder::new(&pattern).literal_separator(true).build();
+            let mut glob = GlobBuilder::new(&pattern);
+            let glob = glob
+                .literal_separator(true)
+                .case_insensitive(is_windows)
+                .build();
             excluded.add(glob.map_err(invalid)?);
         }
         Ok(Self {
             root: root.to_owned(),
+            account: None,
             paths: paths.to_vec(),
             excluded: excluded.build().map_err(invalid)?,
         })
@@ -57,7 +96,14 @@ impl Scope {
             root: root.to_owned(),
             paths: vec![path.to_owned()],
             excluded: GlobSet::empty(),
+            account: None,
         }
+    }
+
+    /// For a service of Windows with this account.
+    #[must_use]
+    pub fn with_account(self, account: Option<String>) -> Self {
+        Self { account, ..self }
     }
 
     /// The files and folders that the definition names.
@@ -77,6 +123,9 @@ impl Scope {
 
     /// The same for a path on the disk.
     pub fn contains_file(&self, file: &Path) -> bool {
+        if self.is_on_windows() {
+            return self.contains(&windows_path::stored(file));
+        }
         let below = file
             .strip_prefix(&self.root)
             .map(|it| Path::new("/").join(it));
@@ -91,7 +140,32 @@ impl Scope {
 
     /// Where a path is on the disk.
     pub fn on_disk(&self, path: &str) -> PathBuf {
-        self.root.join(path.trim_start_matches('/'))
+        match is_windows(path) {
+            true if self.is_on_windows() => windows_path::on_machine(path),
+            // Below another root, each drive and the registry are folders.
+            true => self.root.join(path[1..].replacen(':', "", 1)),
+            false => self.root.join(path.trim_start_matches('/')),
+        }
+    }
+
+    /// Who gets what is created, instead of the owners that entries name.
+    pub(crate) fn owner(&self) -> Result<Option<Owner>, AppError> {
+        let owner = self
+            .account
+            .as_deref()
+            .map(|it| Owner::resolve(Some(it), None));
+        owner
+            .transpose()
+            .map_err(|why| AppError::Invalid(format!("the app's account {why}")))
+    }
+
+    /// Whether a path is in the registry of this machine.
+    pub(crate) fn is_in_registry(&self, path: &str) -> bool {
+        self.is_on_windows() && is_registry(path)
+    }
+
+    fn is_on_windows(&self) -> bool {
+        cfg!(windows) && self.root == Path::new("/")
     }
 
     /// The folder that contains a path, and the name in it.
@@ -119,11 +193,29 @@ pub(crate) fn is_plain(path: &str) -> bool {
 }
 
 fn overlap(one: &str, other: &str) -> bool {
-    is_within(one, other) || is_within(other, one)
+    let fold = |path| {
+        if is_windows(one) {
+            folded(path)
+        } else {
+            path.to_owned()
+        }
+    };
+    let (one, other) = (fold(one), fold(other));
+    is_within(&one, &other) || is_within(&other, &one)
+}
+
+/// A pattern with the separators of Windows, which may begin with a drive or the registry.
+fn stored_pattern(typed: &str) -> String {
+    let pattern = typed.replace('\\', "/");
+    match pattern.split_once('/') {
+        Some((_, key)) if windows_path::of_registry_key(typed).is_some() => format!("/HKLM:/{key}"),
+        Some((drive, _)) if drive.ends_with(':') => format!("/{pattern}"),
+        _ => pattern,
+    }
 }
 
 /// Through these, a write to the store could change what an agent does, or reach keys and devices.
-const FORBIDDEN: [&str; 7] = [
+const FORBIDDEN: [&str; 15] = [
     "/etc/holdfast",
     "/var/lib/kvagent",
     "/var/lib/holdfast",
@@ -131,6 +223,14 @@ const FORBIDDEN: [&str; 7] = [
     "/dev",
     "/proc",
     "/sys",
+    "/C:/ProgramData/Holdfast",
+    "/C:/ProgramData/Microsoft/Crypto",
+    "/C:/Program Files/Holdfast",
+    "/HKLM:/SAM",
+    "/HKLM:/SECURITY",
+    "/HKLM:/SOFTWARE/Microsoft/Cryptography",
+    "/HKLM:/SOFTWARE/Microsoft/SystemCertificates",
+    "/HKLM:/SYSTEM/CurrentControlSet/Services/kvagent",
 ];
 /// Of editors, package managers and the agent.
 const TEMPORARY: [&str; 10] = [
@@ -179,6 +279,35 @@ mod tests {
     }
 
     #[test]
+    fn patterns_for_windows_ignore_case_and_may_have_its_separators() {
+        let exclude = [
+            "*.log",
+            r"conf\Local",
+            r"c:\shop\id",
+            r"HKLM\SOFTWARE\Shop\Cache",
+            "@NodeId",
+        ];
+        let scope = scope(&["/C:/Shop", "/HKLM:/SOFTWARE/Shop"], &exclude).unwrap();
+        for inside in [
+            "/C:/Shop/a/id",
+            "/HKLM:/SOFTWARE/Shop/4913",
+            "/HKLM:/SOFTWARE/Shop/@a~",
+        ] {
+            assert!(scope.contains(inside), "{inside}");
+        }
+        for outside in [
+            "/C:/Shop/A.LOG",
+            "/C:/Shop/conf/local",
+            "/C:/Shop/ID",
+            "/C:/Shop/a~",
+            "/HKLM:/SOFTWARE/Shop/cache/@a",
+            "/HKLM:/SOFTWARE/Shop/@nodeid",
+        ] {
+            assert!(!scope.contains(outside), "{outside}");
+        }
+    }
+
+    #[test]
     fn paths_that_reach_the_agent_or_each_other_are_refused() {
         for paths in [
             &["/"][..],
@@ -187,6 +316,12 @@ mod tests {
             &["/a/../etc"],
             &["a"],
             &["/a", "/a/b"],
+            &["/D:"],
+            &["/C:/programdata"],
+            &["/C:/PROGRA~3"],
+            &["/C:/a", "/C:/A/b"],
+            &["/C:/a", "/b"],
+            &["/HKLM:/Software"],
             &[],
         ] {
             assert!(scope(paths, &[]).is_err(), "{paths:?}");

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_client::{Context, ContextError, local_node};
+use holdfast_client::{Context, ContextError};
 
 use crate::error::CommandError;
 
@@ -22,6 +22,7 @@ impl Source {
         let dir = node_dir();
         let file = dir.join("context/admin.toml");
         match Context::discover_path() {
+            found if cfg!(windows) => found.map(Self::File),
             Err(ContextError::None { .. }) if file.is_file() => Ok(Self::File(file)),
             Err(ContextError::None { .. }) if dir.join("node.toml").is_file() => {
                 Ok(Self::Node(dir))
@@ -41,7 +42,7 @@ impl Source {
     pub(crate) fn load(&self) -> Result<Context, CommandError> {
         match self {
             Self::File(file) => Ok(Context::load(file)?),
-            Self::Node(dir) => ask(dir)?.root.map(Context::from).map_err(|why| {
+            Self::Node(dir) => ask(dir)?.1.map_err(|why| {
                 CommandError::failed(format!(
                     "there is no context, and the node on this machine provides none: {why}"
                 ))
@@ -53,7 +54,7 @@ impl Source {
     pub(crate) fn node(&self) -> Result<Option<String>, CommandError> {
         match self {
             Self::File(_) => Ok(None),
-            Self::Node(dir) => Ok(Some(ask(dir)?.node)),
+            Self::Node(dir) => Ok(Some(ask(dir)?.0)),
         }
     }
 }
@@ -63,8 +64,14 @@ fn node_dir() -> PathBuf {
     named.map_or_else(|| NODE_DIR.into(), PathBuf::from)
 }
 
-fn ask(dir: &Path) -> Result<local_node::Answer, CommandError> {
-    local_node::ask(dir).map_err(|error| {
+/// The name of the node, and the context for root or why there is none.
+fn ask(dir: &Path) -> Result<(String, Result<Context, String>), CommandError> {
+    #[cfg(windows)]
+    let answer = Err("no node runs on Windows");
+    #[cfg(not(windows))]
+    let answer =
+        holdfast_client::local_node::ask(dir).map(|it| (it.node, it.root.map(Context::from)));
+    answer.map_err(|error| {
         CommandError::unreachable(format!(
             "there is no context, and the node in {} does not answer: {error}; start it with `systemctl \
              start holdfast`, upgrade it if it runs an earlier release, or name a context with --context",

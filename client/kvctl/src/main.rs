@@ -6,6 +6,10 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    holdfast_os::with_main_stack(run)
+}
+
+fn run() -> ExitCode {
     // First, since completion loads the context's private key, too.
     holdfast_client::forbid_core_dumps();
     if let Some(code) = kvctl::run_if_guard() {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use holdfast_client::{Secret, guarded_fs, limits};
-use holdfast_os::{interactive, write_options};
+use holdfast_os::{create_file, interactive};
 use zeroize::Zeroizing;
 
 use crate::error::CommandError;
@@ -97,9 +97,7 @@ pub(crate) fn write_output(bytes: &[u8]) -> Result<(), CommandError> {
 
 /// Creates a file that only its owner can read. Fails if it exists.
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
-    write_options(0o600)
-        .create_new(true)
-        .open(guarded_fs::entry(path)?)
+    create_file(guarded_fs::entry(path)?, 0o600)
 }
 
 /// Writes a new file that only its owner can read.

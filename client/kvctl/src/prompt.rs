@@ -1,6 +1,6 @@
 //! Prompts: questions on standard error, answers from standard input.
 //!
-//! Secrets are read without echo into memory that is wiped. Platform-specific code is in `platform`.
+//! Secrets are read without echo into memory that is wiped.
 
 use std::io::{IsTerminal as _, Write as _};
 
@@ -86,6 +86,8 @@ struct AlternateScreen;
 
 impl AlternateScreen {
     fn enter() -> Result<Self, CommandError> {
+        // This makes a console of Windows obey the sequences.
+        drop(anstream::AutoStream::always_ansi(std::io::stderr()));
         write("\x1b[?1049h\x1b[2J\x1b[H")?;
         Ok(Self)
     }

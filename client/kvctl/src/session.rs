@@ -126,10 +126,7 @@ impl Session {
 
     /// For questions that a script must not get, even if it was started from a terminal.
     pub(crate) fn prompt(&self) -> Option<Prompt> {
-        // An interactive shell gives each command a process group of its own, and the shell of a script does not.
-        let pid = std::process::id().cast_signed();
-        let is_typed = holdfast_os::Stat::of(pid).is_some_and(|own| own.group == pid);
-        Prompt::detect().filter(|_| is_typed)
+        Prompt::detect().filter(|_| holdfast_os::interactive::is_typed())
     }
 
     pub(crate) fn is_json(&self) -> bool {
@@ -173,6 +170,7 @@ impl Session {
         };
         // The client would wait for the socket to appear, which is right for a service only.
         if let Some(socket) = &context.agent
+            && holdfast_os::local_socket::IS_SUPPORTED
             && let Err(error) = socket.metadata()
         {
             return Err(CommandError::unreachable(format!(
@@ -229,7 +227,10 @@ pub(crate) fn state_folder() -> Option<PathBuf> {
             .map(PathBuf::from)
             .filter(|path| path.is_absolute())
     };
-    let state = named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")));
+    let state = match cfg!(windows) {
+        true => named("LOCALAPPDATA"),
+        false => named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state"))),
+    };
     Some(state?.join("holdfast"))
 }
 

@@ -13505,6 +13505,9 @@ pub struct EscrowDeposit {
     /// kinds of problems
     #[prost(string, repeated, tag = "11")]
     pub doubts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// the id that BitLocker has given it; empty: none
+    #[prost(string, tag = "12")]
+    pub protector: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EscrowProblem {

@@ -4,6 +4,7 @@
 //! |---|---|---|
 //! | `escrow/MACHINE/NAME/ID` | the machine, with [`NOTE`] | the secret |
 //! | `….active` | the machine, or a node in its name | it has put the secret to use |
+//! | `….protector` | the machine | in its note: the id that BitLocker has given the secret |
 //! | `….revealed` | a node, in the name of the reader | when the secret was first revealed |
 //! | `….rotate` | an operator | the machine is to replace the secret |
 //! | `….accepted` | an operator | this secret works, whatever was heard before |
@@ -33,6 +34,8 @@ pub use self::{
 pub const FOLDER: &str = "escrow/";
 /// The suffix of the marker for a secret that was put to use.
 pub const ACTIVE: &str = ".active";
+/// The suffix of the marker whose note is the id of a secret in BitLocker.
+pub const PROTECTOR: &str = ".protector";
 /// The suffix of the marker for a revealed secret.
 pub const REVEALED: &str = ".revealed";
 /// The suffix of the marker for a secret that is to be replaced.
@@ -64,8 +67,18 @@ pub fn folder_of(machine: &str) -> String {
 /// The key of the secret, if this is the key of a marker.
 pub fn marked(key: &[u8]) -> Option<&[u8]> {
     parts(key)?;
-    let mut suffixes = [ACTIVE, REVEALED, ROTATE, ACCEPTED].into_iter();
+    let mut suffixes = [ACTIVE, PROTECTOR, REVEALED, ROTATE, ACCEPTED].into_iter();
     suffixes.find_map(|suffix| key.strip_suffix(suffix.as_bytes()))
+}
+
+/// The id of a protector in upper case, if the text is one. It is a GUID, which no secret resembles.
+pub fn protector_in(text: &str) -> Option<String> {
+    let id = text.trim().trim_matches(['{', '}']);
+    let is_guid = id.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && id
+            .bytes()
+            .all(|byte| byte == b'-' || byte.is_ascii_hexdigit());
+    is_guid.then(|| id.to_ascii_uppercase())
 }
 
 /// Whether an id begins with this text, apart from case, hyphens, braces and spaces.

@@ -4,7 +4,8 @@
 //! to what that user could read or change anyway. The folder at its end stays open, so it cannot be exchanged between
 //! the check and the use.
 //!
-//! Nothing is checked for other users than root, or on other systems than Linux.
+//! On Linux, nothing is checked for other users than root. On Windows, everyone is refused a path that another user owns in part,
+//! except to read what the caller has named. Other systems check nothing.
 
 #[cfg(target_os = "linux")]
 mod rights;
@@ -20,7 +21,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::Replacement;
+use crate::{Replacement, files};
 
 /// A checked path. [`AsRef`] gives it to operations that follow no link at its end, like `rename` and `remove_file`; it
 /// is valid until this value is dropped.
@@ -43,6 +44,8 @@ pub struct Location {
 pub struct Writers {
     #[cfg(target_os = "linux")]
     all: Vec<rights::Control>,
+    #[cfg(windows)]
+    all: Vec<crate::platform::ForeignOwner>,
 }
 
 /// The purpose of a path.
@@ -68,6 +71,8 @@ impl Location {
         if walk::is_root() {
             return walk::locate(writers.clone(), path, access);
         }
+        #[cfg(windows)]
+        let writers = &writers.with_owner_of(path, access)?;
         let target = (access == Access::Write).then(|| path.canonicalize().ok());
         let path = target.flatten().unwrap_or_else(|| path.to_owned());
         Ok(Self {
@@ -112,7 +117,10 @@ impl Location {
 
     /// Replaces the file atomically, also among concurrent processes. It keeps its mode and, under root, its owner.
     pub fn replace(&self, content: &[u8]) -> io::Result<()> {
-        let new = Replacement::begin_concurrently(self, 0o666)?.with(content)?;
+        let new = Replacement::begin_concurrently(self, 0o666)?;
+        #[cfg(windows)]
+        files::copy_permissions(&self.path, &new.file)?;
+        let new = new.with(content)?;
         if let Some(old) = &self.found {
             #[cfg(target_os = "linux")]
             walk::keep_owner(&new.file, old)?;
@@ -132,15 +140,29 @@ impl AsRef<Path> for Location {
 
 impl Writers {
     /// Whether there are none.
-    #[cfg(target_os = "linux")]
+    #[cfg(any(target_os = "linux", windows))]
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
+    }
+
+    #[cfg(windows)]
+    fn with_owner_of(&self, path: &Path, access: Access) -> io::Result<Self> {
+        let found = crate::platform::ForeignOwner::of(path, None);
+        let refused = found.as_ref().filter(|_| access != Access::Read);
+        match self.all.first().or(refused) {
+            Some(owner) => Err(owner.clone().into()),
+            None => Ok(Self {
+                all: Vec::from_iter(found),
+            }),
+        }
     }
 }
 
 /// Whether the caller is root and another user can change what is at `path`, which need not exist.
 pub fn is_shared(path: &Path) -> bool {
     match Location::of(path, Access::Read) {
+        #[cfg(windows)]
+        Ok(location) if !location.writers.is_empty() => true,
         Ok(location) => location.folder.is_some(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             path.is_symlink() || path.parent().is_none_or(is_shared)
@@ -211,18 +233,21 @@ pub fn write(path: impl AsRef<Path>, content: impl AsRef<[u8]>) -> io::Result<()
 
 /// Like [`fs::rename`].
 pub fn rename(from: impl AsRef<Path>, to: impl AsRef<Path>) -> io::Result<()> {
-    fs::rename(entry(from)?, entry(to)?)
+    files::rename(entry(from)?.as_ref(), entry(to)?.as_ref())
 }
 
 /// Like [`fs::create_dir_all`], with the Unix mode of new folders.
 pub fn create_dir_all(path: &Path, mode: u32) -> io::Result<()> {
     if path.as_os_str().is_empty() || path.is_dir() {
+        // Any user can create a folder there before us.
+        #[cfg(windows)]
+        entry(path)?;
         return Ok(());
     }
     if let Some(parent) = path.parent().filter(|parent| !parent.exists()) {
         create_dir_all(parent, mode)?;
     }
-    match crate::platform::folder_builder(mode).create(entry(path)?) {
+    match files::create_folder(entry(path)?.as_ref(), mode) {
         // Another process created it.
         Err(_) if path.is_dir() => Ok(()),
         created => created,

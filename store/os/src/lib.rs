@@ -15,18 +15,39 @@
 //! | [`local_socket`] | talk to another process of this machine |
 //! | [`BootTime`] | a clock that all processes share, and that nobody sets |
 //!
-//! The types are concrete. What differs between systems is in the module `platform`, which one `cfg` selects.
-//! Other systems than Linux have only what the SDK needs, and [`guarded_fs`] checks no paths there.
+//! The types are concrete. What differs between systems is in the module `platform`, which one `cfg` selects. Windows has
+//! what the clients need, and also its registry, services, certificate stores and event log. Other systems than these two have only
+//! what the SDK needs, and [`guarded_fs`] checks no paths there.
 //!
 //! Not here: anything about Holdfast. This crate serves the other crates of the same version, and promises nothing to others.
 
+#![cfg_attr(not(windows), forbid(unsafe_code))]
+
+#[cfg(any(target_os = "linux", windows))]
+mod access;
+#[cfg(any(target_os = "linux", windows))]
+mod directory_error;
+#[cfg_attr(unix, path = "unix_files.rs")]
+#[cfg_attr(windows, path = "windows/files.rs")]
+mod files;
 pub mod guarded_fs;
 #[cfg_attr(target_os = "linux", path = "linux/mod.rs")]
-#[cfg_attr(not(target_os = "linux"), path = "portable.rs")]
+#[cfg_attr(windows, path = "windows/mod.rs")]
+#[cfg_attr(not(any(target_os = "linux", windows)), path = "portable.rs")]
 mod platform;
+#[cfg(any(target_os = "linux", windows))]
+mod process_group;
 mod replacement;
+pub mod windows_names;
 
+#[cfg(any(target_os = "linux", windows))]
 pub use self::{
+    access::{Access, Owner, UnknownOwner},
+    directory_error::DirectoryError,
+    process_group::{ProcessGroup, RunError},
+};
+pub use self::{
+    files::{create_file, write_options},
     platform::*,
     replacement::{Replacement, replace_file, sync_folder},
 };

@@ -10,6 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use crate::files;
+
 /// The future content of a file. Dropping it leaves the file as it is.
 ///
 /// The target is a path, or a [checked one](crate::guarded_fs::entry).
@@ -40,9 +42,7 @@ impl<P: AsRef<Path>> Replacement<P> {
         // If it stays, the next step fails.
         let _ = fs::remove_file(&temporary);
         Ok(Self {
-            file: crate::write_options(mode)
-                .create_new(true)
-                .open(&temporary)?,
+            file: files::create_file(&temporary, mode)?,
             temporary: Some(temporary.into()),
             target,
         })
@@ -68,7 +68,7 @@ impl<P: AsRef<Path>> Replacement<P> {
 
     fn rename(&mut self) -> io::Result<()> {
         if let Some(temporary) = &self.temporary {
-            fs::rename(temporary, &self.target)?;
+            files::rename(temporary, self.target.as_ref())?;
         }
         self.temporary = None;
         Ok(())
@@ -92,7 +92,7 @@ pub fn replace_file(target: impl AsRef<Path>, content: &[u8], mode: u32) -> io::
 /// Makes new, changed and removed names in a folder durable.
 pub fn sync_folder(folder: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
-    match File::open(folder).and_then(|folder| folder.sync_all()) {
+    match files::open_to_sync(folder).and_then(|folder| folder.sync_all()) {
         // Some systems cannot sync a folder, and nobody can without the right to read it.
         Err(error) if matches!(error.kind(), InvalidInput | PermissionDenied | Unsupported) => {
             Ok(())

@@ -152,6 +152,48 @@ fn enrolling(cluster: &Cluster, name: &str, token: &str, escrow: &str) -> Agent 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recovery_password_is_valid_and_is_found_by_the_id_of_its_protector() {
+    let mut subject = Subject::new("format = \"bitlocker\"\ncheck = [\"@DIR@/check\"]").await;
+    let add = r#"cd "$(dirname "$0")"; cat >password; echo "$HOLDFAST_ESCROW_PROTECTOR" >replaced
+cat /proc/sys/kernel/random/uuid >id; printf 'added\r\n{%s}\r\n' "$(cat id)"; cat password"#;
+    let check = r#"grep -qix "$HOLDFAST_ESCROW_PROTECTOR" "$(dirname "$0")/id" || exit 3"#;
+    subject.agent.write_script("use", add).unwrap();
+    subject.agent.write_script("check", check).unwrap();
+    subject.agent.start().unwrap();
+    let (mut id, mut earlier) = (String::new(), Vec::new());
+    for _ in 0..2 {
+        if !id.is_empty() {
+            subject.admin.ok("escrow rotate pc-17").await;
+            subject.agent.start().unwrap();
+        }
+        id = subject.active_other_than(&id).await;
+        let protector = subject.agent.read("id").trim().to_uppercase();
+        let is_stored =
+            || async { (subject.keys().await[0]["protector"] == *protector).then_some(()) };
+        wait::until("the protector", TIMEOUT, is_stored)
+            .await
+            .unwrap();
+        let password = subject.agent.read("password");
+        let is_valid = |group: &str| {
+            group.len() == 6
+                && group
+                    .parse()
+                    .is_ok_and(|it: u32| it % 11 == 0 && it < 720_896)
+        };
+        assert!(
+            password.len() == 55 && password.split('-').all(is_valid),
+            "{password}"
+        );
+        earlier.push((protector, password));
+    }
+    assert_eq!(subject.agent.read("replaced").trim(), earlier[0].0);
+    for (protector, password) in &earlier {
+        assert_eq!(subject.reveal(&protector[..8]).await, *password);
+        assert!(!subject.agent.log().contains(password));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_help_desk_finds_and_reveals_a_key_which_is_then_replaced() {
     let mut subject = Subject::new("after_reveal = \"1s\"").await;
     let problems = async |desk: &Operator, options: &str| {

@@ -132,6 +132,58 @@ async fn says_and_installs_nothing(agent: &Agent, what: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn wait_ends_with_the_current_state_or_else_the_last_good_one() {
+    let (mut cluster, client) = crate::one_node().await;
+    let set = "[[set]]\nname = 'a'\nfolder = 'a'\nprefixes = ['a/']\nfile = [{ path = 'x', format = 'raw', key = 'a/x' }]\n\
+               hook.exec = ['sh', '-c', '! grep -q bad $HOLDFAST_FOLDER/x']";
+    let mut agent = Agent::new(&cluster, "agent", set).unwrap();
+    let config = agent.config();
+    let wait = async |timeout| {
+        let mut command =
+            tokio::process::Command::new(holdfast_tests::harness::binaries::kvagent());
+        command
+            .args(["wait", "--timeout", timeout, "--config"])
+            .arg(&config);
+        holdfast_tests::harness::program::run(&mut command).await
+    };
+    crate::put(&client, &[("a/x", "1")]).await;
+    wait("300ms").await.fails(1, &["a: nothing is installed"]);
+    agent.start().unwrap();
+    assert_eq!(wait("1h").await.success(), "a: current\n");
+    assert_eq!(agent.read("a/current/x"), "1");
+
+    crate::put(&client, &[("a/x", "bad")]).await;
+    assert!(
+        wait("1h")
+            .await
+            .success()
+            .contains("because the last good files were restored")
+    );
+    agent.kill();
+    crate::put(&client, &[("a/x", "2")]).await;
+    assert!(
+        wait("1s")
+            .await
+            .success()
+            .contains("a: the last good state")
+    );
+    agent.start().unwrap();
+    wait("1h").await.success();
+    assert_eq!(agent.read("a/current/x"), "2");
+
+    agent.kill();
+    cluster.kill_all();
+    assert!(
+        wait("300ms")
+            .await
+            .success()
+            .contains("a: the last good state")
+    );
+    agent.write("a/current/x", "damaged").unwrap();
+    wait("300ms").await.fails(1, &["x was edited"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn removed_files_and_secrets_are_restored_with_all_servers_down() {
     let (mut cluster, client) = one_node().await;
     recovery::set_up(&cluster.context_file(), &cluster.folder().join("shares"))

@@ -33,6 +33,8 @@ pub(crate) async fn run(check: &Check) -> Result<ExitCode, CommandError> {
             problems.extend(built.held_back.iter().map(|why| format!("{table}: {why}")));
         }
     }
+    #[cfg(windows)]
+    problems.extend(crate::windows::check_machine(&settings));
     if !problems.is_empty() {
         return Err(CommandError::new(Exit::Failed, problems.join("\n")));
     }

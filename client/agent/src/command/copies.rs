@@ -4,7 +4,7 @@ use std::{error::Error, io::Write as _, path::Path, process::ExitCode};
 
 use holdfast_app::{Attachment, Changes, Entry, Kind, Owners, Scope, install};
 use holdfast_client::{ClientOptions, guarded_fs};
-use holdfast_os::write_options;
+use holdfast_os::create_file;
 
 use crate::{
     arguments,
@@ -50,8 +50,12 @@ pub(crate) fn run(arguments: &arguments::Copies) -> Result<ExitCode, CommandErro
         let is_app = settings
             .sets
             .iter()
-            .any(|it| it.name.as_str() == set && it.app.is_some());
-        let is_managed = !is_app && settings.sets.iter().any(|it| it.name.as_str() == set);
+            .any(|it| it.name.to_file_name() == *set && it.app.is_some());
+        let is_managed = !is_app
+            && settings
+                .sets
+                .iter()
+                .any(|it| it.name.to_file_name() == *set);
         let done = match (&arguments.remove, &arguments.to) {
             (Some(_), _) => copies
                 .remove(&id)
@@ -61,7 +65,7 @@ pub(crate) fn run(arguments: &arguments::Copies) -> Result<ExitCode, CommandErro
             (None, None) if is_managed => {
                 Err("the agent would replace it again; add --to FILE".into())
             }
-            (None, None) if settings.sets.iter().any(|it| it.name.as_str() == set && it.captures()) => restore(copies, &id).map(|done| {
+            (None, None) if settings.sets.iter().any(|it| it.name.to_file_name() == *set && it.captures()) => restore(copies, &id).map(|done| {
                 format!("{done}. If the service runs on this node, reload it now, and the agent publishes the file; otherwise run `kvctl app push {set}`")
             }),
             (None, None) if is_app => restore(copies, &id).map(|done| {
@@ -114,7 +118,7 @@ fn write_to(copies: &Copies, id: &str, to: &Path) -> Result<String, Box<dyn Erro
             original.path
         ));
     }
-    let created = guarded_fs::open_to_write(to, write_options(0o600).create_new(true));
+    let created = guarded_fs::entry(to).and_then(|to| create_file(to, 0o600));
     let mut file = created.map_err(|error| format!("cannot create {}: {error}", to.display()))?;
     file.write_all(content.expose())?;
     Ok(format!(
@@ -127,12 +131,10 @@ fn write_to(copies: &Copies, id: &str, to: &Path) -> Result<String, Box<dyn Erro
 /// What is at the path now becomes a copy in turn.
 fn restore(copies: &Copies, id: &str) -> Result<String, Box<dyn Error>> {
     let (original, content) = copies.read(id)?;
-    let (root, name) = original
-        .path
-        .parent()
-        .zip(original.path.file_name())
-        .ok_or("it has no path")?;
-    let (path, access) = (format!("/{}", name.to_string_lossy()), original.access());
+    let (path, access) = (
+        holdfast_app::windows_path::stored(&original.path),
+        original.access(),
+    );
     let entry = Entry {
         kind: original
             .link
@@ -144,7 +146,7 @@ fn restore(copies: &Copies, id: &str) -> Result<String, Box<dyn Error>> {
         echoes: None,
     };
     let (scope, changes) = (
-        Scope::of_path(root, &path),
+        Scope::of_path(Path::new("/"), &path),
         Changes::from([(path, Some(entry))]),
     );
     let content = |_: &str| Some(&content.expose()[..]);

@@ -133,16 +133,22 @@ pub(super) async fn build(
     set: &Arc<SetSettings>,
     record: &Record,
 ) -> Result<DesiredSet, CommandError> {
-    let supervisor = &agent.supervisor;
-    let mut feed = Feed::open(
-        &supervisor.mirrors,
-        &set.prefixes,
-        set.secrets,
-        supervisor.place.clone(),
-    )
-    .await?;
+    build_from(agent, &mut open_feed(agent, set).await?, set, record).await
+}
+
+pub(super) async fn open_feed(agent: &Agent, set: &SetSettings) -> Result<Feed, CommandError> {
+    let (mirrors, place) = (&agent.supervisor.mirrors, agent.supervisor.place.clone());
+    Ok(Feed::open(mirrors, &set.prefixes, set.secrets, place).await?)
+}
+
+pub(super) async fn build_from(
+    agent: &Agent,
+    feed: &mut Feed,
+    set: &SetSettings,
+    record: &Record,
+) -> Result<DesiredSet, CommandError> {
     if let Some(certificate) = set.certificate.as_ref().filter(|it| !it.trust) {
-        feed.follow_versions(&supervisor.mirrors, &certificate.name)
+        feed.follow_versions(&agent.supervisor.mirrors, &certificate.name)
             .await;
     }
     let values = feed

@@ -14,7 +14,6 @@ use crate::{
     reload::{self, Control},
     service::Services,
     settings::Settings,
-    socket::Socket,
     vault::Vault,
 };
 
@@ -38,10 +37,11 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
     let sets: Vec<_> = sets.into_iter().map(Arc::new).collect();
     // Before the sets, whose hooks depend on where the services run.
     let services = Services::start(&agent, &mut settings).await?;
+    #[cfg(unix)]
     let socket = match settings.socket.take() {
         Some(socket) => {
             let mirrors = &agent.supervisor.mirrors;
-            Some(Socket::open(socket, &agent.client, mirrors)?)
+            Some(crate::socket::Socket::open(socket, &agent.client, mirrors)?)
         }
         None => None,
     };
@@ -83,6 +83,7 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
     if let Some(services) = services {
         services.stop().await;
     }
+    #[cfg(unix)]
     if let Some(socket) = socket {
         socket.close();
     }

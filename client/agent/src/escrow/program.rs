@@ -6,29 +6,39 @@ use std::{fs::File, io::Read as _, process::Stdio, time::Duration};
 use holdfast_client::{Key, Secret};
 use holdfast_model::escrow;
 use holdfast_proto::v1::EscrowCheck;
-use tokio::{io::AsyncReadExt as _, process::Command};
+use tokio::io::AsyncReadExt as _;
 use zeroize::Zeroizing;
 
 use super::EscrowError;
 use crate::{
     reconcile::hook::{HookError, program},
-    settings::EscrowSettings,
+    settings::{EscrowSettings, SecretFormat},
 };
 
-/// Puts a secret to use.
+/// Puts a secret to use in place of the one with this `protector`. Returns the new one that the program has printed, if any.
 pub(super) async fn apply(
     settings: &EscrowSettings,
     key: &Key,
+    protector: &str,
     secret: &Secret,
     lock: File,
-) -> Result<(), EscrowError> {
-    run(&settings.exec, settings, key, secret, lock).await
+) -> Result<String, EscrowError> {
+    let output = run(&settings.exec, settings, key, protector, secret, lock).await?;
+    let lines = output
+        .rsplit(|byte| *byte == b'\n')
+        .flat_map(str::from_utf8);
+    let printed = lines.filter_map(escrow::protector_in).next();
+    if printed.is_none() && settings.format == SecretFormat::Bitlocker {
+        tracing::warn!(%key, "the program has printed no protector id, so a help desk finds this key only by its machine");
+    }
+    Ok(printed.unwrap_or_default())
 }
 
 /// Looks whether a secret is still in use.
 pub(super) async fn verify(
     settings: &EscrowSettings,
     key: &Key,
+    protector: &str,
     lock: File,
 ) -> Result<EscrowCheck, EscrowError> {
     let mut command = settings.check.clone();
@@ -41,8 +51,17 @@ pub(super) async fn verify(
         command.clone_from(&settings.exec);
         command.insert(1, "--check".to_owned());
     }
-    match run(&command, settings, key, &Secret::from(Vec::new()), lock).await {
-        Ok(()) => Ok(EscrowCheck::Present),
+    match run(
+        &command,
+        settings,
+        key,
+        protector,
+        &Secret::from(Vec::new()),
+        lock,
+    )
+    .await
+    {
+        Ok(_) => Ok(EscrowCheck::Present),
         Err(EscrowError::Program(HookError::Failed {
             code: Some(GONE), ..
         })) => Ok(EscrowCheck::Gone),
@@ -62,21 +81,28 @@ async fn run(
     command: &[String],
     settings: &EscrowSettings,
     key: &Key,
+    protector: &str,
     secret: &Secret,
     lock: File,
-) -> Result<(), EscrowError> {
+) -> Result<Zeroizing<Vec<u8>>, EscrowError> {
     let [name, arguments @ ..] = command else {
         // The settings were validated when they were loaded.
-        return Ok(());
+        return Ok(Zeroizing::default());
     };
     let [_, _, id] = escrow::parts(key.as_bytes()).unwrap_or_default();
-    let mut command = Command::new(name);
+    // With a pipe, the agent also waits for the background processes that have it.
+    let has_output = settings.format == SecretFormat::Bitlocker;
+    let mut command = holdfast_os::command(name, arguments);
     command
-        .args(arguments)
         .env("HOLDFAST_ESCROW_KEY", key.to_string())
         .env("HOLDFAST_ESCROW_ID", id)
+        .env("HOLDFAST_ESCROW_PROTECTOR", protector)
         .stdin(Stdio::piped())
-        .stdout(Stdio::null())
+        .stdout(if has_output {
+            Stdio::piped()
+        } else {
+            Stdio::null()
+        })
         .stderr(Stdio::piped());
     let inherited = holdfast_os::inheritable_copy(&lock)?;
     let mut child = program::spawn(name, &mut command)?;
@@ -97,8 +123,9 @@ async fn run(
     let ended = program::wait(name, child, secret.expose(), settings.timeout.get()).await;
     // Also for what it has left running in the background.
     drop(lock.unlock());
-    let Err(error) = ended else {
-        return Ok(());
+    let error = match ended {
+        Ok(output) => return Ok(output.into()),
+        Err(error) => error,
     };
     if let Some(errors) = errors
         && let Ok(Ok(text)) = tokio::time::timeout(Duration::from_secs(1), errors).await

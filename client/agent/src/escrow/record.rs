@@ -23,6 +23,9 @@ pub(super) struct Record {
     pub(super) at_ms: u64,
     /// When this machine learned that the secret was revealed. The cluster may forget that in a restore.
     pub(super) revealed_ms: Option<u64>,
+    /// The id that BitLocker has given it, or empty.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) protector: String,
     /// The id of the secret that this one has replaced on the disk.
     pub(super) previous_id: String,
     /// The host name of the last check-in.

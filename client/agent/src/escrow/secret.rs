@@ -1,6 +1,9 @@
 //! New secrets and their keys.
 
+use std::io::Write as _;
+
 use holdfast_client::{Alphabet, Key, Recipe, Secret};
+use zeroize::Zeroizing;
 
 use super::EscrowError;
 use crate::settings::SecretFormat;
@@ -12,6 +15,7 @@ pub(super) fn generate(prefix: &str, format: SecretFormat) -> Result<(Key, Secre
     loop {
         let secret = match format {
             SecretFormat::Digits => return Ok((key, groups(Alphabet::Digits, 8, 6)?)),
+            SecretFormat::Bitlocker => return Ok((key, recovery_password()?)),
             SecretFormat::Password => groups(Alphabet::Alphanumeric, 5, 5)?,
         };
         let kinds = [
@@ -26,6 +30,18 @@ pub(super) fn generate(prefix: &str, format: SecretFormat) -> Result<(Key, Secre
             return Ok((key, secret));
         }
     }
+}
+
+fn recovery_password() -> std::io::Result<Secret> {
+    let mut random = Zeroizing::new([0; 16]);
+    getrandom::fill(&mut *random).map_err(std::io::Error::other)?;
+    // Allocated once, so that no copy is left behind.
+    let mut text = Vec::with_capacity(8 * "000000-".len());
+    for pair in random.as_chunks().0 {
+        write!(text, "{:06}-", u32::from(u16::from_le_bytes(*pair)) * 11)?;
+    }
+    text.pop();
+    Ok(text.into())
 }
 
 fn groups(alphabet: Alphabet, number: usize, size: usize) -> Result<Secret, EscrowError> {

@@ -106,7 +106,9 @@ fn check_size(variables: &[Variable]) -> Result<(), EnvironmentError> {
     for variable in variables {
         let size = variable.name.len() + variable.value.len() + "=\0".len();
         sum += size;
-        let why = if size > MAX_VARIABLE_BYTES {
+        let why = if cfg!(windows) && variable.value.encode_utf16().count() > MAX_UNITS_ON_WINDOWS {
+            "the value has more than 32,766 characters, the limit of a variable; use a file instead"
+        } else if size > MAX_VARIABLE_BYTES {
             "the value is larger than 128 KiB, the limit of a variable; use a file instead"
         } else if sum > MAX_TOTAL_BYTES {
             "the variables are larger than 1 MiB in total; use files for some of them"
@@ -121,6 +123,7 @@ fn check_size(variables: &[Variable]) -> Result<(), EnvironmentError> {
     Ok(())
 }
 
+const MAX_UNITS_ON_WINDOWS: usize = 32_766;
 /// `MAX_ARG_STRLEN` of Linux.
 const MAX_VARIABLE_BYTES: usize = 128 << 10;
 /// Half of the usual limit of Linux, which includes arguments and inherited variables.

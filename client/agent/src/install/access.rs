@@ -48,6 +48,9 @@ pub(super) fn choose(
     }
     let is_stricter = file.mode.is_none() && present.is_some_and(|present| present.mode != mode);
     let mode = file.mode.map_or(mode, |mode| mode.bits());
+    // On Windows, a private folder does not hide the public files in it.
+    let is_hidden = cfg!(windows) && set.is_in_folder() && set.folder_mode.bits() & OTHERS == 0;
+    let mode = if is_hidden { mode & !OTHERS } else { mode };
     Ok((Access { owner, mode }, is_stricter))
 }
 

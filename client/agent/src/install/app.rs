@@ -231,7 +231,12 @@ pub(super) fn damage(app: &AppSettings, installed: &Installed) -> Vec<String> {
     let lost = scan(&scope, base).map(|present| lost_paths(&scope, base, &present.manifest));
     lost.iter()
         .flatten()
-        .map(|path| format!("{path} is missing or empty"))
+        .map(|path| {
+            format!(
+                "{} is missing or empty",
+                holdfast_app::windows_path::shown(path)
+            )
+        })
         .collect()
 }
 

@@ -9,7 +9,7 @@ use std::{
 
 use holdfast_app::{AppError, Kind};
 use holdfast_client::{Client, Secret, guarded_fs};
-use holdfast_os::{Access, Owner, modes, replace_file};
+use holdfast_os::{Access, AccountId, Owner, modes, replace_file};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -31,8 +31,8 @@ pub(crate) struct Original {
     /// When it was replaced, in milliseconds since the Unix epoch.
     pub(crate) at_ms: u64,
     mode: u32,
-    uid: u32,
-    gid: u32,
+    uid: AccountId,
+    gid: AccountId,
 }
 
 /// Why a file was not copied.

@@ -250,17 +250,6 @@ fn kept_file(settings: &SetSettings, record: &InstalledFile) -> Option<DesiredFi
     })
 }
 
-impl DesiredFile {
-    pub(crate) fn mode(&self) -> u32 {
-        self.access.mode
-    }
-
-    /// User and group.
-    pub(crate) fn owner(&self) -> (u32, u32) {
-        (self.access.owner.uid, self.access.owner.gid)
-    }
-}
-
 fn render_file(
     settings: &SetSettings,
     file: &FileSettings,
@@ -322,13 +311,8 @@ fn digest_of_all(files: &[DesiredFile]) -> String {
         let path = file.path.as_os_str().as_encoded_bytes();
         all.update(&(path.len() as u64).to_le_bytes());
         all.update(path);
-        for number in [
-            file.access.mode,
-            file.access.owner.uid,
-            file.access.owner.gid,
-        ] {
-            all.update(&number.to_le_bytes());
-        }
+        all.update(&file.access.mode.to_le_bytes());
+        all.update(&file.access.owner.to_bytes());
         // Hashes have a fixed length, so their length is not hashed.
         let digest = file.source_digest.as_ref().unwrap_or(&file.digest);
         all.update(digest.as_bytes());

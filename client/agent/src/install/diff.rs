@@ -47,10 +47,7 @@ pub(crate) fn diff(
 pub(super) struct FileOnDisk {
     pub(crate) content: Vec<u8>,
     pub(crate) digest: String,
-    /// Permission bits.
-    pub(crate) mode: u32,
-    pub(crate) uid: u32,
-    pub(crate) gid: u32,
+    pub(crate) access: holdfast_os::Access,
 }
 
 fn diff_file(
@@ -72,22 +69,22 @@ fn diff_file(
         out.push_str(&unified(path, "", &new, true));
         return;
     };
-    let (mode, owner) = (file.mode(), file.owner());
-    if on_disk.mode != mode {
+    let (present, mode, owner) = (on_disk.access, file.access.mode, file.access.owner);
+    if present.mode != mode {
         out.push_str(&format!(
             "{}: mode {:04o} -> {mode:04o}\n",
             path.display(),
-            on_disk.mode
+            present.mode
         ));
     }
-    if (on_disk.uid, on_disk.gid) != owner {
+    if present.owner != owner {
         out.push_str(&format!(
             "{}: owner {}:{} -> {}:{}\n",
             path.display(),
-            on_disk.uid,
-            on_disk.gid,
-            owner.0,
-            owner.1
+            present.owner.uid,
+            present.owner.gid,
+            owner.uid,
+            owner.gid
         ));
     }
     let unchanged = known.filter(|known| known.digest == on_disk.digest);

@@ -8,8 +8,7 @@ use std::{
 use holdfast_os::{Directory, Entry};
 
 use super::{
-    InstallError, Installed, InstalledFile, desired::digest, single_files, versions,
-    watched::WATCHED,
+    InstallError, Installed, InstalledFile, desired::digest, single_files, versions, watched,
 };
 use crate::settings::{SetSettings, Target};
 
@@ -32,7 +31,14 @@ pub(crate) fn find_drift(
             }
             if found.is_empty() {
                 compare_version(folder, version, installed, &mut found)?;
-                compare_watched(folder, settings.watched, installed, &mut found)?;
+                for copy in watched::copies(settings.watched) {
+                    compare_copy(folder, copy, installed, &mut found)?;
+                }
+                #[cfg(windows)]
+                found.extend(crate::windows::certificates::drift(
+                    settings,
+                    &folder.join(version),
+                ));
             }
         }
         (Target::SingleFiles, None) => {
@@ -51,26 +57,26 @@ pub(crate) fn find_drift(
     Ok(found)
 }
 
-fn compare_watched(
+fn compare_copy(
     folder: &Path,
-    is_wanted: bool,
+    copy: &str,
     installed: &Installed,
     found: &mut Vec<String>,
 ) -> Result<(), InstallError> {
-    let entry = Directory::open(folder)?.stat(WATCHED)?;
-    match (is_wanted, entry) {
-        (true, Some(entry)) if entry.is_dir() => {
-            let mut differences = Vec::new();
-            compare_version(folder, WATCHED, installed, &mut differences)?;
-            found.extend(
-                differences
-                    .iter()
-                    .map(|difference| format!("{WATCHED}/{difference}")),
-            );
-        }
-        (true, _) => found.push(format!("{WATCHED} is missing")),
-        (false, _) => {}
+    if !Directory::open(folder)?
+        .stat(copy)?
+        .is_some_and(Entry::is_dir)
+    {
+        found.push(format!("{copy} is missing"));
+        return Ok(());
     }
+    let mut differences = Vec::new();
+    compare_version(folder, copy, installed, &mut differences)?;
+    found.extend(
+        differences
+            .iter()
+            .map(|difference| format!("{copy}/{difference}")),
+    );
     Ok(())
 }
 
@@ -113,20 +119,8 @@ fn compare(file: &InstalledFile, found: Option<(Entry, Vec<u8>)>, differences: &
     if digest(&content) != file.digest {
         differences.push(format!("{path} was edited"));
     }
-    let access = entry.access;
-    if access.mode != file.mode {
-        differences.push(format!(
-            "{path} has mode {:04o} instead of {:04o}",
-            access.mode, file.mode
-        ));
-    }
-    let owner = file.access().owner;
-    if access.owner != owner {
-        differences.push(format!(
-            "{path} has owner {}:{} instead of {}:{}",
-            access.owner.uid, access.owner.gid, owner.uid, owner.gid
-        ));
-    }
+    let deviations = entry.access.deviations(file.access());
+    differences.extend(deviations.iter().map(|how| format!("{path} {how}")));
 }
 
 /// Finds files that are not part of the set. A program that reads all files of a folder would use them.

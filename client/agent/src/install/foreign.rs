@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use super::{
     Copies, CopyError, DesiredSet, InstallError, Installed, Original, desired::digest,
-    single_files, watched::WATCHED,
+    single_files, watched,
 };
 use crate::settings::{SetSettings, Target};
 
@@ -46,8 +46,8 @@ pub(crate) fn keep_foreign_files(
         installed.and_then(|it| it.version.as_deref()),
     ) {
         (Target::Folder(folder), Some(version)) => {
-            let names = [(version, super::CURRENT), (WATCHED, WATCHED)];
-            for (name, shown) in &names[..=usize::from(settings.watched)] {
+            let copies = watched::copies(settings.watched).map(|copy| (copy, copy));
+            for (name, shown) in [(version, super::CURRENT)].into_iter().chain(copies) {
                 // The installation reports a folder that it needs and cannot use.
                 if let Ok(found) = Directory::open(&folder.join(name)) {
                     search.in_folder(&found, &folder.join(shown))?;

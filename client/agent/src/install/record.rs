@@ -11,7 +11,7 @@ use std::{
 
 use holdfast_app::Manifest;
 use holdfast_client::guarded_fs;
-use holdfast_os::{Replacement, modes, write_options};
+use holdfast_os::{AccountId, Replacement, modes, write_options};
 use serde::{Deserialize, Serialize};
 
 use super::DesiredSet;
@@ -94,8 +94,8 @@ pub(crate) struct InstalledFile {
     #[serde(default, rename = "told_digest")]
     pub(crate) public_digest: String,
     pub(crate) mode: u32,
-    pub(crate) uid: u32,
-    pub(crate) gid: u32,
+    pub(crate) uid: AccountId,
+    pub(crate) gid: AccountId,
     /// The text with placeholders for secrets, if it contains any.
     #[serde(default, rename = "veiled", skip_serializing_if = "Option::is_none")]
     pub(crate) redacted: Option<String>,
@@ -210,7 +210,7 @@ impl RecordFile {
     pub(crate) fn open(state: &Path, set: &SetName) -> Result<Self, RecordError> {
         let folder = Self::folder(state);
         modes::create_private_folder(&folder).map_err(failed(&folder, "create"))?;
-        let lock_path = folder.join(format!("{set}.lock"));
+        let lock_path = folder.join(set.to_file_name() + ".lock");
         let lock = guarded_fs::open_to_write(&lock_path, write_options(0o600).create(true))
             .map_err(failed(&lock_path, "open"))?;
         match lock.try_lock() {
@@ -283,7 +283,7 @@ impl RecordFile {
     }
 
     fn path(state: &Path, set: &SetName) -> PathBuf {
-        Self::folder(state).join(format!("{set}.json"))
+        Self::folder(state).join(set.to_file_name() + ".json")
     }
 }
 

@@ -25,7 +25,7 @@ pub(super) fn stage(desired: &DesiredSet) -> Result<Staged, InstallError> {
     let mut files = Vec::new();
     for file in &desired.files {
         let (folder, name) = open(&file.path)?;
-        if stage_file(&folder, name, file.access, &file.content)? {
+        if stage_file(&folder, name, file.access, &file.content, cfg!(windows))? {
             let name = name.to_owned();
             files.push(StagedFile { folder, name });
         }
@@ -40,6 +40,7 @@ pub(super) fn stage_file(
     name: &OsStr,
     access: Access,
     content: &[u8],
+    keeps_acl: bool,
 ) -> Result<bool, InstallError> {
     if let Some((entry, present)) = folder.read(name)? {
         if !entry.is_file() {
@@ -51,10 +52,13 @@ pub(super) fn stage_file(
         if entry.access == access && present == content {
             return Ok(false);
         }
+        folder.until_replaceable(name)?;
     }
     let new = new_name(name);
     folder.remove_file(&new)?;
-    write_file(folder, &new, access, content).inspect_err(|_| drop(folder.remove_file(&new)))?;
+    let old = keeps_acl.then_some(name);
+    write_file(folder, &new, old, access, content)
+        .inspect_err(|_| drop(folder.remove_file(&new)))?;
     crate::fault::crash_at("a file written");
     Ok(true)
 }

@@ -54,7 +54,7 @@ pub(super) fn stage(
             folders.extend(folder.replace(child));
         }
         let parent = folder.as_ref().unwrap_or(&new);
-        write_file(parent, name, file.access, &file.content)?;
+        write_file(parent, name, None, file.access, &file.content)?;
         folders.extend(folder);
         crate::fault::crash_at("a file written");
     }
@@ -81,13 +81,20 @@ impl Staged {
 
     pub(super) fn install(self, keep: usize) -> Result<(), InstallError> {
         let root = &self.root;
-        let previous = root.link(CURRENT)?;
+        let previous = version_in_use(root)?;
+        for copy in watched::copies(self.is_watched).filter(|_| !HAS_LINKS) {
+            if let Ok(copy) = root.enter(copy) {
+                watched::until_replaceable(Some(&root.enter(&self.staging)?), &copy)?;
+            }
+        }
         // Fails if a version with this name exists, which may be in use.
         root.rename(&self.staging, &self.version)?;
         root.sync()?;
         crate::fault::crash_at("folder renamed");
         move_link(root, &self.version)?;
-        watched::update(root.path(), &self.version, self.is_watched)?;
+        if self.is_watched {
+            watched::update(root, &self.version, watched::WATCHED)?;
+        }
         let previous = previous.and_then(|previous| previous.file_name().map(OsStr::to_owned));
         delete_old_versions(root, &self.version, previous.as_deref(), keep)
     }
@@ -100,13 +107,11 @@ impl Staged {
 /// Deletes the link and all versions. The folder stays, because others may have created it.
 pub(super) fn remove(folder: &Path, is_watched: bool) -> Result<(), InstallError> {
     let root = Directory::open(folder)?;
-    if root.link(CURRENT)?.is_some() {
-        root.remove_file(CURRENT)?;
+    if version_in_use(&root)?.is_some() {
+        root.remove_file(LINK)?;
     }
     delete_leftovers(&root)?;
-    if is_watched {
-        root.remove_all(watched::WATCHED)?;
-    }
+    watched::copies(is_watched).try_for_each(|copy| root.remove_all(copy))?;
     for name in root.names()? {
         if serial_of(&name).is_some() {
             root.remove_all(&name)?;
@@ -118,9 +123,21 @@ pub(super) fn remove(folder: &Path, is_watched: bool) -> Result<(), InstallError
 /// Switches the link `current` in one step.
 fn move_link(root: &Directory, version: &str) -> Result<(), InstallError> {
     root.remove_file(NEW_LINK)?;
-    root.create_link(NEW_LINK, version)?;
+    if HAS_LINKS {
+        root.create_link(NEW_LINK, version)?;
+    } else {
+        watched::update(root, version, CURRENT)?;
+        let (owner, mode) = (Owner::current(), 0o644);
+        write_file(
+            root,
+            NEW_LINK.as_ref(),
+            None,
+            Access { owner, mode },
+            version.as_bytes(),
+        )?;
+    }
     crate::fault::crash_at("link made");
-    root.rename(NEW_LINK, CURRENT)?;
+    root.rename(NEW_LINK, LINK)?;
     crate::fault::crash_at("link moved");
     root.sync()
 }
@@ -139,7 +156,16 @@ pub(super) fn newest(folder: &Path) -> Result<u64, InstallError> {
 
 /// The target of the link `current`.
 pub(super) fn current(folder: &Path) -> Result<Option<PathBuf>, InstallError> {
-    Directory::open(folder)?.link(CURRENT)
+    version_in_use(&Directory::open(folder)?)
+}
+
+fn version_in_use(root: &Directory) -> Result<Option<PathBuf>, InstallError> {
+    match HAS_LINKS {
+        true => root.link(LINK),
+        false => Ok(root
+            .read(LINK)?
+            .map(|(_, name)| String::from_utf8_lossy(&name).into_owned().into())),
+    }
 }
 
 /// Reads a file of the version in use.
@@ -149,7 +175,7 @@ pub(super) fn read(folder: &Path, path: &Path) -> Result<Option<(Entry, Vec<u8>)
         Err(error) if error.is_not_found() => return Ok(None),
         Err(error) => return Err(error),
     };
-    let target = root.link(CURRENT)?;
+    let target = version_in_use(&root)?;
     let version = target.as_deref().and_then(Path::file_name);
     match version.map(|version| root.enter(version)) {
         None => Ok(None),
@@ -182,7 +208,10 @@ fn open_root(folder: &Path, access: Access) -> Result<Directory, InstallError> {
     let root = Directory::create(folder, access)?;
     let unusable = |path: PathBuf, why| Err(InstallError::Unusable { path, why });
     let found = root.access()?;
-    let problem = if found.is_world_writable() {
+    let problem = if cfg!(windows) {
+        // Its owner was checked when it was opened.
+        found.is_world_writable().then_some("lets all users create files, which the service could load; name a new folder, which the agent creates")
+    } else if found.is_world_writable() {
         Some("is writable by all users, who could change installed files; run chmod o-w on it")
     } else if found.mode & 0o020 & !access.mode != 0 {
         Some(
@@ -200,7 +229,13 @@ fn open_root(folder: &Path, access: Access) -> Result<Directory, InstallError> {
         return unusable(folder.to_owned(), why);
     }
     let exists = root.stat(CURRENT)?.is_some();
-    if exists && root.link(CURRENT)?.is_none() {
+    if exists && !HAS_LINKS && newest(folder)? == 0 && version_in_use(&root)?.is_none() {
+        return unusable(
+            folder.join(CURRENT),
+            "was not created by the agent, but the set needs this name; move it away",
+        );
+    }
+    if exists && HAS_LINKS && root.link(CURRENT)?.is_none() {
         let why = "is not a symbolic link, but the set needs this name for one; move it away";
         return unusable(folder.join(CURRENT), why);
     }
@@ -244,7 +279,7 @@ fn delete_old_versions(
 }
 
 /// The serial number in the name of a version; `None` if the name has another form.
-fn serial_of(name: &OsStr) -> Option<u64> {
+pub(super) fn serial_of(name: &OsStr) -> Option<u64> {
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let (serial, revision) = name.to_str()?.split_once("-r")?;
     (digits(serial) && digits(revision)).then_some(())?;
@@ -259,6 +294,9 @@ pub(super) fn split(path: &Path) -> (Vec<&OsStr>, &OsStr) {
     (parts, name)
 }
 
+/// Otherwise, a file names the version in use.
+pub(super) const HAS_LINKS: bool = !cfg!(windows);
+const LINK: &str = if HAS_LINKS { CURRENT } else { ".version" };
 const STAGING: &str = ".new-";
 const DELETED: &str = ".gone-";
 const NEW_LINK: &str = ".current-new";

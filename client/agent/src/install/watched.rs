@@ -1,21 +1,40 @@
 //! The folder `watched`: a copy of the version in use, for programs that watch their files.
 //!
 //! inotify follows a link once, so .NET and Java keep watching the old version after `current` is switched. Here the
-//! folders stay, and each file is replaced in them.
-
-use std::path::Path;
+//! folders stay, and each file is replaced in them. Windows cannot replace a link in one step, so there `current` is such a copy, too.
 
 use holdfast_os::Directory;
 
-use super::{InstallError, single_files};
+use super::{CURRENT, InstallError, single_files, versions::HAS_LINKS};
 
-/// Makes `watched` a copy of a version. If it is not wanted, a folder of this name may be someone else's.
-pub(super) fn update(folder: &Path, version: &str, is_wanted: bool) -> Result<(), InstallError> {
-    let root = Directory::open(folder)?;
-    match is_wanted {
-        true => copy(&root.enter(version)?, &root, WATCHED.as_ref()),
-        false => Ok(()),
+/// The names of the copies that a set has. If `watched` is not wanted, a folder of this name may be someone else's.
+pub(super) fn copies(is_watched: bool) -> impl Iterator<Item = &'static str> {
+    let all = [(CURRENT, !HAS_LINKS), (WATCHED, is_watched)].into_iter();
+    all.filter_map(|(name, is_wanted)| is_wanted.then_some(name))
+}
+
+/// Makes the folder `name` a copy of a version.
+pub(super) fn update(root: &Directory, version: &str, name: &str) -> Result<(), InstallError> {
+    copy(&root.enter(version)?, root, name.as_ref())
+}
+
+/// Fails if another program keeps a file open that a copy of `version` would replace or delete.
+pub(super) fn until_replaceable(
+    version: Option<&Directory>,
+    copy: &Directory,
+) -> Result<(), InstallError> {
+    for name in copy.names()? {
+        let new = version.map(|it| it.read(&name)).transpose()?.flatten();
+        match copy.read(&name)? {
+            Some((entry, _)) if entry.is_dir() => {
+                let inner = version.and_then(|it| it.enter(&name).ok());
+                until_replaceable(inner.as_ref(), &copy.enter(&name)?)?;
+            }
+            Some((_, old)) if new.is_some_and(|(_, new)| new == old) => {}
+            _ => copy.until_replaceable(&name)?,
+        }
     }
+    Ok(())
 }
 
 fn copy(from: &Directory, parent: &Directory, name: &std::ffi::OsStr) -> Result<(), InstallError> {
@@ -42,7 +61,7 @@ fn copy(from: &Directory, parent: &Directory, name: &std::ffi::OsStr) -> Result<
         if to.stat(name)?.is_some_and(|entry| !entry.is_file()) {
             to.remove_all(name)?;
         }
-        if single_files::stage_file(&to, name, entry.access, &content)? {
+        if single_files::stage_file(&to, name, entry.access, &content, false)? {
             staged.push(name);
         }
     }

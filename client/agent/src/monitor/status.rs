@@ -186,9 +186,20 @@ impl Statuses {
         }
     }
 
-    /// Whether a service needs a set.
+    /// Notes whether the service of a set runs here, if something else than the agent starts it.
+    #[cfg(windows)]
+    pub(crate) fn publish_outside_use(&self, set: &str, runs_here: bool) {
+        if self.is_standby(set) == runs_here {
+            self.publish_use(OUTSIDE, &[set.to_owned()], runs_here);
+        }
+    }
+
+    /// Whether a service of the agent needs a set.
     pub(crate) fn is_needed(&self, set: &str) -> bool {
-        self.users.borrow().contains_key(set)
+        let users = self.users.borrow();
+        users
+            .get(set)
+            .is_some_and(|users| !users.contains_key(OUTSIDE))
     }
 
     /// See [`SetStatus::is_standby`].
@@ -264,3 +275,6 @@ impl Statuses {
         });
     }
 }
+
+/// No service has this name.
+const OUTSIDE: &str = "";

@@ -4,14 +4,10 @@
 
 use std::io;
 
-use holdfast_os::local_socket::{self, Claim};
+use holdfast_os::local_socket::Claim;
 use tokio::net::TcpListener;
 
-use crate::{
-    error::chain,
-    settings::Settings,
-    socket::{SocketError, check_unused},
-};
+use crate::{error::chain, settings::Settings, socket::SocketError};
 
 /// Marks the addresses in these settings as this agent's, until the result is dropped.
 pub(crate) fn claim_addresses(settings: &Settings) -> Vec<Claim> {
@@ -40,12 +36,13 @@ pub(super) async fn problems(settings: &Settings) -> Vec<String> {
             )),
         }
     }
+    #[cfg(unix)]
     if let Some(socket) = &settings.socket {
-        if !local_socket::is_valid_path(&socket.path.with_added_extension("new")) {
+        if !holdfast_os::local_socket::is_valid_path(&socket.path.with_added_extension("new")) {
             problems
                 .push("socket.path: it is too long for a socket; use at most 100 bytes".to_owned());
         }
-        match check_unused(&socket.path) {
+        match crate::socket::check_unused(&socket.path) {
             Err(SocketError::InUse { path }) if is_own(&path.display().to_string()) => {}
             checked => problems.extend(checked.err().map(|error| chain(&error))),
         }

@@ -79,7 +79,8 @@ fn written(settings: &Settings) -> Vec<(String, PathBuf)> {
     let parent = |path: &Path| path.parent().unwrap_or(path).to_owned();
     let mut folders = vec![("state".to_owned(), settings.state.clone())];
     for set in &settings.sets {
-        for path in set.paths() {
+        // Those of the registry are not absolute.
+        for path in set.paths().into_iter().filter(|path| path.is_absolute()) {
             let folder = if set.is_in_folder() || (set.app.is_some() && path.is_dir()) {
                 path
             } else {

@@ -7,7 +7,7 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use holdfast_app::{App, AppError, Changes, Kind, Manifest, Scan, scan};
+use holdfast_app::{App, AppError, Changes, Kind, Manifest, Scan, scan, windows_path::shown};
 use holdfast_client::{Condition, Transaction};
 use tokio::time::Instant;
 
@@ -120,7 +120,9 @@ impl Reconciler {
         }
         let (name, paths) = (
             self.settings.name.clone(),
-            summarize(&Vec::from_iter(found.changes.keys().cloned())),
+            summarize(&Vec::from_iter(
+                found.changes.keys().map(|path| shown(path)),
+            )),
         );
         if !self.settings.captures() || is_edited_on_standby {
             return Some(format!(
@@ -321,13 +323,13 @@ fn hold_back(local: &LocalFiles, found: &mut Local) -> Option<String> {
         let before = base.entries.get(path).map(|entry| &entry.kind);
         let mut folders = Path::new(path).ancestors().filter_map(Path::to_str);
         let why = match (before, change.as_ref().map(|entry| &entry.kind)) {
-            _ if is_open => format!("a program is still writing {path}"),
-            _ if found.scan.hard_links.contains(path) => format!("{path} is a hard link"),
+            _ if is_open => format!("a program is still writing {}", shown(path)),
+            _ if found.scan.hard_links.contains(path) => format!("{} is a hard link", shown(path)),
             (Some(Kind::File(_, 1..)), Some(Kind::File(_, 0))) => {
-                format!("{path} is suddenly empty")
+                format!("{} is suddenly empty", shown(path))
             }
             _ => match folders.find(|folder| is_emptied(folder)) {
-                Some(folder) => format!("{folder} is suddenly empty"),
+                Some(folder) => format!("{} is suddenly empty", shown(folder)),
                 None => return true,
             },
         };

@@ -3,6 +3,7 @@
 //! No shell is involved. The output of a program goes to the agent's own output only, because it may contain
 //! contents of the files.
 
+#[cfg(unix)]
 mod pid_file;
 pub(crate) mod program;
 
@@ -47,13 +48,23 @@ pub(crate) enum HookError {
     TimedOut { program: String, limit: Duration },
     #[error("the PID file {} {why}", path.display())]
     PidFile { path: PathBuf, why: String },
+    #[cfg(windows)]
+    #[error("could not restart the service {name}: {cause}")]
+    Service { name: String, cause: std::io::Error },
 }
 
 /// Runs the hook once.
 pub(crate) async fn run(hook: &HookSettings, context: &HookContext) -> Result<(), HookError> {
     let timeout = hook.timeout.get();
     match hook.action() {
+        #[cfg(windows)]
+        _ if let Some(service) = hook.service() => {
+            crate::windows::unit::run_hook(service, hook, context).await
+        }
         Action::Exec(exec) => program::run(exec, context, timeout).await,
+        #[cfg(windows)]
+        Action::Signal(_) => unreachable!("the settings refuse it"),
+        #[cfg(unix)]
         Action::Signal(signal) => pid_file::signal(signal),
         Action::Systemctl(command, unit) => {
             let systemctl = ["systemctl", command, "--", unit].map(str::to_owned);

@@ -167,6 +167,8 @@ impl Reconciler {
         stop: &mut watch::Receiver<bool>,
     ) -> Option<Attempt> {
         let mut attempt = Attempt::default();
+        #[cfg(windows)]
+        crate::windows::unit::publish_state(&self.settings, &self.statuses);
         // The service reads the files when it starts. A reload would fail here, and a restart would start it.
         if self.is_standby() {
             return Some(attempt);
@@ -218,7 +220,10 @@ impl Reconciler {
     }
 
     pub(super) fn hook_context(&self, folder: Option<PathBuf>, revision: u64) -> HookContext {
-        HookContext::of_set(&self.settings.name, folder, revision)
+        let context = HookContext::of_set(&self.settings.name, folder, revision);
+        #[cfg(windows)]
+        let context = crate::windows::certificates::with_thumbprint(&self.settings, context);
+        context
     }
 
     pub(super) fn hook_status(&self) -> HookStatus {

@@ -94,6 +94,11 @@ impl Reconciler {
             let _ = blocking(move || staged.discard()).await;
             return Err(why.into());
         }
+        #[cfg(windows)]
+        if let Err(why) = crate::windows::certificates::add(&self.settings, staged.folder()).await {
+            let _ = blocking(move || staged.discard()).await;
+            return Err(why.into());
+        }
         let mut pending = Installed::new(desired, serial, staged.version());
         if let Some(installed) = &self.record.installed
             && self.is_installed(desired)
@@ -117,6 +122,8 @@ impl Reconciler {
         let has_retired = has_retired || (present.is_none() && self.has_retired_key);
         let keep = if has_retired { 0 } else { self.settings.keep };
         let installed = blocking(move || Staged::install(staged, keep)).await;
+        #[cfg(windows)]
+        crate::windows::certificates::remove_unused(&self.settings);
         crate::fault::crash_at("installed");
         if let Err(why) = installed {
             // It may have failed after the files were replaced, so the disk is inspected.

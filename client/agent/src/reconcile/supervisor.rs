@@ -30,6 +30,8 @@ impl Supervisor {
         for set in sets {
             let (this, stop) = (Arc::clone(&this), stop.clone());
             tasks.spawn(async move {
+                #[cfg(windows)]
+                let _following = crate::windows::unit::follow(&this, &set);
                 tokio::select! {
                     () = Arc::clone(&this).supervise(Arc::clone(&set), stop) => {}
                     () = service_health::watch(&set, &this.statuses) => {}
@@ -76,7 +78,7 @@ impl Supervisor {
             self.place.clone(),
             Arc::clone(&self.mirrors),
             file,
-            Copies::of_set(self.mirrors.client(), &self.state, set.name.as_str()),
+            Copies::of_set(self.mirrors.client(), &self.state, &set.name.to_file_name()),
             self.statuses.clone(),
         ))
     }

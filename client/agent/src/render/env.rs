@@ -74,7 +74,7 @@ pub(super) fn variables<'a>(
                 );
                 return Err(unrepresentable(&key, &why));
             }
-            if let Some(other) = names.insert(variable.name.clone(), key) {
+            if let Some(other) = names.insert(compared(&variable.name), key) {
                 let why = format!(
                     "this key and {other} both become the variable {}; rename one of them",
                     variable.name
@@ -101,7 +101,7 @@ fn add_aliases(variables: &mut Vec<Variable>, taken: &BTreeMap<String, String>) 
     for (name, indexes) in aliases {
         if let ([index], false) = (
             &indexes[..],
-            taken.contains_key(&name) || changes_programs(&name),
+            taken.contains_key(&compared(&name)) || changes_programs(&name),
         ) {
             let Variable { key, value, .. } = &variables[*index];
             let (key, value) = (key.clone(), value.clone());
@@ -161,12 +161,24 @@ fn unrepresentable(key: &str, why: &str) -> RenderError {
 
 /// Whether the dynamic linker, a shell or a language runtime takes code or the place of code from this variable.
 fn changes_programs(name: &str) -> bool {
+    let name = &*compared(name);
     PREFIXES_OF_CODE
         .iter()
         .any(|prefix| name.starts_with(prefix))
         || NAMES_OF_CODE.contains(&name)
+        || (cfg!(windows) && NAMES_OF_CODE_ON_WINDOWS.contains(&name))
 }
 
+/// Windows ignores the case of names.
+fn compared(name: &str) -> String {
+    match cfg!(windows) {
+        true => name.to_ascii_uppercase(),
+        false => name.to_owned(),
+    }
+}
+
+const NAMES_OF_CODE_ON_WINDOWS: [&str; 5] =
+    ["COMSPEC", "PATHEXT", "PSMODULEPATH", "SYSTEMROOT", "WINDIR"];
 const PREFIXES_OF_CODE: [&str; 5] = ["LD_", "DYLD_", "BASH_FUNC_", "CORECLR_", "COR_"];
 const NAMES_OF_CODE: [&str; 37] = [
     "PATH",

@@ -30,6 +30,9 @@ pub(crate) struct CertificateSettings {
     /// Whether only certificates are installed, for programs that trust them. Default: false.
     #[serde(default)]
     trust: bool,
+    /// Whether it also goes into the machine's store of Windows. Default: false.
+    #[serde(default)]
+    store: bool,
     /// File on this node with the password for `pkcs12`.
     password_file: Option<PathBuf>,
     /// Secret in the cluster with the password for `pkcs12`.
@@ -61,6 +64,9 @@ pub(crate) struct CertificateSource {
     pub(crate) name: CertificateName,
     /// Whether only certificates are installed, and no private key.
     pub(crate) trust: bool,
+    /// Whether the machine's store of Windows follows its files.
+    #[cfg(windows)]
+    pub(crate) store: bool,
     pub(crate) password: Option<PasswordSource>,
     /// Whether private keys are installed as PEM.
     pub(crate) has_pem: bool,
@@ -130,6 +136,11 @@ impl CertificateSettings {
         match self.trust {
             true => self.check_trust()?,
             false => self.check_files()?,
+        }
+        if self.store && !(cfg!(windows) && self.files().contains(&CertificateFiles::Pem)) {
+            let why =
+                "the machine's store exists only on Windows, and is filled from the files \"pem\"";
+            return Err(InvalidField::new("store", why));
         }
         if let Some(check) = &self.check {
             check.check().map_err(|invalid| invalid.within("check"))?;
@@ -258,6 +269,8 @@ impl CertificateSettings {
             certificate: Some(CertificateSource {
                 name: self.name,
                 trust: self.trust,
+                #[cfg(windows)]
+                store: self.store,
                 password: self.password_file.map(PasswordSource::File).or(password),
                 has_pem,
                 key_mode,

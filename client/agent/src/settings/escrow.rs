@@ -32,7 +32,7 @@ pub(crate) struct EscrowSettings {
     pub(crate) timeout: DurationSetting,
 }
 
-#[derive(Clone, Copy, Debug, Default, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum SecretFormat {
     /// Eight groups of six digits, which can be read out and typed with any keyboard layout: 159 bits.
@@ -40,6 +40,8 @@ pub(crate) enum SecretFormat {
     Digits,
     /// Five groups of five letters and digits, for systems that require several kinds of characters: 145 bits.
     Password,
+    /// A recovery password of BitLocker: eight groups, each 11 times a number of 16 bits. The program prints its protector's id.
+    Bitlocker,
 }
 
 impl EscrowSettings {

@@ -204,7 +204,7 @@ fn check_relative(path: &Path) -> Result<(), String> {
     }
     // Rebuilding from the components removes redundant parts such as `.` and `//`.
     let normalized: PathBuf = path.components().collect();
-    match normalized.as_os_str() == path.as_os_str() {
+    match normalized.as_os_str().len() == path.as_os_str().len() {
         true => Ok(()),
         false => Err(format!(
             "\"{shown}\" contains redundant parts such as `.` or `//`; remove them"
@@ -213,9 +213,12 @@ fn check_relative(path: &Path) -> Result<(), String> {
 }
 
 fn check_single(path: &Path) -> Result<(), String> {
-    let parts_are_plain = path
-        .components()
-        .all(|part| matches!(part, Component::RootDir | Component::Normal(_)));
+    let parts_are_plain = path.components().all(|part| {
+        matches!(
+            part,
+            Component::Prefix(_) | Component::RootDir | Component::Normal(_)
+        )
+    });
     match path.is_absolute() && parts_are_plain && path.file_name().is_some() {
         true => Ok(()),
         false => Err(format!(

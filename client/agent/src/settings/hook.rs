@@ -17,8 +17,10 @@ pub(crate) struct HookSettings {
     signal: Option<PidFileSignal>,
     /// systemd unit to reload.
     reload: Option<String>,
-    /// systemd unit to restart.
+    /// systemd unit to restart, or a service of Windows if it runs.
     restart: Option<String>,
+    /// Service of Windows without which `exec` is not run.
+    while_running: Option<String>,
     /// Time limit of an attempt, after which the program and its child processes are killed. Default: 30s.
     #[serde(default = "default_timeout")]
     pub(crate) timeout: DurationSetting,
@@ -89,6 +91,12 @@ impl HookSettings {
         self.restart.is_some()
     }
 
+    /// The service of Windows that must run for the hook to do anything.
+    #[cfg(windows)]
+    pub(crate) fn service(&self) -> Option<&str> {
+        self.restart.as_deref().or(self.while_running.as_deref())
+    }
+
     /// A hook without an action. The settings cannot contain one.
     pub(super) fn nothing() -> Self {
         Self {
@@ -96,6 +104,7 @@ impl HookSettings {
             signal: None,
             reload: None,
             restart: None,
+            while_running: None,
             timeout: default_timeout(),
             attempts: None,
             backoff: default_backoff(),
@@ -119,6 +128,23 @@ impl HookSettings {
         if let Some(exec) = &self.exec {
             check_exec(exec)?;
         }
+        if cfg!(windows) && (self.signal.is_some() || self.reload.is_some()) {
+            let field = if self.signal.is_some() {
+                "signal"
+            } else {
+                "reload"
+            };
+            return Err(InvalidField::new(
+                field,
+                "this is not available on Windows; use restart or exec",
+            ));
+        }
+        if self.while_running.is_some() && !(cfg!(windows) && self.exec.is_some()) {
+            return Err(InvalidField::new(
+                "while_running",
+                "this is only for exec on Windows; remove it",
+            ));
+        }
         if let Some(signal) = &self.signal
             && !signal.pid_file.is_absolute()
         {
@@ -126,6 +152,7 @@ impl HookSettings {
             return Err(InvalidField::new("signal.pid_file", why));
         }
         if let Action::Systemctl(command, unit) = self.action()
+            && !cfg!(windows)
             && !is_unit(unit)
         {
             let why = format!("{unit:?} is not a unit name such as \"nginx.service\"");
@@ -177,6 +204,9 @@ impl FromStr for SignalName {
     type Err = String;
 
     fn from_str(name: &str) -> Result<Self, String> {
+        if cfg!(windows) {
+            return Err("signals are not available on Windows; use restart".to_owned());
+        }
         let bare = name.strip_prefix("SIG").unwrap_or(name);
         let found = SIGNALS.iter().find(|(known, _)| *known == bare);
         found.map(|(_, signal)| Self(*signal)).ok_or_else(|| {
@@ -204,6 +234,9 @@ impl<'de> Deserialize<'de> for SignalName {
     }
 }
 
+#[cfg(windows)]
+const SIGNALS: [(&str, Signal); 0] = [];
+#[cfg(unix)]
 const SIGNALS: [(&str, Signal); 8] = [
     ("HUP", Signal::HUP),
     ("INT", Signal::INT),
@@ -216,7 +249,7 @@ const SIGNALS: [(&str, Signal); 8] = [
 ];
 
 fn default_signal() -> SignalName {
-    SignalName(Signal::HUP)
+    SignalName(SIGNALS.first().map_or(Signal::TERM, |(_, hangup)| *hangup))
 }
 
 fn default_timeout() -> DurationSetting {

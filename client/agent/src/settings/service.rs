@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+#[cfg(unix)]
 use holdfast_guard::{BootTime, Deadline};
 use holdfast_model::{lease::certain_time, service::ServiceName};
 use serde::{Deserialize, Deserializer, de::Error as _};
@@ -92,6 +93,7 @@ impl ServiceSettings {
     }
 
     /// When the service must end if no renewal follows the one that was sent at `sent_at`.
+    #[cfg(unix)]
     pub(crate) fn deadline(&self, sent_at: BootTime, ttl: Duration) -> Deadline {
         let mut deadline = Deadline::new(sent_at, certain_time(ttl), self.stop_timeout.get());
         deadline.stop_at = deadline

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use holdfast_app::AppSettings;
+use holdfast_app::{AppSettings, Scope};
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{
@@ -135,8 +135,8 @@ impl SetSettings {
             Target::Folder(folder) => vec![folder.to_owned()],
             Target::SingleFiles => self.files.iter().map(|file| file.path.clone()).collect(),
             Target::App(app) => {
-                let below_root = |path: &String| app.root.join(path.trim_start_matches('/'));
-                app.paths.iter().map(below_root).collect()
+                let on_disk = |path: &String| Scope::of_path(&app.root, path).on_disk(path);
+                app.paths.iter().map(on_disk).collect()
             }
         }
     }
@@ -255,6 +255,11 @@ impl SetName {
 
     pub(crate) fn as_str(&self) -> &str {
         &self.0
+    }
+
+    /// For the names of its files. On Windows, a colon would name a stream.
+    pub(crate) fn to_file_name(&self) -> String {
+        self.0.replace(':', if cfg!(windows) { "=" } else { ":" })
     }
 }
 

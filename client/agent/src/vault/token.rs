@@ -7,7 +7,7 @@ use std::{
 };
 
 use holdfast_client::{guarded_fs, transit::TransitName};
-use holdfast_os::{Access, Owner, Replacement, modes};
+use holdfast_os::{Owner, Replacement, is_private_to, modes};
 use zeroize::Zeroizing;
 
 use super::logins::Logins;
@@ -72,8 +72,7 @@ fn read(path: &Path, owner: Owner) -> Option<Zeroizing<String>> {
         .ok()
         .filter(fs::Metadata::is_file)?;
     let file = guarded_fs::open(path).ok()?;
-    let access = Access::of(&file.metadata().ok()?);
-    if access.owner.uid != owner.uid || access.mode & 0o077 != 0 {
+    if !is_private_to(&file, owner).ok()? {
         return None;
     }
     let mut text = Zeroizing::new(String::with_capacity(MAX_BYTES));

@@ -12,7 +12,8 @@ mod publication;
 mod push;
 mod rollback;
 pub(crate) mod status;
-mod systemd;
+#[cfg_attr(windows, path = "app/windows_services.rs")]
+mod units;
 
 use clap::Subcommand;
 use holdfast_app::{App, AppName};

@@ -258,7 +258,10 @@ pub(crate) fn columns(deposit: &Deposit) -> [String; 7] {
             None => deposit.machine.clone(),
         },
         deposit.name.clone(),
-        deposit.id.clone(),
+        match deposit.protector.as_str() {
+            "" => deposit.id.clone(),
+            protector => format!("{} (protector {protector})", deposit.id),
+        },
         deposit.state.as_str().to_owned(),
         time::short(deposit.at),
         revealed.map_or_else(String::new, |(by, at)| {
@@ -279,6 +282,7 @@ fn deposit_json(deposit: &Deposit) -> Json {
         "machine": deposit.machine,
         "name": deposit.name,
         "id": deposit.id,
+        "protector": Some(&deposit.protector).filter(|id| !id.is_empty()),
         "state": deposit.state.as_str(),
         "deposited_at": time::rfc3339(deposit.at),
         "revealed_at": deposit.revealed.as_ref().map(|(_, at)| time::rfc3339(*at)),

@@ -1,8 +1,18 @@
 //! `lock`: runs a command while holding a lock.
 
+#![cfg_attr(
+    windows,
+    allow(
+        dead_code,
+        unused_imports,
+        reason = "it has no guard, and refuses the command"
+    )
+)]
+
 use std::{ffi::OsString, path::PathBuf, process::ExitCode, time::Duration};
 
 use holdfast_client::{Client, LockError, LockGuard, LockOptions, limits};
+#[cfg(unix)]
 use holdfast_guard::{BootTime, Cause, Deadline, Ending, Guarded, Program, ProgramPlan};
 use holdfast_model::lease::certain_time;
 
@@ -37,6 +47,16 @@ pub(crate) struct Lock {
     command: Vec<OsString>,
 }
 
+#[cfg(windows)]
+impl Lock {
+    pub(crate) async fn run(self, _: &Session) -> Result<ExitCode, CommandError> {
+        Err(CommandError::usage(
+            "`kvctl lock` is not available on Windows; the command was not run. A program can hold a lock with the SDK",
+        ))
+    }
+}
+
+#[cfg(unix)]
 impl Lock {
     pub(crate) async fn run(self, session: &Session) -> Result<ExitCode, CommandError> {
         let client = session.connect().await?;
@@ -174,6 +194,9 @@ impl Lock {
 
 /// If this process was started as the guard of a command: runs it, and returns the exit code.
 pub fn run_if_guard() -> Option<ExitCode> {
+    #[cfg(windows)]
+    return None;
+    #[cfg(unix)]
     holdfast_guard::main(async |guard, plan| guard.supervise(&mut Program::new(plan), GRACE).await)
 }
 

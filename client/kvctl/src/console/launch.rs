@@ -10,17 +10,17 @@ use std::{
 
 use holdfast_os::interactive;
 use maud::{DOCTYPE, html};
-use tempfile::NamedTempFile;
+use tempfile::TempPath;
 use tokio::process::Command;
 
 use crate::error::CommandError;
 
 /// Starts the browser. The returned file must exist until the browser has signed in.
-pub(super) fn open(origin: &str, token: &str) -> Result<NamedTempFile, CommandError> {
+pub(super) fn open(origin: &str, token: &str) -> Result<TempPath, CommandError> {
     let browser = std::env::var("BROWSER")
         .ok()
         .filter(|name| !name.is_empty());
-    let browser = browser.as_deref().unwrap_or(DEFAULT_BROWSER);
+    let browser = browser.as_deref().unwrap_or(interactive::BROWSER);
     let failed = |error| {
         CommandError::failed(format!(
             "could not start {browser}: {error}; open the address in a browser and enter the token"
@@ -29,7 +29,7 @@ pub(super) fn open(origin: &str, token: &str) -> Result<NamedTempFile, CommandEr
     let file = sign_in_file(origin, token).map_err(failed)?;
     let mut command = Command::new(browser);
     command
-        .arg(file.path())
+        .arg(&file)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null());
@@ -39,7 +39,7 @@ pub(super) fn open(origin: &str, token: &str) -> Result<NamedTempFile, CommandEr
     Ok(file)
 }
 
-fn sign_in_file(origin: &str, token: &str) -> io::Result<NamedTempFile> {
+fn sign_in_file(origin: &str, token: &str) -> io::Result<TempPath> {
     let page = html! {
         (DOCTYPE)
         title { "Holdfast" }
@@ -54,11 +54,5 @@ fn sign_in_file(origin: &str, token: &str) -> io::Result<NamedTempFile> {
         .suffix(".html")
         .tempfile()?;
     file.write_all(page.into_string().as_bytes())?;
-    Ok(file)
+    Ok(file.into_temp_path())
 }
-
-const DEFAULT_BROWSER: &str = if cfg!(target_os = "macos") {
-    "open"
-} else {
-    "xdg-open"
-};

@@ -62,6 +62,7 @@ pub(super) async fn run(session: &Session, file: &Path) -> Result<(), CommandErr
         output.line(format_args!("redirect URI: {redirect_uri}"))?;
     }
     // Fails only if systemd does not listen.
+    #[cfg(unix)]
     let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
     let site = Arc::new(Site::new(settings, provider, sessions));
     tokio::select! {

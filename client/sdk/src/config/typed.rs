@@ -333,7 +333,7 @@ impl<T> Shared<T> {
     fn age(&self, mirror: &Mirror) -> Duration {
         let outdated = *self.outdated.lock();
         let since = outdated.map_or(Duration::ZERO, |at| match at {
-            SystemTime::UNIX_EPOCH => Duration::MAX,
+            never if never == SystemTime::UNIX_EPOCH => Duration::MAX,
             at => at.elapsed().unwrap_or_default(),
         });
         mirror.age().max(since)

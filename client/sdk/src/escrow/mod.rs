@@ -21,7 +21,7 @@ mod older;
 
 use std::time::Duration;
 
-use holdfast_model::escrow::{ACCEPTED, ACTIVE, NOTE, ROTATE};
+use holdfast_model::escrow::{ACCEPTED, ACTIVE, NOTE, PROTECTOR, ROTATE};
 pub use holdfast_model::escrow::{Deposit, DepositState, EscrowProblem, ProblemKind};
 use holdfast_proto::{Key, v1};
 
@@ -67,7 +67,12 @@ impl EscrowClient {
 
     /// Says that a deposited secret is in use, in place of the earlier ones of its name.
     pub async fn confirm(&self, key: &Key) -> Result<(), WriteError> {
-        self.mark(marker(key, ACTIVE)).await
+        self.mark(marker(key, ACTIVE), "").await
+    }
+
+    /// Stores the id that BitLocker has given a deposited secret, by which a help desk then finds it. The first id stays.
+    pub async fn set_protector(&self, key: &Key, protector: &str) -> Result<(), WriteError> {
+        self.mark(marker(key, PROTECTOR), protector).await
     }
 
     /// Asks the machine to replace a secret that is in use. Needs `write` on the machine's folder.
@@ -166,8 +171,9 @@ impl EscrowClient {
         }
     }
 
-    async fn mark(&self, marker: String) -> Result<(), WriteError> {
+    async fn mark(&self, marker: String, note: &str) -> Result<(), WriteError> {
         let options = PutOptions {
+            note: note.to_owned(),
             expected: Some(Expected::Absent),
             ..PutOptions::default()
         };

@@ -64,7 +64,7 @@ impl EscrowClient {
         let own = own.unwrap_or_else(|| without_record(machine, &[], revision));
         let checked = own.check_in(request).map_err(|it| refused(it.0))?;
         if let Some(marker) = &checked.marker {
-            self.mark(String::from_utf8_lossy(marker.as_bytes()).into_owned())
+            self.mark(String::from_utf8_lossy(marker.as_bytes()).into_owned(), "")
                 .await?;
         }
         Ok(v1::EscrowCheckInResponse {

@@ -16,6 +16,8 @@ pub struct Deposit {
     pub name: String,
     /// The last part of the key.
     pub id: String,
+    /// The id that BitLocker has given it, and shows on its recovery screen. Empty for other secrets.
+    pub protector: String,
     /// When it was stored.
     pub at: Timestamp,
     /// The revision at which it was stored.
@@ -51,9 +53,9 @@ pub enum DepositState {
 }
 
 impl Deposit {
-    /// Whether its id begins with this text, apart from case, hyphens, braces and spaces.
+    /// Whether its id or its protector begins with this text, apart from case, hyphens, braces and spaces.
     pub fn has_id(&self, start: &str) -> bool {
-        id_starts_with(&self.id, start)
+        id_starts_with(&self.id, start) || id_starts_with(&self.protector, start)
     }
 
     /// Whether it is active or doubtful.
@@ -75,6 +77,7 @@ impl Deposit {
             machine,
             name,
             id,
+            protector: String::new(),
             at,
             revision: Revision::new(revision)?,
             state: DepositState::Unconfirmed,
@@ -103,6 +106,7 @@ impl Deposit {
             host: self.host,
             hosts: self.hosts,
             doubts: doubts.collect(),
+            protector: self.protector,
         }
     }
 
@@ -121,6 +125,7 @@ impl Deposit {
             is_checked: wire.checked,
             host: wire.host,
             hosts: wire.hosts,
+            protector: wire.protector,
             doubts: wire.doubts.iter().map(|it| ProblemKind::of(it)).collect(),
             ..Self::new(key, at, wire.revision)?
         })

@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_proto::{Key, Timestamp};
 
 use super::{
-    Deposit, EscrowProblem, Heard, MachineRecord, ProblemKind, id_starts_with, marked, parts,
-    purpose::Purpose,
+    Deposit, EscrowProblem, Heard, MachineRecord, ProblemKind, marked, parts, purpose::Purpose,
 };
 
 /// The secrets of a machine. The state of each follows from its keys, its record and the [`Facts`].
@@ -132,7 +131,7 @@ impl Machine {
         let text = text.trim().to_lowercase();
         let mut found = Vec::from_iter(all.filter(|one| {
             let mut names = one.hosts.iter().chain([&one.machine]);
-            id_starts_with(&one.id, &text) || names.any(|name| name.to_lowercase().contains(&text))
+            one.has_id(&text) || names.any(|name| name.to_lowercase().contains(&text))
         }));
         if found.iter().any(|one| one.is_of(&text)) {
             found.retain(|one| one.is_of(&text));

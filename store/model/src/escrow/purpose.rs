@@ -9,7 +9,8 @@ use holdfast_proto::Timestamp;
 
 use super::{
     ACCEPTED, ACTIVE, Deposit, DepositState, EscrowProblem, Facts, Heard, Listed, Machine,
-    MachineRecord, NOTE, ProblemKind, REVEALED, ROTATE, holder::Holder, parts, problem::NO_KEY,
+    MachineRecord, NOTE, PROTECTOR, ProblemKind, REVEALED, ROTATE, holder::Holder, parts,
+    problem::NO_KEY, protector_in,
 };
 
 #[derive(Debug, Default)]
@@ -289,6 +290,8 @@ impl Stored {
         let mut deposit = Deposit::new(secret.key.clone(), secret.at, secret.revision)?;
         let revealed = marker(REVEALED).filter(|one| one.revision >= secret.revision);
         deposit.revealed = revealed.map(|one| (one.author.to_owned(), one.at));
+        let protector = marker(PROTECTOR).and_then(|one| protector_in(one.note));
+        deposit.protector = protector.unwrap_or_default();
         Some(Self {
             deposit,
             is_own: is_machine(secret.author),

@@ -4,7 +4,7 @@
 use std::{
     ffi::OsStr,
     fs::File,
-    io::{self, Read as _},
+    io::Read as _,
     os::{fd::OwnedFd, unix::ffi::OsStrExt as _},
     path::{Component, Path, PathBuf},
 };
@@ -14,7 +14,7 @@ use rustix::{
     io::Errno,
 };
 
-use super::{Access, Owner, UnknownOwner};
+use crate::{Access, DirectoryError, Owner, directory_error::failed};
 
 /// An open directory.
 pub struct Directory {
@@ -32,28 +32,6 @@ pub struct Entry {
     /// Whether the same file has other names, too.
     pub has_hard_links: bool,
     kind: FileType,
-}
-
-/// Why a directory or one of its entries cannot be used. Each variant names the path.
-#[derive(Debug, thiserror::Error)]
-#[expect(missing_docs, reason = "the messages show what the fields are")]
-pub enum DirectoryError {
-    /// A system call failed.
-    #[error("could not {action} {}: {cause}", path.display())]
-    Io {
-        path: PathBuf,
-        action: &'static str,
-        cause: io::Error,
-    },
-    /// The path cannot be used in its current state.
-    #[error("{} {why}", path.display())]
-    Unusable { path: PathBuf, why: &'static str },
-    /// The intended owner does not exist.
-    #[error("{} {why}", path.display())]
-    UnknownOwner { path: PathBuf, why: UnknownOwner },
-    /// Only root may give a new file this owner.
-    #[error("{} needs an owner or group that this process may not give it", path.display())]
-    OwnerRefused { path: PathBuf },
 }
 
 impl Directory {
@@ -226,8 +204,18 @@ impl Directory {
         .map_err(failed(&self.path.join(name), "set the owner of"))
     }
 
-    /// Gives `new` the ACL and the SELinux label of the file that it will replace, if there is one. Its mode stays.
-    pub fn copy_labels(&self, name: &str, new: &File) -> Result<(), DirectoryError> {
+    /// Like [`Self::create_file`], with the ACL and the SELinux label of the file `old` that it will replace, if there is one.
+    pub fn create_successor(
+        &self,
+        name: impl AsRef<OsStr>,
+        old: impl AsRef<OsStr>,
+        access: Access,
+    ) -> Result<File, DirectoryError> {
+        let file = self.create_file(name, access)?;
+        self.copy_labels(old.as_ref(), &file).map(|()| file)
+    }
+
+    fn copy_labels(&self, name: &OsStr, new: &File) -> Result<(), DirectoryError> {
         if !self.stat(name)?.is_some_and(Entry::is_file) {
             return Ok(());
         }
@@ -248,6 +236,11 @@ impl Directory {
             &self.path.join(name),
             "keep the ACL and the label of",
         ))
+    }
+
+    /// Never fails here: a file can be replaced while it is open.
+    pub fn until_replaceable(&self, _name: impl AsRef<OsStr>) -> Result<(), DirectoryError> {
+        Ok(())
     }
 
     /// Renames an entry, replacing an existing one.
@@ -368,24 +361,6 @@ impl Entry {
     /// Whether it is a directory, and not a link to one.
     pub fn is_dir(self) -> bool {
         self.kind == FileType::Directory
-    }
-}
-
-impl DirectoryError {
-    /// Whether the path does not exist.
-    pub fn is_not_found(&self) -> bool {
-        matches!(self, Self::Io { cause, .. } if cause.kind() == io::ErrorKind::NotFound)
-    }
-}
-
-fn failed<E: Into<io::Error>>(
-    path: &Path,
-    action: &'static str,
-) -> impl FnOnce(E) -> DirectoryError {
-    move |error| DirectoryError::Io {
-        path: path.to_owned(),
-        action,
-        cause: error.into(),
     }
 }
 

@@ -54,12 +54,24 @@ pub fn unbuffered_stdout() -> io::Result<File> {
     Ok(io::stdout().as_fd().try_clone_to_owned()?.into())
 }
 
+/// Whether a person has typed this command, and no script runs it.
+pub fn is_typed() -> bool {
+    // An interactive shell gives each command a process group of its own, and the shell of a script does not.
+    let pid = std::process::id().cast_signed();
+    super::Stat::of(pid).is_some_and(|own| own.group == pid)
+}
+
 /// Keeps the terminal's signals, such as that of Ctrl-C, from reaching the program.
 pub fn detach(command: &mut Command) {
     command.process_group(0);
 }
 
-/// The permissions of a folder that only its owner can open.
-pub fn private_folder_permissions() -> Permissions {
-    Permissions::from_mode(0o700)
+/// The permissions of a temporary folder that only its owner can open.
+pub fn private_folder_permissions() -> Option<Permissions> {
+    Some(Permissions::from_mode(0o700))
 }
+
+/// Opens a file in the user's browser.
+pub const BROWSER: &str = "xdg-open";
+/// For users who have named none.
+pub const EDITOR: &str = "vi";

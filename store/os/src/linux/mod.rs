@@ -5,39 +5,36 @@ mod directory;
 mod family;
 mod folder_watcher;
 mod forwarded_signals;
+mod group;
 pub mod interactive;
 pub mod local_socket;
 pub mod modes;
 mod owner;
 mod process;
-mod process_group;
 mod reaper;
 mod signals;
 mod wrapped_command;
 
 use std::{
-    fs::{DirBuilder, File, OpenOptions},
+    fs::File,
     io,
-    os::unix::{
-        fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _},
-        process::ExitStatusExt as _,
-    },
+    os::unix::{fs::PermissionsExt as _, process::ExitStatusExt as _},
     path::Path,
     process::ExitStatus,
 };
 
 pub use rustix::process::Signal;
-use tokio::net::TcpStream;
+use tokio::{net::TcpStream, process::Command};
 
+pub(crate) use self::group::Group;
 pub use self::{
     boot_time::BootTime,
-    directory::{Directory, DirectoryError, Entry},
+    directory::{Directory, Entry},
     family::{Family, mark_descendants},
     folder_watcher::FolderWatcher,
     forwarded_signals::{ForwardedSignals, is_stop_request},
-    owner::{Access, Owner, UnknownOwner, is_trusted_user},
+    owner::{AccountId, is_administrator, is_private_to, is_trusted_user},
     process::{Process, Stat},
-    process_group::{ProcessGroup, RunError},
     reaper::OrphanReaper,
     signals::{ReloadSignal, StopSignals},
     wrapped_command::WrappedCommand,
@@ -54,19 +51,6 @@ pub fn machine_id() -> String {
     let sources = ["/sys/class/dmi/id/product_uuid", "/etc/machine-id"];
     let read = sources.iter().map(std::fs::read_to_string);
     read.filter_map(Result::ok).collect()
-}
-
-/// Options that write, and give a new file this Unix mode less the umask.
-pub fn write_options(mode: u32) -> OpenOptions {
-    let mut options = OpenOptions::new();
-    options.write(true).mode(mode);
-    options
-}
-
-pub(crate) fn folder_builder(mode: u32) -> DirBuilder {
-    let mut builder = DirBuilder::new();
-    builder.mode(mode);
-    builder
 }
 
 /// Fails if this process may not write there. Writes nothing.
@@ -90,6 +74,28 @@ pub fn is_program(name: &str) -> bool {
         true => is_executable(Path::new(name)),
         false => std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(name))),
     }
+}
+
+/// The absolute path without links.
+pub fn real_path(path: &Path) -> io::Result<std::path::PathBuf> {
+    path.canonicalize()
+}
+
+/// The program and arguments that run a line of the shell.
+pub fn shell(line: &str) -> Vec<String> {
+    ["/bin/sh", "-c", line].map(str::to_owned).into()
+}
+
+/// A command that passes these arguments unchanged.
+pub fn command(program: &str, arguments: &[String]) -> Command {
+    let mut command = Command::new(program);
+    command.args(arguments);
+    command
+}
+
+/// Runs the `main` function of a program. Its stack has the size that the user has set.
+pub fn with_main_stack<T>(main: fn() -> T) -> T {
+    main()
 }
 
 /// The number of the signal that ended a program.

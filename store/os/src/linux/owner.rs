@@ -9,30 +9,10 @@ use std::{
 use nix::unistd::{Group, User};
 use rustix::process::{getegid, geteuid};
 
-/// A user and a group.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Owner {
-    /// The number of the user.
-    pub uid: u32,
-    /// The number of the group.
-    pub gid: u32,
-}
+use crate::{Access, Owner, UnknownOwner};
 
-/// Owner and mode of a file or directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Access {
-    /// Its user and group.
-    pub owner: Owner,
-    /// Its permissions, without the type of the file.
-    pub mode: u32,
-}
-
-/// A user or group does not exist. The message follows the name of the file or setting that refers to it.
-#[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error(
-    "refers to a {0} that does not exist on this system; create the {0}, or change the settings"
-)]
-pub struct UnknownOwner(&'static str);
+/// The number of a user or a group.
+pub type AccountId = u32;
 
 impl Owner {
     /// The user and group of this process.
@@ -57,6 +37,16 @@ impl Owner {
         Ok(owner)
     }
 
+    /// For hashes.
+    pub fn to_bytes(self) -> Vec<u8> {
+        [self.uid.to_le_bytes(), self.gid.to_le_bytes()].concat()
+    }
+
+    /// Gives a file to this user. Its group stays.
+    pub fn set_as_user_of(self, file: &File) -> io::Result<()> {
+        fchown(file, Some(self.uid), None)
+    }
+
     /// The names of the user and the group, or their numbers if they have none.
     pub fn names(self) -> (String, String) {
         let user = User::from_uid(self.uid.into()).ok().flatten();
@@ -65,11 +55,6 @@ impl Owner {
             user.map_or_else(|| self.uid.to_string(), |user| user.name),
             group.map_or_else(|| self.gid.to_string(), |group| group.name),
         )
-    }
-
-    /// Gives a file to this user. Its group stays.
-    pub fn set_as_user_of(self, file: &File) -> io::Result<()> {
-        fchown(file, Some(self.uid), None)
     }
 }
 
@@ -83,10 +68,34 @@ impl Access {
         }
     }
 
-    /// Whether every user may write.
-    pub fn is_world_writable(self) -> bool {
-        self.mode & 0o002 != 0
+    /// How it deviates from the intended one, as in "has mode 0644 instead of 0600".
+    pub fn deviations(self, intended: Self) -> Vec<String> {
+        let (owner, wanted) = (self.owner, intended.owner);
+        let of_mode = (self.mode != intended.mode).then(|| {
+            format!(
+                "has mode {:04o} instead of {:04o}",
+                self.mode, intended.mode
+            )
+        });
+        let of_owner = (owner != wanted).then(|| {
+            format!(
+                "has owner {}:{} instead of {}:{}",
+                owner.uid, owner.gid, wanted.uid, wanted.gid
+            )
+        });
+        of_mode.into_iter().chain(of_owner).collect()
     }
+}
+
+/// Whether this process runs as root.
+pub fn is_administrator() -> bool {
+    geteuid().is_root()
+}
+
+/// Whether only this user can have read or written a file, besides root.
+pub fn is_private_to(file: &File, owner: Owner) -> io::Result<bool> {
+    let access = Access::of(&file.metadata()?);
+    Ok(access.owner.uid == owner.uid && access.mode & 0o077 == 0)
 }
 
 /// Whether the user is root, or that of this process.

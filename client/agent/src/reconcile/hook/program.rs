@@ -19,15 +19,14 @@ pub(super) async fn run(
         // The settings were validated when they were loaded.
         return Ok(());
     };
-    let mut command = Command::new(program);
-    command
-        .args(arguments)
-        .envs(context.variables.clone())
-        .stdin(Stdio::null());
+    let mut command = holdfast_os::command(program, arguments);
+    command.envs(context.variables.clone()).stdin(Stdio::null());
     if let Some(folder) = &context.folder {
         command.env("HOLDFAST_FOLDER", folder);
     }
-    wait(program, spawn(program, &mut command)?, &[], limit).await
+    wait(program, spawn(program, &mut command)?, &[], limit)
+        .await
+        .map(drop)
 }
 
 pub(crate) fn spawn(program: &str, command: &mut Command) -> Result<ProcessGroup, HookError> {
@@ -37,16 +36,16 @@ pub(crate) fn spawn(program: &str, command: &mut Command) -> Result<ProcessGroup
     })
 }
 
-/// The program gets `input` if it reads from a pipe.
+/// The program gets `input` if it reads from a pipe. Returns what it has written to one.
 pub(crate) async fn wait(
     program: &str,
     group: ProcessGroup,
     input: &[u8],
     limit: Duration,
-) -> Result<(), HookError> {
+) -> Result<Vec<u8>, HookError> {
     let program = program.to_owned();
     Err(match group.finish(input, limit).await {
-        Ok(_) => return Ok(()),
+        Ok(output) => return Ok(output),
         Err(RunError::Io(source)) => HookError::Start { program, source },
         Err(RunError::TimedOut) => HookError::TimedOut { program, limit },
         Err(RunError::Failed(status)) => HookError::Failed {

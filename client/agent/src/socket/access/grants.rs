@@ -31,6 +31,7 @@ pub(in crate::socket) struct AuthenticatedPeer {
 
 impl AuthenticatedPeer {
     /// Finds the entries for the user. Blocks while the system resolves names.
+    #[cfg(unix)]
     pub(in crate::socket) fn new(peer: Peer, allowed: &[AllowEntry]) -> Self {
         let applies = |allow: &&AllowEntry| match (&allow.user, &allow.group) {
             (Some(user), _) => peer.is_user(user),

@@ -2,6 +2,7 @@
 
 use std::{ffi::CString, fmt};
 
+#[cfg(unix)]
 use nix::unistd::{Gid, Group, Uid, User, getgrouplist};
 
 /// The user of a connected process.
@@ -16,6 +17,7 @@ pub(in crate::socket) struct Peer {
 
 impl Peer {
     /// Resolves the ids that the kernel reports (`SO_PEERCRED`). Blocks: the system may ask a remote directory.
+    #[cfg(unix)]
     pub(in crate::socket) fn resolve(uid: u32, gid: u32) -> Self {
         let user = User::from_uid(Uid::from_raw(uid)).ok().flatten();
         let mut groups = vec![gid];
@@ -42,6 +44,7 @@ impl Peer {
     }
 
     /// Compares with a name or number. May block.
+    #[cfg(unix)]
     pub(super) fn is_user(&self, user: &str) -> bool {
         match user.parse::<u32>() {
             Ok(uid) => self.uid == uid,
@@ -54,6 +57,7 @@ impl Peer {
     }
 
     /// Checks membership in a group, given by name or number. May block.
+    #[cfg(unix)]
     pub(super) fn is_in_group(&self, group: &str) -> bool {
         let gid = match group.parse::<u32>() {
             Ok(gid) => Some(gid),

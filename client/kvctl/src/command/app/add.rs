@@ -13,6 +13,7 @@ use serde_json::json;
 use super::{
     Named,
     attach::{self, Setup},
+    units,
 };
 use crate::{
     convert::text::{count, size},
@@ -28,7 +29,7 @@ pub(super) struct Add {
     #[command(flatten)]
     app: Named,
 
-    /// Files and folders of the service
+    /// Files and folders of the service, and on Windows also registry keys below HKLM
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
 
@@ -36,7 +37,7 @@ pub(super) struct Add {
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
 
-    /// Service of systemd, which is reloaded after a change, or else restarted
+    /// Service of systemd or Windows, which is reloaded after a change, or else restarted
     #[arg(long, value_name = "UNIT")]
     unit: Option<String>,
 
@@ -87,7 +88,9 @@ pub(super) struct Add {
 impl Add {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), CommandError> {
         let (name, definition) = (&self.app.name, self.definition()?);
-        let scope = definition.scope(&self.setup.machine.root()?)?;
+        let scope = definition
+            .scope(&self.setup.machine.root()?)?
+            .with_account(units::account(&definition));
         if !self.no_attach {
             self.setup.check(name, &definition)?;
         }
@@ -163,7 +166,7 @@ impl Add {
 
     fn definition(&self) -> Result<Definition, CommandError> {
         let root = self.setup.machine.root()?;
-        let with_suffix = |unit: &String| match unit.ends_with(".service") {
+        let with_suffix = |unit: &String| match unit.ends_with(".service") || cfg!(windows) {
             true => unit.clone(),
             false => format!("{unit}.service"),
         };
@@ -306,7 +309,32 @@ fn read_new_files(
     }
 }
 
+/// Without links, which the agent would not follow, and in the spelling that the disk has.
+#[cfg(windows)]
+fn real_path(_root: &Path, path: &Path) -> Result<String, CommandError> {
+    use holdfast_app::windows_path;
+    let refused =
+        |why: String| CommandError::usage(format!("{} {why}; nothing was stored", path.display()));
+    if let Some(key) = windows_path::of_registry_key(&path.to_string_lossy()).transpose()? {
+        let on_machine = Scope::of_path(Path::new("/"), &key)
+            .on_disk(&key)
+            .display()
+            .to_string();
+        let opened = holdfast_os::registry::Key::open(on_machine.trim_start_matches(r"HKLM:\"));
+        return opened
+            .map(|_| key)
+            .map_err(|error| refused(format!("is no registry key that can be read: {error}")));
+    }
+    let real = holdfast_os::real_path(path)
+        .map_err(|error| refused(format!("cannot be read: {error}")))?;
+    match real.to_str().is_some_and(|it| !it.starts_with('\\')) {
+        true => Ok(windows_path::stored(&real)),
+        false => Err(refused("is not on a drive of this machine".to_owned())),
+    }
+}
+
 /// Without links, which the agent would not follow.
+#[cfg(not(windows))]
 fn real_path(root: &Path, path: &Path) -> Result<String, CommandError> {
     let refused =
         |why: String| CommandError::usage(format!("{} {why}; nothing was stored", path.display()));

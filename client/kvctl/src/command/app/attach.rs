@@ -16,7 +16,7 @@ use holdfast_model::rollout::NOT_RUN;
 use holdfast_os::{modes, replace_file};
 use serde_json::{Value as Json, json};
 
-use super::{Named, diff, machine::Machine, status, systemd};
+use super::{Named, diff, machine::Machine, status, units};
 use crate::{
     command::kv::edit::file_error,
     convert::{arguments::parse_identity, time},
@@ -141,10 +141,16 @@ impl Setup {
         name: &AppName,
         definition: &Definition,
     ) -> Result<(), CommandError> {
+        if definition.is_for_windows() != cfg!(windows) {
+            let system = if cfg!(windows) { "Linux" } else { "Windows" };
+            return Err(CommandError::usage(format!(
+                "{name} has the paths of {system}; nothing was changed, attach it there. Here, `kvctl app export` writes its files"
+            )));
+        }
         self.node(name)?;
         self.machine.check_free(name, definition)?;
-        match self.machine.uses_systemd() {
-            true => systemd::check(name, definition),
+        match self.machine.uses_units() {
+            true => units::check(name, definition),
             false => Ok(()),
         }
     }
@@ -159,8 +165,9 @@ impl Setup {
     ) -> Result<(), CommandError> {
         let (name, file) = (app.name(), self.machine.file(app.name())?);
         self.check(name, definition)?;
-        let attachment =
+        let mut attachment =
             Attachment::new(name, definition, &self.machine.root()?, &self.node(name)?);
+        attachment.app.account = units::account(definition);
         let earlier = self.machine.attachment(name)?;
         describe(session, name, definition);
         let stored = app.files().await?.manifest.within(&attachment.app.scope()?);
@@ -196,8 +203,8 @@ impl Setup {
             fs::remove_file(&record).map_err(|error| file_error(&record, &error))?;
         }
         let began = app.client().fleet().list(name.prefix()).await?.now;
-        let written = match self.machine.uses_systemd() {
-            true => systemd::attach(&attachment, definition, &file),
+        let written = match self.machine.uses_units() {
+            true => units::attach(&attachment, definition, &file),
             false => write_settings(&attachment, definition, &file),
         };
         if written.is_err() && grants && !file.exists() {
@@ -206,9 +213,9 @@ impl Setup {
             drop(access.change_grant(agent, &[], &[&name.role()]).await);
         }
         written?;
-        if self.machine.uses_systemd() {
+        if self.machine.uses_units() {
             until_installed(app, &attachment, began).await?;
-            systemd::start_service(definition)?;
+            units::start_service(definition)?;
             session.output.info(format_args!(
                 "{name} is attached. `kvctl app attach {name}` attaches further nodes, and `kvctl app status {name}` shows all"
             ));
@@ -221,8 +228,13 @@ impl Setup {
         drop(fs::remove_file(Attachment::detached_file(&file)));
         if !definition.dns.is_empty() {
             let folder = attachment.certificate_folder().join("current");
+            let also = if cfg!(windows) {
+                "in the machine's personal store, and as "
+            } else {
+                ""
+            };
             session.output.info(format_args!(
-                "the certificate is fullchain.pem and key.pem in {}",
+                "the certificate is {also}fullchain.pem and key.pem in {}",
                 folder.display()
             ));
         }
@@ -269,9 +281,14 @@ pub(super) fn describe(session: &Session, name: &AppName, definition: &Definitio
         &definition.exec,
     ];
     if commands.iter().any(|command| command.is_some()) {
-        output.notice(
-            "The commands run as root, and so does any code that these files make them load.",
-        );
+        let user = if definition.is_for_windows() {
+            "SYSTEM"
+        } else {
+            "root"
+        };
+        output.notice(format_args!(
+            "The commands run as {user}, and so does any code that these files make them load."
+        ));
     }
 }
 
@@ -431,19 +448,20 @@ async fn until_installed(
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Err(CommandError::failed(format!(
-        "the agent runs and keeps trying, but {name} does not work here: {problem}; see `journalctl -u kvagent@{name}`"
+        "the agent runs and keeps trying, but {name} does not work here: {problem}; see {}",
+        units::log(name)
     )))
 }
 
-/// For an agent that the user starts. If the check fails, the file is as before.
-fn write_settings(
+/// If the check fails, the file is as before.
+pub(super) fn write_settings(
     attachment: &Attachment,
     definition: &Definition,
     file: &Path,
 ) -> Result<(), CommandError> {
     let (earlier, settings) = (
         guarded_fs::read(file).ok(),
-        attachment.settings(definition, None)?,
+        attachment.settings(definition, attachment.app.account.as_deref())?,
     );
     write_file(file, settings.as_bytes(), SETTINGS_MODE)?;
     check_settings(file, None)
@@ -468,17 +486,40 @@ pub(super) fn restore_file(file: &Path, earlier: Option<&[u8]>, mode: u32) {
 
 /// Runs `kvagent check`, for the sandbox of a unit if there is one.
 pub(super) fn check_settings(file: &Path, unit: Option<&str>) -> Result<(), CommandError> {
-    let beside = std::env::current_exe().map(|own| own.with_file_name("kvagent"));
-    let program = beside
-        .ok()
-        .filter(|it| it.exists())
-        .unwrap_or_else(|| PathBuf::from("kvagent"));
-    let mut command = Command::new(program);
+    let mut command = kvagent();
     command.arg("check").arg("--config").arg(file);
     command.args(unit.into_iter().flat_map(|unit| ["--unit", unit]));
-    systemd::output_of(&mut command)
+    output_of(&mut command)
         .map(drop)
         .map_err(|why| why.context("nothing was attached"))
+}
+
+/// The program beside this one, or else that in `PATH`.
+pub(super) fn kvagent() -> Command {
+    let name = format!("kvagent{}", std::env::consts::EXE_SUFFIX);
+    let beside = std::env::current_exe().map(|own| own.with_file_name(&name));
+    Command::new(
+        beside
+            .ok()
+            .filter(|it| it.exists())
+            .unwrap_or_else(|| PathBuf::from(name)),
+    )
+}
+
+/// Fails with the program's own message.
+pub(super) fn output_of(command: &mut Command) -> Result<String, CommandError> {
+    let program = command.get_program().display().to_string();
+    let output = command.output();
+    let output = output.map_err(|error| {
+        CommandError::failed(format!("could not run {program}: {error}; install it"))
+    })?;
+    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
+    match output.status.success() {
+        true => Ok(text(&output.stdout)),
+        false => Err(CommandError::failed(
+            text(&output.stderr).trim_start_matches("error: "),
+        )),
+    }
 }
 
 /// The commands in them may contain credentials.

@@ -14,7 +14,7 @@ use serde_json::json;
 use super::{
     attach::{grantee, report},
     machine::Machine,
-    status, systemd,
+    status, units,
 };
 use crate::{command::kv::edit::file_error, error::CommandError, prompt, session::Session};
 
@@ -94,8 +94,8 @@ impl Detach {
             Err(_) => false,
         };
         let keeps_service = is_known && !is_removed && !has_others;
-        if self.machine.uses_systemd() {
-            for unit in systemd::detach(name, keeps_service)? {
+        if self.machine.uses_units() {
+            for unit in units::detach(name, keeps_service)? {
                 match keeps_service {
                     true => session.output.warn(format_args!(
                         "{unit} runs here without failover; if it had a floating address, assign that yourself"

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use holdfast_app::{App, Contents, Entry, Files, Kind, Manifest, scan};
+use holdfast_app::{App, Contents, Entry, Files, Kind, Manifest, scan, windows_path};
 use holdfast_client::Revision;
 use serde::Serialize;
 use serde_json::json;
@@ -144,18 +144,32 @@ fn has(manifest: &Manifest, path: &str, digest: &str) -> bool {
 /// One line without content.
 pub(super) fn headline(path: &str, old: Option<&Entry>, new: Option<&Entry>) -> String {
     let access = |entry: &Entry| format!("{:04o} {}:{}", entry.mode, entry.user, entry.group);
+    let shown = windows_path::shown(path);
     let (verb, detail) = match (old, new) {
         (None, _) => ("added", String::new()),
         (_, None) => ("deleted", String::new()),
+        (Some(old), Some(new)) if shown != path && old.mode != new.mode => {
+            let now = if new.mode & 0o007 == 0 {
+                "private"
+            } else {
+                "no longer private"
+            };
+            ("changed", format!(" ({now})"))
+        }
         (Some(old), Some(new)) if access(old) != access(new) => {
             ("changed", format!(" ({} to {})", access(old), access(new)))
         }
         _ => ("changed", String::new()),
     };
     let kind = match new.or(old).map(|it| &it.kind) {
+        Some(Kind::Folder) if shown != path => r"\".to_owned(),
         Some(Kind::Folder) => "/".to_owned(),
         Some(Kind::Link(target)) => format!(" -> {target}"),
         _ => String::new(),
     };
-    escape(&format!("{verb:7} {path}{kind}{detail}"))
+    // A path of Windows has no control characters, and its backslashes must stay single.
+    match shown == path {
+        true => escape(&format!("{verb:7} {path}{kind}{detail}")),
+        false => format!("{verb:7} {shown}{kind}{detail}"),
+    }
 }

@@ -1,14 +1,16 @@
 //! `app edit`: changes one stored file in an editor.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
-use holdfast_app::{Contents, Kind};
+use holdfast_app::{Contents, Kind, registry_value, windows_path};
 use holdfast_client::limits;
-use holdfast_os::interactive;
 
 use super::{Named, publication::Publication};
 use crate::{
-    command::kv::edit::{file_error, run_editor},
+    command::kv::edit::{file_error, private_folder, run_editor},
     error::CommandError,
     session::Session,
 };
@@ -19,7 +21,7 @@ pub(super) struct Edit {
     #[command(flatten)]
     app: Named,
 
-    /// Path of the file, or its end
+    /// Path of the file, or its end. A registry value is a file named @NAME
     path: PathBuf,
 
     #[command(flatten)]
@@ -31,10 +33,12 @@ impl Edit {
         let app = self.app.connect(session).await?;
         app.definition().await?;
         let stored = app.files().await?;
-        let matching = stored
-            .manifest
-            .files()
-            .filter(|(path, ..)| std::path::Path::new(path).ends_with(&self.path));
+        let typed = self.path.to_string_lossy();
+        let is_meant = |path: &str| {
+            let shown = format!(r"\{}", windows_path::shown(path));
+            Path::new(path).ends_with(&self.path) || shown.ends_with(&format!(r"\{typed}"))
+        };
+        let matching = stored.manifest.files().filter(|(path, ..)| is_meant(path));
         let [(path, ..)] = matching.collect::<Vec<_>>()[..] else {
             return Err(CommandError::usage(format!(
                 "not exactly one stored file ends with {}; give its whole path. To add a file, use `kvctl app push`",
@@ -47,19 +51,18 @@ impl Edit {
             .pop_first()
             .unwrap_or_default()
             .1;
-        let mut folder = tempfile::Builder::new();
-        let folder = folder
-            .permissions(interactive::private_folder_permissions())
-            .prefix("kvctl-edit-")
-            .tempdir();
-        let folder = folder.map_err(|error| file_error(&std::env::temp_dir(), &error))?;
+        let folder = private_folder()?;
         let file = folder
             .path()
-            .join(self.path.file_name().unwrap_or_default());
+            .join(Path::new(path).file_name().unwrap_or_default());
         fs::write(&file, &before).map_err(|error| file_error(&file, &error))?;
         run_editor(&file)?;
         let edited = fs::read(&file).map_err(|error| file_error(&file, &error))?;
         let publish = async {
+            let edited = match windows_path::is_registry_value(path) {
+                true => registry_value::normalized(&edited)?,
+                false => edited,
+            };
             if edited.len() > limits::VALUE_BYTES {
                 return Err(CommandError::failed(
                     "a file has at most 1 MiB; nothing was published",
@@ -81,7 +84,7 @@ impl Edit {
                     "someone else has changed {path} meanwhile; nothing was published"
                 )));
             }
-            let contents = Contents::from([(holdfast_app::digest(&edited), edited.clone().into())]);
+            let contents = Contents::from([(holdfast_app::digest(&edited), edited.into())]);
             self.publication
                 .publish(
                     session,

@@ -51,8 +51,8 @@ impl Export {
             }
         };
         let contents = app.contents(&files, |_, _| true).await?;
-        let created =
-            guarded_fs::create_dir_all(&self.root, 0o700).and_then(|()| self.root.canonicalize());
+        let created = guarded_fs::create_dir_all(&self.root, 0o700)
+            .and_then(|()| holdfast_os::real_path(&self.root));
         let root = created.map_err(|error| file_error(&self.root, &error))?;
         // The definition may have had other paths then.
         let entries = &files.manifest.entries;

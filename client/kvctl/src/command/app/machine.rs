@@ -20,12 +20,20 @@ pub(super) struct Machine {
 
 impl Machine {
     /// Whether units are changed and started.
-    pub(super) fn uses_systemd(&self) -> bool {
+    pub(super) fn uses_units(&self) -> bool {
         self.config.is_none() && self.root.is_none()
     }
 
     pub(super) fn root(&self) -> Result<PathBuf, CommandError> {
-        let root = self.root.as_deref().unwrap_or(Path::new("/"));
+        let root = match &self.root {
+            None => return Ok(Path::new("/").to_owned()),
+            Some(_) if cfg!(windows) => {
+                return Err(CommandError::usage(
+                    "--root is not available on Windows; leave it out",
+                ));
+            }
+            Some(root) => root,
+        };
         root.canonicalize().map_err(|error| {
             CommandError::usage(format!(
                 "--root {}: {error}; create the folder",

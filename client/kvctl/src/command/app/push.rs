@@ -1,6 +1,6 @@
 //! `app push`: publishes the files of this machine.
 
-use holdfast_app::{Manifest, scan};
+use holdfast_app::{Manifest, scan, windows_path::shown};
 use holdfast_client::Standing;
 
 use super::{Named, machine::Machine, publication::Publication, status};
@@ -63,7 +63,8 @@ impl Push {
             .find(|it| base.count_within(it) > 0 && local.manifest.count_within(it) == 0)
         {
             return Err(CommandError::failed(format!(
-                "{path} is missing or empty; nothing was published, mount or restore it"
+                "{} is missing or empty; nothing was published, mount or restore it",
+                shown(path)
             )));
         }
         let changes = base.changes_to(&local.manifest);
@@ -72,7 +73,7 @@ impl Push {
             return Err(CommandError::failed(format!(
                 "someone else has changed {} meanwhile; nothing was published. `kvctl app diff {name}` shows the differences, and \
                  --force replaces their changes",
-                merged.conflicts.join(", ")
+                Vec::from_iter(merged.conflicts.iter().map(|path| shown(path))).join(", ")
             )));
         }
         merged.manifest.restore_folders(&[&local.manifest]);

@@ -183,6 +183,8 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
     let runs = if definition.failover {
         "on one node at a time"
+    } else if definition.is_for_windows() {
+        "where Windows starts it"
     } else {
         "on all its nodes"
     };
@@ -192,7 +194,16 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
         "are published by `kvctl app push`"
     };
     let all = [
-        ("paths", definition.paths.join(", ")),
+        (
+            "paths",
+            Vec::from_iter(
+                definition
+                    .paths
+                    .iter()
+                    .map(|it| holdfast_app::windows_path::shown(it)),
+            )
+            .join(", "),
+        ),
         ("exclude", definition.exclude.join(", ")),
         ("unit", text(&definition.unit)),
         ("exec", text(&definition.exec)),

@@ -62,16 +62,17 @@ impl Edit {
         for expectation in schemas.expectations(&self.key) {
             session.output.info(expectation.describe());
         }
-        let mut folder = tempfile::Builder::new();
-        folder.permissions(interactive::private_folder_permissions());
-        let folder = folder.prefix("kvctl-edit-").tempdir();
-        let folder = folder.map_err(|error| file_error(&std::env::temp_dir(), &error))?;
+        let folder = private_folder()?;
         let file = folder.path().join("value");
         fs::write(&file, before.to_canonical()).map_err(|error| file_error(&file, &error))?;
         run_editor(&file)?;
         let edited = fs::read(&file).map_err(|error| file_error(&file, &error))?;
         // Editors end the last line, which a number or a word does not need.
-        let edited = match edited.strip_suffix(b"\n") {
+        let edited = match edited
+            .strip_suffix(b"\r\n")
+            .filter(|_| cfg!(windows))
+            .or(edited.strip_suffix(b"\n"))
+        {
             Some(line) if !before.to_canonical().ends_with(b"\n") => line.to_vec(),
             _ => edited,
         };
@@ -116,14 +117,30 @@ impl Edit {
     }
 }
 
+/// For the file that the editor gets.
+pub(crate) fn private_folder() -> Result<tempfile::TempDir, CommandError> {
+    let mut folder = tempfile::Builder::new();
+    if let Some(permissions) = interactive::private_folder_permissions() {
+        folder.permissions(permissions);
+    }
+    let folder = folder.prefix("kvctl-edit-").tempdir();
+    folder.map_err(|error| file_error(&std::env::temp_dir(), &error))
+}
+
 /// Runs the editor, which may be a command with options, as a shell would.
 pub(crate) fn run_editor(file: &Path) -> Result<(), CommandError> {
     let named = |name| std::env::var(name).ok().filter(|editor| !editor.is_empty());
     let editor = named("VISUAL").or_else(|| named("EDITOR"));
-    let editor = editor.unwrap_or_else(|| "vi".to_owned());
-    let mut words = editor.split_whitespace();
-    let program = words.next().unwrap_or("vi");
-    let status = Command::new(program).args(words).arg(file).status();
+    let editor = editor.unwrap_or_else(|| interactive::EDITOR.to_owned());
+    let (program, options) = match editor.trim().strip_prefix('"') {
+        _ if Path::new(&editor).is_file() => (&*editor, ""),
+        Some(quoted) => quoted.split_once('"').unwrap_or((quoted, "")),
+        None => editor.trim().split_once(' ').unwrap_or((editor.trim(), "")),
+    };
+    let status = Command::new(program)
+        .args(options.split_whitespace())
+        .arg(file)
+        .status();
     match status {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(CommandError::failed(format!(

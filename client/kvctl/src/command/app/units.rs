@@ -1,4 +1,4 @@
-//! The units of an app on this machine.
+//! The units of systemd that an app has on this machine.
 
 use std::{
     fs,
@@ -9,12 +9,12 @@ use std::{
 use holdfast_app::{AppName, Attachment, Definition};
 use holdfast_client::guarded_fs;
 
-use super::attach::{SETTINGS_MODE, check_settings, restore_file, write_file};
+use super::attach::{SETTINGS_MODE, check_settings, output_of, restore_file, write_file};
 use crate::{command::kv::edit::file_error, error::CommandError};
 
 /// Fails unless this process can change the units, and they exist.
 pub(super) fn check(name: &AppName, definition: &Definition) -> Result<(), CommandError> {
-    if holdfast_os::Owner::current().uid != 0 || !Path::new("/run/systemd/system").exists() {
+    if !holdfast_os::is_administrator() || !Path::new("/run/systemd/system").exists() {
         return Err(CommandError::usage(
             "this needs root and systemd; nothing was changed. In a container, --config FILE writes only the agent's settings",
         ));
@@ -39,6 +39,16 @@ pub(super) fn check(name: &AppName, definition: &Definition) -> Result<(), Comma
         Some(unit) => check_unit_is_free(unit, name, definition.failover),
         None => Ok(()),
     }
+}
+
+/// Only an app on Windows has one.
+pub(super) fn account(_: &Definition) -> Option<String> {
+    None
+}
+
+/// Where the messages of its agent are.
+pub(super) fn log(name: &AppName) -> String {
+    format!("`journalctl -u kvagent@{name}`")
 }
 
 /// Failover of one app would stop the service of another.
@@ -221,22 +231,6 @@ fn property(unit: &str, name: &str) -> Result<String, CommandError> {
 
 fn systemctl(arguments: &[&str]) -> Result<String, CommandError> {
     output_of(Command::new("systemctl").args(arguments))
-}
-
-/// Fails with the program's own message.
-pub(super) fn output_of(command: &mut Command) -> Result<String, CommandError> {
-    let program = command.get_program().display().to_string();
-    let output = command.output();
-    let output = output.map_err(|error| {
-        CommandError::failed(format!("could not run {program}: {error}; install it"))
-    })?;
-    let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(CommandError::failed(
-            text(&output.stderr).trim_start_matches("error: "),
-        )),
-    }
 }
 
 const DROP_IN_MODE: u32 = 0o644;

@@ -2,19 +2,20 @@
 
 use std::{io, process::ExitStatus, time::Duration};
 
-use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     process::{Child, Command},
     time::timeout,
 };
 
+use crate::platform::Group;
+
 /// A program and the processes that it starts. Dropping it kills them, unless the program has ended by itself.
 #[derive(Debug)]
 pub struct ProcessGroup {
     /// The program, for its pipes.
     pub leader: Child,
-    id: Option<Pid>,
+    group: Group,
 }
 
 /// Why a program has not succeeded.
@@ -34,16 +35,15 @@ pub enum RunError {
 impl ProcessGroup {
     /// Starts the program in a new group.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
-        let leader = command.process_group(0).kill_on_drop(true).spawn()?;
-        let id = leader.id().and_then(|id| Pid::from_raw(id.cast_signed()));
-        Ok(Self { leader, id })
+        let (leader, group) = Group::spawn(command.kill_on_drop(true))?;
+        Ok(Self { leader, group })
     }
 
     /// Waits for the program's success. If these are pipes, it gets `input`, and up to 1 MiB of its output is returned. Its
     /// background processes keep running, unless the time is over.
     pub async fn finish(mut self, input: &[u8], limit: Duration) -> Result<Vec<u8>, RunError> {
         let Ok(ended) = timeout(limit, self.converse(input)).await else {
-            self.signal(Signal::TERM);
+            self.group.terminate();
             // The drop kills what is left.
             let _ = timeout(KILL_DELAY, self.leader.wait()).await;
             return Err(RunError::TimedOut);
@@ -67,21 +67,8 @@ impl ProcessGroup {
                 .await?;
         }
         let status = self.leader.wait().await?;
-        self.id = None;
+        self.group.release();
         Ok((status, output))
-    }
-
-    fn signal(&self, signal: Signal) {
-        if let Some(id) = self.id {
-            // Fails if no process is left.
-            let _ = kill_process_group(id, signal);
-        }
-    }
-}
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        self.signal(Signal::KILL);
     }
 }
 
