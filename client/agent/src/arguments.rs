@@ -55,6 +55,9 @@ pub(crate) enum WindowsCommand {
     /// On Windows: stop and delete these services. Settings, files and certificates stay
     #[command(after_help = "Example:\n  kvagent uninstall")]
     Uninstall(Agents),
+    /// For an upgrade, which could not create a deleted service again while any program has it open
+    #[command(hide = true)]
+    Stop(Agents),
     /// For the service manager
     #[command(hide = true)]
     Service(Run),

@@ -90,7 +90,9 @@ pub fn install<'a>(
                 owner: account.map_or_else(|| owners.of(path, entry), Ok)?,
                 mode: entry.kind.allowed(entry.mode) & owners.allowed_mode(),
             };
-            let (folder, name) = open_or_create(scope, path)?;
+            let (folder, name) = open_or_create(scope, path, account)?;
+            // With the folder open, nobody can exchange it any more.
+            scope.check_owners(split(path).0)?;
             if entry.is_folder() {
                 if folder.stat(name)?.is_some_and(holdfast_os::Entry::is_dir) {
                     // On Windows, each node keeps its own permissions.
@@ -161,14 +163,16 @@ pub fn install<'a>(
 fn open_or_create<'a>(
     scope: &Scope,
     path: &'a str,
+    account: Option<Owner>,
 ) -> Result<(Directory, &'a str), DirectoryError> {
     if !scope.paths().iter().any(|own| own == path) {
         return scope.open(path);
     }
     let (parent, name) = split(path);
     let access = Access {
-        owner: Owner::current(),
-        mode: 0o755,
+        owner: account.unwrap_or_else(Owner::current),
+        // The service may own that folder, but does not get the right to write in a new one.
+        mode: if account.is_some() { 0o555 } else { 0o755 },
     };
     Ok((Directory::create(&scope.on_disk(parent), access)?, name))
 }

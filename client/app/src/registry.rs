@@ -1,7 +1,7 @@
 //! Reads and writes the registry keys of an app, as the folders and files that [`windows_path`](crate::windows_path) describes.
 
 use std::{
-    collections::{BTreeMap, btree_map},
+    collections::{BTreeMap, BTreeSet, btree_map},
     io,
 };
 
@@ -26,8 +26,10 @@ pub(crate) struct Prepared<'a> {
     /// The deepest first.
     deleted: Vec<&'a str>,
     /// With the type and the data of a value.
-    added: Vec<(&'a str, &'a Entry, Option<(u32, Zeroizing<Vec<u8>>)>)>,
+    added: Vec<(&'a str, &'a Entry, Option<Typed>)>,
 }
+
+type Typed = (u32, Zeroizing<Vec<u8>>);
 
 impl Scanner<'_> {
     /// A key that does not exist is left out.
@@ -96,6 +98,33 @@ impl<'a> Prepared<'a> {
         Ok(Self { deleted, added })
     }
 
+    /// The service may have made a key a link to one outside the app.
+    fn check_links(&self, scope: &Scope) -> Result<(), AppError> {
+        let paths = self
+            .deleted
+            .iter()
+            .chain(self.added.iter().map(|(path, ..)| path));
+        let above = paths.flat_map(|path| path.match_indices('/').map(|(at, _)| &path[..at]));
+        for path in BTreeSet::from_iter(above)
+            .into_iter()
+            .filter(|it| scope.contains(it))
+        {
+            let values = unless_missing(Key::open(&key_of(path)).and_then(|it| it.values()));
+            if values
+                .map_err(failed(path, "read"))?
+                .iter()
+                .flatten()
+                .any(Value::is_link)
+            {
+                return Err(AppError::Invalid(format!(
+                    "{} is a link to another key; remove it",
+                    shown(path)
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// `before_loss` is that of [`install`](crate::install).
     pub(crate) fn apply(
         &self,
@@ -103,6 +132,7 @@ impl<'a> Prepared<'a> {
         owner: Owner,
         before_loss: &mut impl FnMut(&str, &Kind, Access, &[u8]) -> Result<(), AppError>,
     ) -> Result<(), AppError> {
+        self.check_links(scope)?;
         let mut present = Present::default();
         for path in &self.deleted {
             if !is_registry_value(path) {

@@ -57,11 +57,8 @@ pub fn scan(scope: &Scope, known: &Manifest) -> Result<Scan, AppError> {
         if scope.is_in_registry(path) {
             scanner.add_key(path)?;
             continue;
-        } else if let Some(foreign) =
-            holdfast_os::ForeignOwner::of(&scope.on_disk(path), scope.owner()?.map(|it| it.uid))
-        {
-            return Err(AppError::Invalid(foreign.to_string()));
         }
+        scope.check_owners(path)?;
         match scope.open(path) {
             Ok((folder, name)) => scanner.add(&folder, name, path)?,
             Err(error) if error.is_not_found() => {}
@@ -90,9 +87,16 @@ impl Scan {
 
 impl Scanner<'_> {
     fn add(&mut self, folder: &Directory, name: &str, path: &str) -> Result<(), AppError> {
-        let Some(found) = folder.stat(name)?.filter(|_| self.scope.contains(path)) else {
+        let found = self.scope.contains(path).then(|| folder.stat(name));
+        let Some(found) = found.transpose()?.flatten() else {
             return Ok(());
         };
+        // Below ProgramData, every user may create files.
+        #[cfg(windows)]
+        if found.is_foreign(self.scope.owner()?.map(|it| it.uid)) {
+            self.refuse(path, "owned by another user (see `icacls /setowner`)");
+            return Ok(());
+        }
         let kind = match self.read(folder, name, found, path)? {
             Some(Ok(kind)) => kind,
             Some(Err(what)) => {
@@ -167,7 +171,9 @@ impl Scanner<'_> {
 
     /// On Windows, a name that differs from a known one only in its case is that one.
     pub(crate) fn spelled(&self, path: String) -> String {
-        let known = self.spellings.get(&folded(&path));
+        let known = is_windows(&path)
+            .then(|| self.spellings.get(&folded(&path)))
+            .flatten();
         known.map_or(path, |known| (*known).clone())
     }
 

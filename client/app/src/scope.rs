@@ -159,6 +159,17 @@ impl Scope {
             .map_err(|why| AppError::Invalid(format!("the app's account {why}")))
     }
 
+    /// On Windows, fails if a path or a folder above it belongs to another user than the service.
+    pub(crate) fn check_owners(&self, _path: &str) -> Result<(), AppError> {
+        #[cfg(windows)]
+        if let Some(foreign) =
+            holdfast_os::ForeignOwner::of(&self.on_disk(_path), self.owner()?.map(|it| it.uid))
+        {
+            return Err(AppError::Invalid(foreign.to_string()));
+        }
+        Ok(())
+    }
+
     /// Whether a path is in the registry of this machine.
     pub(crate) fn is_in_registry(&self, path: &str) -> bool {
         self.is_on_windows() && is_registry(path)

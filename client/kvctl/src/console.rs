@@ -56,7 +56,7 @@ pub(crate) struct ConsoleCommand {
 
     /// Serve it over HTTPS with these settings [default: /etc/holdfast/console.toml]
     #[arg(long, value_name = "FILE", conflicts_with_all = ["port", "no_browser"])]
-    #[arg(num_args = 0..=1, default_missing_value = "/etc/holdfast/console.toml")]
+    #[arg(num_args = 0..=1, default_missing_value = SETTINGS)]
     serve: Option<PathBuf>,
 }
 
@@ -110,3 +110,8 @@ impl ConsoleCommand {
         }
     }
 }
+
+const SETTINGS: &str = match cfg!(windows) {
+    true => r"C:\ProgramData\Holdfast\console.toml",
+    false => "/etc/holdfast/console.toml",
+};

@@ -62,11 +62,18 @@ pub enum Access {
 impl Location {
     /// Checks a path that the caller chose.
     pub fn of(path: &Path, access: Access) -> io::Result<Self> {
-        Self::named_by(&Writers::default(), path, access)
+        Self::check(&Writers::default(), path, access)
     }
 
     /// Checks a path that comes from a file with these writers.
     pub fn named_by(writers: &Writers, path: &Path, access: Access) -> io::Result<Self> {
+        // Another user may have placed a key or a CA where the file expects one.
+        #[cfg(windows)]
+        writers.with_owner_of(path, Access::Entry)?;
+        Self::check(writers, path, access)
+    }
+
+    fn check(writers: &Writers, path: &Path, access: Access) -> io::Result<Self> {
         #[cfg(target_os = "linux")]
         if walk::is_root() {
             return walk::locate(writers.clone(), path, access);

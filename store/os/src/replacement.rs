@@ -97,6 +97,8 @@ pub fn sync_folder(folder: &Path) -> io::Result<()> {
         Err(error) if matches!(error.kind(), InvalidInput | PermissionDenied | Unsupported) => {
             Ok(())
         }
+        // The answers of a share of Windows: invalid function, and not supported.
+        Err(error) if cfg!(windows) && matches!(error.raw_os_error(), Some(1 | 50)) => Ok(()),
         synced => synced,
     }
 }

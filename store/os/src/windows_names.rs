@@ -15,10 +15,9 @@ pub fn is_storable(name: &str) -> bool {
     let is_short_name = stem.len() <= 8
         && extension.len() <= 3
         && stem.rsplit_once('~').is_some_and(|(_, end)| is_number(end));
-    !(name.is_empty() || is_device || is_short_name)
-        && !name.contains(is_forbidden)
-        && !name.ends_with([' ', '.'])
-        && name.encode_utf16().count() <= MAX_NAME_UNITS
+    let is_changed = name.contains(is_forbidden) || name.ends_with([' ', '.']);
+    let fits = (1..=MAX_NAME_UNITS).contains(&name.encode_utf16().count());
+    fits && !(is_device || is_short_name || is_changed)
 }
 
 /// Whether no name can contain it.

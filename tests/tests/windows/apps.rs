@@ -380,6 +380,55 @@ async fn an_open_file_delays_the_whole_change_until_it_is_closed() {
     assert_eq!(active.read(FILE), "second");
 }
 
+/// Wine's PowerShell reports success and does nothing.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "wine: two nodes"]
+async fn the_service_of_a_cluster_is_not_restarted_behind_its_back_and_foreign_files_stay_local() {
+    let pair = Pair::prepare().await;
+    pair.attach("--capture").await;
+    let Pair {
+        active,
+        passive,
+        admin,
+        ..
+    } = &pair;
+    active.line("kvagent wait --app shop").await.success();
+    let reports = async |text: &str| admin.run("app status shop").await.stdout.contains(text);
+    active.write(r"C:\planted", "");
+    std::os::unix::fs::chown(active.path(r"C:\planted"), Some(12_345), None).unwrap();
+    fs::rename(
+        active.path(r"C:\planted"),
+        active.path(r"C:\ProgramData\Shop\planted"),
+    )
+    .unwrap();
+    active
+        .until("the report", async || {
+            reports("planted is owned by another user").await
+        })
+        .await;
+
+    for (key, name, text) in [
+        ("1", "Name", "Shop"),
+        (r"1\Parameters", "ServiceName", "shopservice"),
+    ] {
+        active
+            .line(&format!(
+                r"reg add HKLM\Cluster\Resources\{key} /v {name} /d {text} /f"
+            ))
+            .await
+            .success();
+    }
+    let starts = active.read(r"C:\starts");
+    passive.write(FILE, "second");
+    active
+        .until("the report", async || {
+            reports("the failover cluster has not restarted it").await
+        })
+        .await;
+    assert_eq!(active.read(r"C:\starts"), starts);
+    assert!(!passive.path(r"C:\ProgramData\Shop\planted").exists());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "wine: a benchmark"]
 async fn figures_of_a_change_and_of_an_idle_agent() {

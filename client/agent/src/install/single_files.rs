@@ -25,6 +25,17 @@ pub(super) fn stage(desired: &DesiredSet) -> Result<Staged, InstallError> {
     let mut files = Vec::new();
     for file in &desired.files {
         let (folder, name) = open(&file.path)?;
+        #[cfg(windows)]
+        if let Some(foreign) =
+            holdfast_os::ForeignOwner::of(folder.path(), Some(file.access.owner.uid))
+        {
+            let (path, cause) = (file.path.clone(), foreign.into());
+            return Err(InstallError::Io {
+                path,
+                action: "write",
+                cause,
+            });
+        }
         if stage_file(&folder, name, file.access, &file.content, cfg!(windows))? {
             let name = name.to_owned();
             files.push(StagedFile { folder, name });
@@ -79,7 +90,11 @@ pub(super) fn present_access(path: &Path) -> Option<Access> {
     let mut access = entry.access;
     access.mode &= 0o777;
     let is_shared = folder.access().ok()?.is_world_writable();
-    if is_shared && !is_trusted_user(access.owner.uid) {
+    if cfg!(windows) {
+        // The file keeps its DACL, which says more.
+        access.owner = Owner::current();
+        access.mode |= 0o600;
+    } else if is_shared && !is_trusted_user(access.owner.uid) {
         access.owner = Owner::current();
         access.mode = 0o600 | (access.mode & 0o044);
     }

@@ -142,6 +142,10 @@ impl CertificateSettings {
                 "the machine's store exists only on Windows, and is filled from the files \"pem\"";
             return Err(InvalidField::new("store", why));
         }
+        if self.store && self.trust && (self.owner.is_some() || self.group.is_some()) {
+            let why = "that account could then choose the machine's root CAs; remove owner and group, since the files are public";
+            return Err(InvalidField::new("owner", why));
+        }
         if let Some(check) = &self.check {
             check.check().map_err(|invalid| invalid.within("check"))?;
         }

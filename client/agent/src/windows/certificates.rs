@@ -18,7 +18,7 @@ use holdfast_client::{
     guarded_fs,
 };
 use holdfast_os::{
-    Owner,
+    Directory, Owner,
     certificate_store::{self, NewKey, Store, thumbprint},
     replace_file,
 };
@@ -119,20 +119,15 @@ impl<'a> Stored<'a> {
                         .collect(),
                 )?;
                 match &keyed {
-                    Some(keyed) => import(
-                        keyed,
-                        &certificate,
-                        &format!("holdfast-{thumbprint}"),
-                        self.owner()?,
-                    )?,
-                    None => self.store.add(&certificate)?,
+                    Some(keyed) => import(keyed, &certificate, self.owner()?)?,
+                    None => self.store.insert(&certificate)?,
                 }
             }
             if let Some(keyed) = &keyed {
                 if !certificate_store::is_usable(&thumbprint, self.owner()?)? {
                     certificate_store::grant(&thumbprint, self.owner()?)?;
                 }
-                issuers(keyed).try_for_each(|issuer| Store::Intermediate.add(issuer))?;
+                issuers(keyed).try_for_each(|issuer| Store::Intermediate.insert(issuer))?;
             }
         }
         Ok(())
@@ -233,23 +228,25 @@ impl<'a> Stored<'a> {
     }
 
     fn added(&self) -> io::Result<BTreeSet<String>> {
-        match guarded_fs::read_to_string(self.added_file()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(BTreeSet::new()),
-            text => Ok(text?.lines().map(str::to_owned).collect()),
-        }
+        let found = Directory::open(self.folder).and_then(|it| it.read(self.added_file()));
+        // The owner of the set may write there, and must not choose what is deleted.
+        let own = found
+            .map_err(io::Error::other)?
+            .filter(|(entry, _)| !entry.is_foreign(None));
+        let text = own.map(|(_, text)| text).unwrap_or_default();
+        Ok(String::from_utf8_lossy(&text)
+            .lines()
+            .map(str::to_owned)
+            .collect())
     }
 
     fn save_added(&self, added: &BTreeSet<String>) -> io::Result<()> {
         let lines = String::from_iter(added.iter().map(|it| format!("{it}\n")));
-        replace_file(
-            guarded_fs::entry(self.added_file())?,
-            lines.as_bytes(),
-            0o644,
-        )
+        replace_file(self.folder.join(self.added_file()), lines.as_bytes(), 0o644)
     }
 
-    fn added_file(&self) -> PathBuf {
-        self.folder.join(format!(".added-to-{:?}", self.store))
+    fn added_file(&self) -> String {
+        format!(".added-to-{:?}", self.store)
     }
 }
 
@@ -257,12 +254,11 @@ fn issuers(keyed: &KeyedCertificate) -> impl Iterator<Item = &[u8]> {
     keyed.chain().certificates()[1..].iter().map(AsRef::as_ref)
 }
 
-fn import(
-    keyed: &KeyedCertificate,
-    certificate: &[u8],
-    name: &str,
-    owner: Owner,
-) -> io::Result<()> {
+fn import(keyed: &KeyedCertificate, certificate: &[u8], owner: Owner) -> io::Result<()> {
+    let name = &format!(
+        "holdfast-{:016x}",
+        getrandom::u64().map_err(io::Error::other)?
+    );
     let info = PrivateKeyInfoRef::try_from(keyed.key().pkcs8())
         .map_err(|it| io::Error::other(it.to_string()))?;
     if info.algorithm.oid == RSA {

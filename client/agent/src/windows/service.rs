@@ -28,7 +28,8 @@ pub(crate) async fn run(command: WindowsCommand) -> Result<ExitCode, CommandErro
             return Err(CommandError::new(Exit::Usage, why));
         }
         WindowsCommand::Install(install) => install.run().await?,
-        WindowsCommand::Uninstall(agents) => agents.uninstall()?,
+        WindowsCommand::Uninstall(agents) => agents.stop(true)?,
+        WindowsCommand::Stop(agents) => agents.stop(false)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -103,17 +104,22 @@ impl Agents {
             .collect()
     }
 
-    fn uninstall(&self) -> Result<(), CommandError> {
+    fn stop(&self, deletes: bool) -> Result<(), CommandError> {
         for (name, _) in self.selected() {
             let service = Service(&name);
             match service
                 .stop(Instant::now() + TIMEOUT)
-                .and_then(|_| service.delete())
+                .and_then(|_| if deletes { service.delete() } else { Ok(()) })
             {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                deleted => deleted.map_err(failed(&format!("delete the service {name}")))?,
+                deleted => {
+                    deleted.map_err(failed(&format!("stop or delete the service {name}")))?
+                }
             }
-            anstream::println!("the service {name} is deleted");
+            anstream::println!(
+                "the service {name} is {}",
+                if deletes { "deleted" } else { "stopped" }
+            );
         }
         Ok(())
     }
@@ -137,6 +143,11 @@ async fn install(name: &str, settings: &Path) -> Result<(), CommandError> {
     let deadline = || Instant::now() + TIMEOUT;
     if service.is_stopped().is_ok_and(|is_stopped| !is_stopped) {
         preflight::load(settings, None).await?;
+        // What one administrator owns, SYSTEM would refuse. The new file belongs to all of them.
+        write(
+            settings,
+            &guarded_fs::read_to_string(settings).map_err(failed("read the settings"))?,
+        )?;
         service
             .stop(deadline())
             .map_err(failed(&format!("stop the service {name}")))?;

@@ -48,6 +48,17 @@ pub(crate) async fn run_hook(
     let _ = restarting(name).set(2 * limit + RECOVERY_TIME);
     let result = match hook.action() {
         Action::Exec(exec) => hook::run_program(exec, context, limit).await,
+        _ if let Some(resource) = Service(name).cluster_resource() => {
+            let before = Service(name).process().map_err(failed)?;
+            let restarted = restart_resource(resource, context, 2 * limit).await;
+            let is_same = before.is_some() && Service(name).process().ok() == Some(before);
+            match restarted {
+                Ok(()) if is_same => Err(failed(io::Error::other(
+                    "the failover cluster has not restarted it",
+                ))),
+                restarted => restarted,
+            }
+        }
         _ => {
             let name = name.to_owned();
             let restarted =
@@ -142,6 +153,26 @@ fn is_working(report: &Report) -> bool {
         && !report.items.iter().any(|it| it.failed)
 }
 
+/// A cluster takes any other stop for a failure, and might start the service on another node while the agent starts it here.
+async fn restart_resource(
+    resource: String,
+    context: &HookContext,
+    limit: Duration,
+) -> Result<(), HookError> {
+    let mut context = context.clone();
+    context
+        .variables
+        .push(("HOLDFAST_RESOURCE".to_owned(), resource));
+    let exec = [
+        "powershell.exe",
+        "-NoProfile",
+        "-NonInteractive",
+        "-Command",
+        RESTART_RESOURCE,
+    ];
+    hook::run_program(&exec.map(str::to_owned), &context, limit).await
+}
+
 fn restart(service: Service<'_>, was_restarting: bool, limit: Duration) -> io::Result<()> {
     match service.stop(Instant::now() + limit)? || was_restarting {
         true => service.start(START_TRIAL, Instant::now() + limit),
@@ -165,6 +196,13 @@ fn service_of(set: &SetSettings) -> Option<&str> {
     set.hook.as_ref()?.service()
 }
 
+/// The resources that depend on it go offline with it, and return.
+const RESTART_RESOURCE: &str = "$ErrorActionPreference = 'Stop'; \
+    $own = Get-ClusterResource | Where-Object Name -eq $env:HOLDFAST_RESOURCE; \
+    if ($own.OwnerNode.Name -ne $env:COMPUTERNAME) { exit 0 }; \
+    $online = @($own.OwnerGroup | Get-ClusterResource | Where-Object State -eq 'Online'); \
+    $own | Stop-ClusterResource; \
+    @($own) + $online | Start-ClusterResource";
 static TURNS: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>> = Mutex::new(BTreeMap::new());
 /// Most services say that they run before they have read their settings.
 const START_TRIAL: Duration = Duration::from_secs(2);

@@ -52,7 +52,7 @@ fn sign_in_file(origin: &str, token: &str) -> io::Result<TempPath> {
     let mut file = tempfile::Builder::new()
         .prefix("kvctl-console-")
         .suffix(".html")
-        .tempfile()?;
+        .make(|path| holdfast_os::create_file(path, 0o600))?;
     file.write_all(page.into_string().as_bytes())?;
     Ok(file.into_temp_path())
 }

@@ -370,7 +370,13 @@ impl ContextFiles {
     fn lock(&self) -> Result<Option<fs::File>, EnrolmentError> {
         let folder = self.0.with_file_name("");
         guarded_fs::create_dir_all(&folder, 0o755).map_err(unusable(&folder))?;
-        let opened = fs::File::open(Path::new(".").join(folder));
+        let opened = match cfg!(windows) {
+            true => guarded_fs::open_to_write(
+                folder.join(".lock"),
+                holdfast_os::write_options(0o600).create(true),
+            ),
+            false => fs::File::open(Path::new(".").join(folder)),
+        };
         Ok(opened.ok().filter(|folder| folder.lock().is_ok()))
     }
 
@@ -381,6 +387,9 @@ impl ContextFiles {
         if self.0.exists() {
             return Err(EnrolmentError::Exists(self.0.clone()));
         }
+        // Another user may have placed it there.
+        #[cfg(windows)]
+        guarded_fs::entry(&path).map_err(unusable(&path))?;
         match guarded_fs::read_to_string(&path) {
             Ok(pem) => {
                 let key =

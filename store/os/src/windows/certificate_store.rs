@@ -61,7 +61,8 @@ pub fn grant(thumbprint: &str, owner: Owner) -> io::Result<()> {
     key.set_security(&descriptor.to_bytes())
 }
 
-/// Adds a certificate to the personal store, with a key that administrators and the accounts of `owner` can use. `name` is that of the key.
+/// Adds a certificate to the personal store, with a key that administrators and the accounts of `owner` can use. `name` is that of the key. Any user
+/// can create keys, so it must not be predictable.
 pub fn import(certificate: &[u8], key: NewKey<'_>, name: &str, owner: Owner) -> io::Result<()> {
     let certificate = match key {
         NewKey::Rsa(key) => with_rsa_key(certificate, key, name)?,
@@ -74,13 +75,9 @@ pub fn import(certificate: &[u8], key: NewKey<'_>, name: &str, owner: Owner) -> 
             found.ok_or_else(|| io::Error::other("Windows has not read the certificate"))?
         }
     };
-    let (key, access) = (PrivateKey::of(&certificate)?, Access { owner, mode: USE });
-    let present = Descriptor::from_bytes(&key.security()?)?;
-    if !present.access(Object::PrivateKey).is_private() || !names(&present, owner) {
-        let private =
-            Descriptor::of(access, Object::PrivateKey).expect("the mode does not inherit");
-        key.set_security(&private.to_bytes())?;
-    }
+    let private = Descriptor::of(Access { owner, mode: USE }, Object::PrivateKey);
+    PrivateKey::of(&certificate)?
+        .set_security(&private.expect("the mode does not inherit").to_bytes())?;
     Store::Personal
         .open()?
         .add_cert(&certificate, CertAdd::ReplaceExisting)
@@ -94,7 +91,7 @@ impl Store {
     }
 
     /// Adds a certificate without a key.
-    pub fn add(self, certificate: &[u8]) -> io::Result<()> {
+    pub fn insert(self, certificate: &[u8]) -> io::Result<()> {
         self.open()?
             .add_cert(&CertContext::new(certificate)?, CertAdd::UseExisting)
             .map(drop)
@@ -144,11 +141,11 @@ fn with_rsa_key(certificate: &[u8], key: &[u8], name: &str) -> io::Result<CertCo
         .provider(RSA_PROVIDER)
         .machine_keyset(true)
         .silent(true);
-    // An interrupted import may have left the container.
-    let container = options
-        .acquire(kind)
-        .or_else(|_| options.new_keyset(true).acquire(kind));
-    container?.import().import(key)?;
+    options
+        .new_keyset(true)
+        .acquire(kind)?
+        .import()
+        .import(key)?;
     let certificate = CertContext::new(certificate)?;
     let mut link = certificate.set_key_prov_info();
     link.container(name).provider(RSA_PROVIDER).type_(kind);

@@ -98,7 +98,7 @@ impl Descriptor {
         bytes
     }
 
-    /// Adds the accounts of an owner that it does not name yet.
+    /// Adds the accounts of an owner that do not have its rights yet.
     pub(super) fn grant(&mut self, access: Access, object: Object) {
         let Access { owner, mode } = access;
         for (account, bits) in [(owner.uid, mode >> 6), (owner.gid, mode >> 3)] {
@@ -150,8 +150,10 @@ impl Descriptor {
     }
 
     fn allow(&mut self, account: Sid, mask: u32, object: Object) {
-        let (is_named, sid) = (self.names(account), account.to_bytes());
-        let Some(entries) = self.entries.as_mut().filter(|_| !is_named) else {
+        let writes = |mask: u32| mask & ANY_WRITE != 0;
+        let suffices = |(sid, has): (Sid, u32)| sid == account && writes(has) >= writes(mask);
+        let (is_allowed, sid) = (self.allowed().any(suffices), account.to_bytes());
+        let Some(entries) = self.entries.as_mut().filter(|_| !is_allowed) else {
             return;
         };
         let head = [

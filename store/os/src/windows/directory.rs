@@ -15,14 +15,15 @@ use windows_sys::Win32::{
     Foundation::GENERIC_READ,
     Storage::FileSystem::{
         DELETE, FILE_READ_ATTRIBUTES, FILE_SHARE_READ, FILE_SHARE_WRITE, FILE_TRAVERSE,
-        FILE_WRITE_ATTRIBUTES, READ_CONTROL, WRITE_DAC,
+        FILE_WRITE_ATTRIBUTES, FILE_WRITE_DATA, READ_CONTROL, WRITE_DAC,
     },
 };
 
 use super::{
-    ForeignOwner,
+    AccountId, ForeignOwner,
     descriptor::{Descriptor, Object},
-    ffi, is_trusted_user,
+    ffi,
+    owner::is_foreign,
 };
 use crate::{
     Access, DirectoryError, Owner,
@@ -48,6 +49,7 @@ pub struct Entry {
     /// Whether the same file has other names, too.
     pub has_hard_links: bool,
     kind: fs::FileType,
+    owner: Option<AccountId>,
 }
 
 impl Directory {
@@ -116,7 +118,18 @@ impl Directory {
     pub fn make(&self, name: impl AsRef<OsStr>, access: Access) -> Result<Self, DirectoryError> {
         let path = self.new_path(name.as_ref())?;
         let descriptor = Descriptor::of(access, Object::Folder).map(|it| it.to_bytes());
-        ffi::create_folder(&path, descriptor.as_deref()).map_err(failed(&path, "create"))?;
+        let create = || {
+            ffi::create_folder(&path, descriptor.as_deref())?;
+            match descriptor {
+                Some(_) => Ok(()),
+                None => grant(
+                    &open_entry(&path, READ_CONTROL | WRITE_DAC)?,
+                    access,
+                    Object::Folder,
+                ),
+            }
+        };
+        create().map_err(failed(&path, "create"))?;
         self.enter(name)
     }
 
@@ -135,7 +148,12 @@ impl Directory {
         name: impl AsRef<OsStr>,
         access: Access,
     ) -> Result<File, DirectoryError> {
-        self.create_with(name.as_ref(), Descriptor::of(access, Object::File))
+        let file = self.create_with(name.as_ref(), Descriptor::of(access, Object::File))?;
+        if access.is_world_writable() {
+            grant(&file, access, Object::File)
+                .map_err(failed(&self.path.join(name.as_ref()), "create"))?;
+        }
+        Ok(file)
     }
 
     /// Like [`Self::create_file`], with the DACL of the file `old` that it will replace, or else that of this directory. A
@@ -147,33 +165,32 @@ impl Directory {
         access: Access,
     ) -> Result<File, DirectoryError> {
         let old = open_entry(&self.path.join(old.as_ref()), INSPECT);
-        let suits = |old: &Descriptor| {
-            let is_trusted = |owner| is_trusted_user(owner) || owner == access.owner.uid;
-            old.owner.is_some_and(is_trusted)
-                && (!access.is_private() || old.access(Object::File).is_private())
-        };
-        let Some(mut old) = old.and_then(|it| Descriptor::read(&it)).ok().filter(suits) else {
+        let Ok(mut old) = old.and_then(|it| Descriptor::read(&it)) else {
             return self.create_file(name, self.inherited_if_possible(access)?);
         };
-        if old.access(Object::File).is_private() {
+        let (account, was_private) = (access.owner.uid, old.access(Object::File).is_private());
+        if is_foreign(old.owner, Some(account)) || (access.is_private() && !was_private) {
+            let mode = if was_private {
+                access.mode & !0o007
+            } else {
+                access.mode
+            };
+            return self.create_file(name, self.inherited_if_possible(Access { mode, ..access })?);
+        }
+        // The new file has another owner, and an owner can always give itself access.
+        if old.owner == Some(account) || (was_private && !old.names(account)) {
             old.grant(access, Object::File);
         }
         self.create_with(name.as_ref(), Some(old))
     }
 
-    /// The access with which a new entry inherits the DACL of this directory, unless a private one would so become public, or be
-    /// closed to its owner.
+    /// The access with which a new entry inherits the DACL of this directory, unless a private one would so become public.
     pub fn inherited_if_possible(&self, access: Access) -> Result<Access, DirectoryError> {
-        let own = self.descriptor()?;
-        let is_open_to_owner = is_trusted_user(access.owner.uid) || own.names(access.owner.uid);
-        let inherits = match own.access(Object::Folder).is_private() {
-            true => is_open_to_owner,
-            false => !access.is_private(),
-        };
+        let inherits = !access.is_private() || self.access()?.is_private();
         let mode = if inherits {
-            0o777
+            access.mode | 0o002
         } else {
-            access.mode & !0o007
+            access.mode
         };
         Ok(Access { mode, ..access })
     }
@@ -235,7 +252,15 @@ impl Directory {
     /// Waits a moment for other programs to close a file, and fails if it still could not be replaced or deleted.
     pub fn until_replaceable(&self, name: impl AsRef<OsStr>) -> Result<(), DirectoryError> {
         let path = self.path.join(name.as_ref());
-        let opened = while_open(|| open_entry(&path, DELETE | FILE_READ_ATTRIBUTES)?.metadata());
+        // A program or library that is loaded can be opened to delete it, but is not deleted.
+        let is_code = |it: &OsStr| it.eq_ignore_ascii_case("dll") || it.eq_ignore_ascii_case("exe");
+        let write = if path.extension().is_some_and(is_code) {
+            FILE_WRITE_DATA
+        } else {
+            0
+        };
+        let opened =
+            while_open(|| open_entry(&path, DELETE | FILE_READ_ATTRIBUTES | write)?.metadata());
         match unless_missing(opened).map_err(failed(&path, "replace"))? {
             Some(found) if found.is_file() && found.permissions().readonly() => {
                 let why = "is read-only; remove that attribute";
@@ -343,12 +368,19 @@ impl Entry {
         } else {
             Object::File
         };
+        let descriptor = Descriptor::read(file)?;
         Ok(Self {
-            access: Descriptor::read(file)?.access(object),
+            owner: descriptor.owner,
+            access: descriptor.access(object),
             size: metadata.len(),
             has_hard_links: winapi_util::file::information(file)?.number_of_links() > 1,
             kind: metadata.file_type(),
         })
+    }
+
+    /// Whether it belongs neither to a trusted user nor to this account.
+    pub fn is_foreign(self, account: Option<AccountId>) -> bool {
+        is_foreign(self.owner, account)
     }
 
     /// Whether it is a regular file.
@@ -364,6 +396,17 @@ impl Entry {
     /// Whether it is a directory, and not a link to one.
     pub fn is_dir(self) -> bool {
         self.kind.is_dir()
+    }
+}
+
+/// An inherited DACL may give rights only to the creator of a file, which is not the service here.
+fn grant(file: &File, access: Access, object: Object) -> io::Result<()> {
+    let inherited = Descriptor::read(file)?;
+    let mut descriptor = inherited.clone();
+    descriptor.grant(access, object);
+    match descriptor.to_bytes() {
+        same if same == inherited.to_bytes() => Ok(()),
+        changed => ffi::set_file_security(file, &changed),
     }
 }
 

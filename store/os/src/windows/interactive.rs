@@ -86,7 +86,7 @@ pub fn detach(command: &mut Command) {
     command.creation_flags(CREATE_NEW_PROCESS_GROUP);
 }
 
-/// `None`: each user has a temporary folder that others cannot read.
+/// `None`: they cannot express a DACL. Use [`Directory::set_access`](crate::Directory::set_access).
 pub fn private_folder_permissions() -> Option<Permissions> {
     None
 }

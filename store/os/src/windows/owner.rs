@@ -93,15 +93,12 @@ impl ForeignOwner {
     /// The highest part of a path that belongs neither to a [trusted user](is_trusted_user) nor to `account`.
     pub fn of(path: &Path, account: Option<AccountId>) -> Option<Self> {
         let path = std::path::absolute(path).ok()?;
-        // File systems without owners, such as FAT, name Everyone.
-        let is_accepted =
-            |sid| is_trusted_user(sid) || [Some(Sid::EVERYONE), account].contains(&Some(sid));
         let foreign = |path: &Path| {
             let read = files::open_entry(path, READ_CONTROL).and_then(|it| Descriptor::read(&it));
             let owner = match read {
                 Ok(descriptor) => descriptor
                     .owner
-                    .filter(|sid| !is_accepted(*sid))?
+                    .filter(|sid| is_foreign(Some(*sid), account))?
                     .to_string(),
                 // An owner can hide from administrators. Others often may not inspect the folders above their own.
                 Err(error)
@@ -153,6 +150,11 @@ pub fn is_private_to(file: &File, owner: Owner) -> io::Result<bool> {
     let mut accounts = [named.uid, named.gid].into_iter().chain(descriptor.owner);
     let is_named = is_trusted_user(owner.uid) || descriptor.names(owner.uid);
     Ok(is_named && mode & 0o007 == 0 && accounts.all(|it| it == owner.uid || is_trusted_user(it)))
+}
+
+pub(super) fn is_foreign(owner: Option<Sid>, account: Option<AccountId>) -> bool {
+    // File systems without owners, such as FAT, name Everyone.
+    owner.is_some_and(|it| !is_trusted_user(it) && it != Sid::EVERYONE && Some(it) != account)
 }
 
 fn account(name: &str) -> Option<Sid> {

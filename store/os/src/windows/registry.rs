@@ -63,13 +63,9 @@ impl Key {
 
     /// Its values.
     pub fn values(&self) -> io::Result<Vec<Value>> {
-        let values = (0..).map_while(|index| ffi::value(&self.0, index).transpose());
-        let named = |(name, kind, data): (Vec<u16>, _, _)| Value {
-            name: OsString::from_wide(&name),
-            kind,
-            data,
-        };
-        values.map(|value| value.map(named)).collect()
+        (0..)
+            .map_while(|index| ffi::value(&self.0, index).transpose())
+            .collect()
     }
 
     /// Creates or replaces a value.

@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use windows_registry::LOCAL_MACHINE;
 use windows_service::{
     service::{
         Service as Handle, ServiceAccess, ServiceAction, ServiceActionType, ServiceErrorControl,
@@ -16,8 +17,11 @@ use windows_service::{
     service_manager::{ServiceManager, ServiceManagerAccess},
 };
 use windows_sys::Win32::Foundation::{
-    ERROR_SERVICE_ALREADY_RUNNING, ERROR_SERVICE_DOES_NOT_EXIST, ERROR_SERVICE_NOT_ACTIVE,
+    ERROR_DEPENDENT_SERVICES_RUNNING, ERROR_SERVICE_ALREADY_RUNNING, ERROR_SERVICE_DOES_NOT_EXIST,
+    ERROR_SERVICE_NOT_ACTIVE,
 };
+
+use super::registry::Key;
 
 /// A service, by its name. If it does not exist, the functions fail with `NotFound`.
 #[derive(Clone, Copy)]
@@ -111,6 +115,31 @@ impl Service<'_> {
         ))
     }
 
+    /// The id of its process, while it runs.
+    pub fn process(self) -> io::Result<Option<u32>> {
+        let status = self.open(ServiceAccess::QUERY_STATUS)?.query_status();
+        Ok(status.map_err(from_manager)?.process_id)
+    }
+
+    /// The name of the resource by which a failover cluster runs it, from the cluster's database on this node.
+    pub fn cluster_resource(self) -> Option<String> {
+        let resources = Key::open(RESOURCES).and_then(|it| it.subkeys()).ok()?;
+        resources.iter().find_map(|id| {
+            let resource = LOCAL_MACHINE
+                .open(format!(r"{RESOURCES}\{}", id.display()))
+                .ok()?;
+            let service = resource
+                .open("Parameters")
+                .ok()?
+                .get_string("ServiceName")
+                .ok()?;
+            resource
+                .get_string("Name")
+                .ok()
+                .filter(|_| service.eq_ignore_ascii_case(self.0))
+        })
+    }
+
     /// Stops it, and waits for that. Returns `false` if someone else has stopped it.
     pub fn stop(self, deadline: Instant) -> io::Result<bool> {
         let service = self.open(ServiceAccess::STOP | ServiceAccess::QUERY_STATUS)?;
@@ -119,6 +148,11 @@ impl Service<'_> {
         }
         match service.stop().map_err(from_manager) {
             Err(error) if has_code(&error, ERROR_SERVICE_NOT_ACTIVE) => return Ok(false),
+            Err(error) if has_code(&error, ERROR_DEPENDENT_SERVICES_RUNNING) => {
+                return Err(io::Error::other(
+                    "running services depend on it; use a command that restarts them, too",
+                ));
+            }
             stopped => stopped?,
         };
         until(&service, deadline, |state| state == ServiceState::Stopped).map(|_| true)
@@ -201,5 +235,6 @@ fn has_code(error: &io::Error, code: u32) -> bool {
     error.raw_os_error() == Some(code.cast_signed())
 }
 
+const RESOURCES: &str = r"Cluster\Resources";
 const RESTART_DELAY: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);

@@ -58,10 +58,10 @@ impl Sid {
 
     /// Whether it is a group to which any user may belong.
     pub(super) fn is_public(self) -> bool {
-        // Everyone and local logons; network, interactive, anonymous and authenticated logons; users and guests, also of a domain.
+        // Everyone; kinds of logons and of accounts, such as authenticated ones; users and guests, also of a domain, and its computers.
         matches!(
             (self.authority, self.parts()),
-            (1 | 2, _) | (5, [2 | 4 | 7 | 11] | [32, 545 | 546] | [21, .., 513 | 514])
+            (1 | 2, _) | (5, [1..=4 | 6 | 7 | 11 | 13..=15 | 113] | [32, 545 | 546 | 555] | [80, 0] | [21, .., 513..=515])
         )
     }
 

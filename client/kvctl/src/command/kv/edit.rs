@@ -124,6 +124,13 @@ pub(crate) fn private_folder() -> Result<tempfile::TempDir, CommandError> {
         folder.permissions(permissions);
     }
     let folder = folder.prefix("kvctl-edit-").tempdir();
+    #[cfg(windows)]
+    let folder = folder.and_then(|folder| {
+        let (owner, mode) = (holdfast_os::Owner::current(), 0o700);
+        let opened = holdfast_os::Directory::open(&holdfast_os::real_path(folder.path())?);
+        let protected = opened.and_then(|it| it.set_access(holdfast_os::Access { owner, mode }));
+        protected.map(|()| folder).map_err(std::io::Error::other)
+    });
     folder.map_err(|error| file_error(&std::env::temp_dir(), &error))
 }
 

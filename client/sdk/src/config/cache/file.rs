@@ -120,12 +120,7 @@ impl Cache {
     /// Renames the file, if there is one, so that no later state replaces it.
     pub(crate) fn set_aside(&self) -> Result<(), CacheError> {
         let extension = format!("{ASIDE}{:016x}", rand::random::<u64>());
-        let renamed = guarded_fs::entry(&self.path).and_then(|from| {
-            std::fs::rename(
-                from,
-                guarded_fs::entry(self.path.with_extension(extension))?,
-            )
-        });
+        let renamed = guarded_fs::rename(&self.path, self.path.with_extension(extension));
         match renamed {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.io("renamed", error)),
             _ => Ok(()),
