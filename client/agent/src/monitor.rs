@@ -11,6 +11,8 @@ mod status;
 mod systemd;
 mod usage;
 
+#[cfg(windows)]
+pub(crate) use self::fleet::FAILED_ITEM;
 #[cfg(test)]
 pub(crate) use self::systemd::STARTUP_TIMEOUT;
 pub(crate) use self::{

@@ -18,6 +18,8 @@ pub(crate) mod service_health;
 mod supervisor;
 mod trial;
 
+#[cfg(windows)]
+pub(crate) use self::app::Reinstall;
 pub(crate) use self::{error::ReconcileError, reconciler::Reconciler, supervisor::Supervisor};
 
 const WRITE_PANICKED: &str = "writing the files panicked; this is a bug in kvagent";

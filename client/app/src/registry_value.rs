@@ -71,6 +71,10 @@ pub(crate) fn decode(content: &[u8]) -> Option<(u32, Vec<u8>)> {
     }
     let ended =
         |text: &str| Vec::from_iter(text.encode_utf16().chain([0]).flat_map(u16::to_le_bytes));
+    let number = || match data.strip_prefix("0x") {
+        Some(digits) => u64::from_str_radix(digits, 16).ok(),
+        None => data.parse().ok(),
+    };
     let (_, kind) = *NAMES.iter().find(|(known, _)| *known == name)?;
     let data = match kind {
         TEXT | EXPANDED_TEXT => ended(&serde_json::from_str::<String>(data).ok()?),
@@ -82,8 +86,8 @@ pub(crate) fn decode(content: &[u8]) -> Option<(u32, Vec<u8>)> {
                 .chain([0, 0])
                 .collect()
         }
-        DWORD => data.parse::<u32>().ok()?.to_le_bytes().into(),
-        QWORD => data.parse::<u64>().ok()?.to_le_bytes().into(),
+        DWORD => u32::try_from(number()?).ok()?.to_le_bytes().into(),
+        QWORD => number()?.to_le_bytes().into(),
         _ => bytes()?,
     };
     Some((kind, data))
@@ -137,6 +141,7 @@ mod tests {
                 .map(|it| String::from_utf8(it).unwrap())
         };
         assert_eq!(normal("\u{feff}REG_QWORD  5\r\n").unwrap(), "REG_QWORD 5\n");
+        assert_eq!(normal("REG_DWORD 0x20").unwrap(), "REG_DWORD 32\n");
         assert_eq!(normal("hex(1) 41000000").unwrap(), "REG_SZ \"A\"\n");
         assert_eq!(
             normal("REG_MULTI_SZ [\"a\", \"\"]").unwrap(),

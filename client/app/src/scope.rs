@@ -8,7 +8,7 @@ use holdfast_os::{Directory, DirectoryError, Owner, windows_names::folded};
 use crate::{
     error::{AppError, require},
     places,
-    windows_path::{self, is_registry, is_windows, shown},
+    windows_path::{self, is_registry, is_windows, shown, unescape},
 };
 
 /// Paths are absolute text, as a manifest has them. They lie below the root on the disk.
@@ -44,14 +44,15 @@ impl Scope {
                     )
                 },
             )?;
-            let others = paths[..index].iter().map(String::as_str).chain(FORBIDDEN);
-            if let Some(other) = others
-                .chain([own.as_str()])
-                .find(|other| overlap(path, other))
-            {
+            let mut others = paths[..index]
+                .iter()
+                .map(String::as_str)
+                .chain(FORBIDDEN)
+                .chain([own.as_str()]);
+            if let Some(other) = others.find(|other| overlap(path, other)) {
                 let (path, other) = (shown(path), shown(other));
                 return Err(AppError::Invalid(format!(
-                    "{path} overlaps {other}, which cannot be part of the same app; name narrower paths"
+                    "{path} overlaps {other}, which is named twice or cannot be part of an app; name narrower paths"
                 )));
             }
         }
@@ -67,7 +68,7 @@ impl Scope {
         });
         for pattern in exclude.iter().chain(&temporary) {
             let pattern = if is_windows {
-                stored_pattern(pattern)
+                folded(&stored_pattern(pattern))
             } else {
                 pattern.clone()
             };
@@ -75,11 +76,7 @@ impl Scope {
                 absolute if absolute.starts_with('/') => absolute.to_owned(),
                 end => format!("**/{end}"),
             };
-            let mut glob = GlobBuilder::new(&pattern);
-            let glob = glob
-                .literal_separator(true)
-                .case_insensitive(is_windows)
-                .build();
+            let glob = GlobBuilder::new(&pattern).literal_separator(true).build();
             excluded.add(glob.map_err(invalid)?);
         }
         Ok(Self {
@@ -113,11 +110,18 @@ impl Scope {
 
     /// Whether a path is one of them or below one, and not excluded.
     pub fn contains(&self, path: &str) -> bool {
+        let is_excluded = |it: &Path| match it.to_str().filter(|it| is_windows(it)) {
+            // A name of the registry may be typed as it is, or as it is stored.
+            Some(it) => [it, &unescape(it).replace('\\', "/")]
+                .iter()
+                .any(|it| self.excluded.is_match(folded(it))),
+            None => self.excluded.is_match(it),
+        };
         self.paths.iter().any(|own| {
             let mut below = Path::new(path)
                 .ancestors()
                 .take_while(|it| it.starts_with(own));
-            is_within(path, own) && !below.any(|it| self.excluded.is_match(it))
+            is_within(path, own) && !below.any(is_excluded)
         })
     }
 
@@ -220,7 +224,7 @@ fn stored_pattern(typed: &str) -> String {
     let pattern = typed.replace('\\', "/");
     match pattern.split_once('/') {
         Some((_, key)) if windows_path::of_registry_key(typed).is_some() => format!("/HKLM:/{key}"),
-        Some((drive, _)) if drive.ends_with(':') => format!("/{pattern}"),
+        Some((drive, _)) if drive.len() == 2 && drive.ends_with(':') => format!("/{pattern}"),
         _ => pattern,
     }
 }
@@ -297,6 +301,9 @@ mod tests {
             r"c:\shop\id",
             r"HKLM\SOFTWARE\Shop\Cache",
             "@NodeId",
+            "@SCHLÜSSEL",
+            r"@a:b\c",
+            "@x%3Ay",
         ];
         let scope = scope(&["/C:/Shop", "/HKLM:/SOFTWARE/Shop"], &exclude).unwrap();
         for inside in [
@@ -313,6 +320,9 @@ mod tests {
             "/C:/Shop/a~",
             "/HKLM:/SOFTWARE/Shop/cache/@a",
             "/HKLM:/SOFTWARE/Shop/@nodeid",
+            "/HKLM:/SOFTWARE/Shop/@Schlüssel",
+            "/HKLM:/SOFTWARE/Shop/@a%3Ab%5Cc",
+            "/HKLM:/SOFTWARE/Shop/@x%3Ay",
         ] {
             assert!(!scope.contains(outside), "{outside}");
         }

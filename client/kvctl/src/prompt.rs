@@ -87,7 +87,7 @@ struct AlternateScreen;
 impl AlternateScreen {
     fn enter() -> Result<Self, CommandError> {
         // This makes a console of Windows obey the sequences.
-        drop(anstream::AutoStream::always_ansi(std::io::stderr()));
+        let _ = anstream::AutoStream::always_ansi(std::io::stderr());
         write("\x1b[?1049h\x1b[2J\x1b[H")?;
         Ok(Self)
     }

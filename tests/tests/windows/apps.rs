@@ -371,6 +371,17 @@ async fn an_open_file_delays_the_whole_change_until_it_is_closed() {
     };
     active.until("the report", is_reported).await;
     assert!(active.read(FILE) == "first" && has_port(active, 80).await);
+    // No service has failed, and either node could take over.
+    let waited = active
+        .line("kvagent wait --app shop --timeout 5s")
+        .await
+        .success();
+    assert!(waited.contains("the last good state"), "{waited}");
+    assert_eq!(
+        passive.line("kvagent wait --app shop").await.success(),
+        "shop: current\n"
+    );
+    assert_eq!(passive.read(FILE), "second");
     active.order(&["release"]).await;
     active
         .until("the change", async || {
@@ -378,6 +389,55 @@ async fn an_open_file_delays_the_whole_change_until_it_is_closed() {
         })
         .await;
     assert_eq!(active.read(FILE), "second");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "wine: two nodes"]
+async fn neither_a_save_at_the_stop_nor_a_failed_change_undoes_a_good_one() {
+    let pair = Pair::prepare().await;
+    pair.attach("--capture").await;
+    let Pair {
+        active,
+        passive,
+        admin,
+        ..
+    } = &pair;
+    active.line("kvagent wait --app shop").await.success();
+    active.write(r"C:\saves", "");
+    passive
+        .ok(&["shop", "set", KEY, "Port", "4", &dword(81)])
+        .await;
+    active
+        .until("a restart", async || {
+            active.read(r"C:\starts").ends_with("81\n")
+        })
+        .await;
+    active.line("kvagent wait --app shop").await.success();
+
+    passive
+        .ok(&["shop", "set", KEY, "Port", "4", &dword(0)])
+        .await;
+    active
+        .until("the last good settings", async || {
+            active.read(r"C:\starts").ends_with("81\n0\n81\n")
+        })
+        .await;
+    let starts = active.read(r"C:\starts");
+    active.order(&["write", FILE, "saved"]).await;
+    passive
+        .until("the save", async || {
+            passive.read(FILE) == "saved" && has_port(passive, 81).await
+        })
+        .await;
+    active
+        .until("a good status", async || {
+            admin.run("app status shop").await.code == Some(0)
+        })
+        .await;
+    assert_eq!(
+        (active.read(r"C:\starts"), &*active.read(FILE)),
+        (starts, "saved")
+    );
 }
 
 /// Wine's PowerShell reports success and does nothing.

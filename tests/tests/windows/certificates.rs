@@ -1,6 +1,8 @@
 //! Certificates in the stores of the machine. Wine keeps only RSA keys.
 
-use crate::{Node, cluster, install_agent};
+use holdfast_tests::harness::program::run_for;
+
+use crate::{Node, TIMEOUT, cluster, install_agent};
 
 const SETTINGS: &str = r"
 [[certificate]]
@@ -94,6 +96,21 @@ async fn the_store_follows_renewals_retirements_and_deletions() {
         .await;
     node.until("the retirement", async || !has(&node, "My", &first).await)
         .await;
+
+    // Wine cannot store its key.
+    node.write(r"C:\Shop\a", "");
+    let mut add = tokio::process::Command::from(node.command("wine"));
+    add.args(r"C:\Tools\kvctl.exe app add shop C:\Shop --dns shop.test".split(' '));
+    run_for(&mut add, 2 * TIMEOUT)
+        .await
+        .fails(1, &["its certificate: could not add"]);
+    assert!(
+        admin
+            .run("app status shop")
+            .await
+            .stdout
+            .contains("its certificate")
+    );
 
     let checked = node.line("kvagent check").await.success();
     assert!(

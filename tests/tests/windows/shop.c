@@ -1,6 +1,7 @@
 /* A service that knows nothing of Holdfast, and uses the registry, files and certificates through Windows alone.
  *
  * `shop service` runs the service. At each start it appends its value Port to C:\starts, and it fails if Port is 0.
+ * If C:\saves exists, it writes that value back when it stops.
  * It obeys the file C:\order, whose arguments are separated by tabs, and writes the result to C:\answer.
  * The same orders work as arguments, for a node on which the service is stopped. */
 
@@ -208,6 +209,8 @@ static void WINAPI serve(DWORD count, WCHAR **arguments) {
     fprintf(starts, "%lu\n", port);
     fclose(starts);
     while (WaitForSingleObject(stop, 20) == WAIT_TIMEOUT && port) obey_file();
+    if (GetFileAttributesW(L"C:\\saves") != INVALID_FILE_ATTRIBUTES)
+        RegSetKeyValueW(HKEY_LOCAL_MACHINE, L"SOFTWARE\\Shop\\Parameters", L"Port", REG_DWORD, &port, sizeof port);
     /* Real services also fail a moment after they have said that they run. */
     Sleep(port ? 0 : 500);
     status.dwCurrentState = SERVICE_STOPPED;

@@ -14,7 +14,7 @@ use crate::{
     agent::Agent,
     arguments::Wait,
     error::{CommandError, Exit, chain},
-    install::{Record, RecordFile, find_drift},
+    install::{Record, RecordFile, app::changes_of_whole, find_drift},
     settings::{SetSettings, Settings},
     values::{Feed, MirrorPool},
 };
@@ -32,17 +32,28 @@ pub(crate) async fn run(wait: &Wait) -> Result<ExitCode, CommandError> {
         return Err(CommandError::new(Exit::Usage, why));
     }
     let waits = sets.into_iter().map(async |set| {
-        let (set, mut obstacle) = (Arc::new(set), "no server has answered".to_owned());
+        let (set, mut obstacle) = (
+            Arc::new(set),
+            "the cluster's values have not arrived".to_owned(),
+        );
         let current = until_current(&settings, &set, &mut obstacle);
         let is_current = timeout(wait.timeout.get(), current).await == Ok(true);
         let record = RecordFile::read_unlocked(&settings.state, &set.name);
         let name = &set.name;
-        match installed_revision(&set, &record) {
-            Ok(_) if is_current => anstream::println!("{name}: current"),
-            Ok(revision) => anstream::println!(
+        let (revision, changed) = match installed_state(&set, &record) {
+            Ok(state) => state,
+            Err(why) => return Some(format!("{name}: {why}, and {obstacle}")),
+        };
+        match is_current {
+            true => anstream::println!("{name}: current"),
+            false => anstream::println!(
                 "{name}: the last good state, of revision {revision}, because {obstacle}"
             ),
-            Err(why) => return Some(format!("{name}: {why}, and {obstacle}")),
+        }
+        if changed > 0 {
+            anstream::println!(
+                "{name}: {changed} local change(s) are not published; see `kvctl app diff {name}`"
+            );
         }
         None
     });
@@ -64,14 +75,16 @@ async fn until_current(settings: &Settings, set: &Arc<SetSettings>, obstacle: &m
     };
     loop {
         let record = RecordFile::read_unlocked(&settings.state, &set.name);
-        let is_settled = record.pending.is_none() && installed_revision(set, &record).is_ok();
+        let is_settled = record.pending.is_none() && installed_state(set, &record).is_ok();
         let installed = record.installed.as_ref().filter(|_| is_settled);
         let has_hook_run = set.hook.is_none() || !record.is_hook_pending();
         *obstacle = match (
             build_from(&agent, &mut feed, set, &record).await,
             &record.failed,
         ) {
-            (Err(error), _) => error.to_string(),
+            (Err(error), _) => error
+                .to_string()
+                .replacen(&format!("{}: ", set.name), "", 1),
             (Ok(current), _) if installed.is_some_and(|it| it.digest == current.digest) => {
                 match has_hook_run {
                     true => return true,
@@ -97,8 +110,8 @@ async fn connect(settings: &Settings, set: &SetSettings) -> Result<(Agent, Feed)
     open_feed(&agent, set).await.map(|feed| (agent, feed))
 }
 
-/// Fails unless a whole state is in place, and is not known to be bad.
-fn installed_revision(set: &SetSettings, record: &Record) -> Result<u64, String> {
+/// Fails unless a whole state is in place, and is not known to be bad. Returns its revision, and the number of local changes of an app.
+fn installed_state(set: &SetSettings, record: &Record) -> Result<(u64, usize), String> {
     let installed = record.installed.as_ref().ok_or("nothing is installed")?;
     if record
         .failed
@@ -107,12 +120,15 @@ fn installed_revision(set: &SetSettings, record: &Record) -> Result<u64, String>
     {
         return Err("the installed state has failed".to_owned());
     }
+    if let Some(app) = &set.app {
+        return changes_of_whole(app, installed).map(|changes| (installed.revision, changes.len()));
+    }
     match find_drift(set, installed)
         .map_err(|error| chain(&error))?
         .first()
     {
         Some(difference) => Err(difference.clone()),
-        None => Ok(installed.revision),
+        None => Ok((installed.revision, 0)),
     }
 }
 

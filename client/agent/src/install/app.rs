@@ -11,6 +11,7 @@ use std::{
 
 use holdfast_app::{
     AppError, AppSettings, Changes, Kind, Manifest, Owners, Scope, digest, install, scan,
+    windows_path::shown,
 };
 
 use super::{Copies, Installed, Original, desired};
@@ -220,6 +221,30 @@ pub(crate) fn local_changes(scope: &Scope, installed: &Installed, present: &Mani
     changes
 }
 
+/// The local changes, if the installed files are whole: no path is lost, and no later installation has written a part of its files.
+pub(crate) fn changes_of_whole(
+    app: &AppSettings,
+    installed: &Installed,
+) -> Result<Changes, String> {
+    let scope = app.scope().map_err(|error| error.to_string())?;
+    let base = installed
+        .manifest
+        .clone()
+        .unwrap_or_default()
+        .within(&scope);
+    let present = scan(&scope, &base)
+        .map_err(|error| error.to_string())?
+        .manifest;
+    if let Some(path) = lost_paths(&scope, &base, &present).first() {
+        return Err(format!("{} is missing or empty", shown(path)));
+    }
+    let changes = local_changes(&scope, installed, &present);
+    match changes.len() == base.changes_to(&present).len() {
+        true => Ok(changes),
+        false => Err("the installation was interrupted".to_owned()),
+    }
+}
+
 /// What only a new installation repairs. Local changes are left in place.
 pub(super) fn damage(app: &AppSettings, installed: &Installed) -> Vec<String> {
     let (Some(base), Ok(scope), []) =
@@ -231,12 +256,7 @@ pub(super) fn damage(app: &AppSettings, installed: &Installed) -> Vec<String> {
     let lost = scan(&scope, base).map(|present| lost_paths(&scope, base, &present.manifest));
     lost.iter()
         .flatten()
-        .map(|path| {
-            format!(
-                "{} is missing or empty",
-                holdfast_app::windows_path::shown(path)
-            )
-        })
+        .map(|path| format!("{} is missing or empty", shown(path)))
         .collect()
 }
 

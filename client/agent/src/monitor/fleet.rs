@@ -14,6 +14,8 @@ use crate::certificate::CertificateSummary;
 
 /// Tells other agents that a rejected change, and not a stopped service, has made the hook fail.
 pub(crate) const FALLBACK_ITEM: &str = "fallback";
+/// Tells the passive nodes of Windows to avoid the offered revision. On Linux, the record of the service does that.
+pub(crate) const FAILED_ITEM: &str = "failed";
 
 /// Reports every change of a status, until the task is aborted.
 pub(crate) fn report_to_fleet(
@@ -109,6 +111,14 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
         let item = ReportItem {
             name: FALLBACK_ITEM.to_owned(),
             result: "the hook has succeeded with the last good files".to_owned(),
+            ..ReportItem::default()
+        };
+        report.items.insert(0, item);
+    }
+    if cfg!(windows) && status.has_failed {
+        let item = ReportItem {
+            name: FAILED_ITEM.to_owned(),
+            result: "the newest files do not work".to_owned(),
             ..ReportItem::default()
         };
         report.items.insert(0, item);

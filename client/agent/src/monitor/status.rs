@@ -70,6 +70,8 @@ pub(crate) struct SetStatus {
     pub(crate) is_damaged: bool,
     /// Whether the hook has succeeded with the files that stay because of `problem`, if only before a reboot.
     pub(crate) has_working_fallback: bool,
+    /// Whether the newest files are known not to work, and are not merely held up.
+    pub(crate) has_failed: bool,
     /// The node that installs a new certificate first.
     pub(crate) waits_for: Option<String>,
     /// Installations since the agent started.

@@ -38,12 +38,19 @@ pub(super) struct LocalFiles {
     pub(super) echoes: Option<u8>,
     /// Whether changes may be left from a time as the holder, rather than made on a standby.
     pub(super) may_be_leftovers: bool,
+    /// Until the service has the last installation.
+    #[cfg(windows)]
+    pub(super) reinstall: Option<Reinstall>,
     /// The digest of the files that the service had when an installation began.
     loaded: Option<String>,
     is_outdated: bool,
     /// Whether the service had loaded the last good files when others were installed.
     was_up_to_date: bool,
 }
+
+/// Repeats an installation. Other changes that the service has made since stay.
+#[cfg(windows)]
+pub(crate) type Reinstall = Arc<dyn Fn() -> Result<Changes, holdfast_app::AppError> + Send + Sync>;
 
 impl LocalFiles {
     pub(super) fn of(settings: &SetSettings) -> Option<Self> {
@@ -62,6 +69,8 @@ impl LocalFiles {
             discards_changes: false,
             echoes: None,
             may_be_leftovers: true,
+            #[cfg(windows)]
+            reinstall: None,
             loaded: None,
             is_outdated: false,
             was_up_to_date: false,
@@ -128,6 +137,22 @@ impl Reconciler {
         let merges = !std::mem::take(&mut local.discards_changes) && (captures || is_repair);
         let (scope, files, copies) = (Arc::clone(&local.scope), files.clone(), self.copies.clone());
         let node = self.place.node_name().unwrap_or_default().to_owned();
+        #[cfg(windows)]
+        {
+            let (scope, files, copies, before) =
+                (scope.clone(), files.clone(), copies.clone(), before.clone());
+            // With its own name, the node would win against the store.
+            let install = move || {
+                files.install(
+                    &scope,
+                    before.as_ref(),
+                    LocalChanges::Merge(""),
+                    &Lost::default(),
+                    &copies,
+                )
+            };
+            local.reinstall = Some(Arc::new(install));
+        }
 
         self.record.serial += 1;
         let mut pending = Installed::new(desired, self.record.serial, None);

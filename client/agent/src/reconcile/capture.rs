@@ -7,7 +7,9 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use holdfast_app::{App, AppError, Changes, Kind, Manifest, Scan, scan, windows_path::shown};
+use holdfast_app::{
+    App, AppError, Changes, Files, Kind, Manifest, Scan, scan, windows_path::shown,
+};
 use holdfast_client::{Condition, Transaction};
 use tokio::time::Instant;
 
@@ -194,6 +196,37 @@ impl Reconciler {
         held.map_or(Ok(()), |why| Err(Delay::Lasting(why)))
     }
 
+    /// If the stored files have failed, all files of the node that runs the service take their place. Otherwise its changes would
+    /// return with the failed ones, and be undone with them.
+    async fn instead_of_rejected(
+        &self,
+        stored: &Files,
+        found: &Local,
+    ) -> Result<Option<Local>, Delay> {
+        let failed = self
+            .record
+            .failed
+            .as_ref()
+            .filter(|_| !self.is_failed_set_installed());
+        let runs_alone = cfg!(windows) || self.usage().facts().fence.is_some();
+        let (Some(local), true) = (
+            &self.local,
+            runs_alone && failed.is_some_and(|it| stored.written <= it.revision),
+        ) else {
+            return Ok(None);
+        };
+        let own = found.base.merge(&found.base, &found.changes, None).manifest;
+        let base = stored.manifest.within(&local.scope);
+        // The store has deleted the contents that the failed change has replaced.
+        let scope = Arc::clone(&local.scope);
+        let scan = run_blocking(move || scan(&scope, &Manifest::default())).await;
+        Ok(Some(Local {
+            changes: base.changes_to(&own),
+            scan: scan.map_err(Delay::Briefly)?,
+            base,
+        }))
+    }
+
     async fn merge_into_store(&self, app: &App, found: &Local, is_last: bool) -> Result<(), Delay> {
         let failed = |error: AppError| Delay::Briefly(format!("of an error ({})", chain(&error)));
         let (node, mut is_checked) = (self.place.node_name(), false);
@@ -208,6 +241,8 @@ impl Reconciler {
                     "another change is being rolled out".to_owned(),
                 ));
             }
+            let whole = self.instead_of_rejected(&stored, found).await?;
+            let found = whole.as_ref().unwrap_or(found);
             let mut manifest = stored
                 .manifest
                 .merge(&found.base, &found.changes, node)

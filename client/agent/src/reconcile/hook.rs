@@ -57,10 +57,6 @@ pub(crate) enum HookError {
 pub(crate) async fn run(hook: &HookSettings, context: &HookContext) -> Result<(), HookError> {
     let timeout = hook.timeout.get();
     match hook.action() {
-        #[cfg(windows)]
-        _ if let Some(service) = hook.service() => {
-            crate::windows::unit::run_hook(service, hook, context).await
-        }
         Action::Exec(exec) => program::run(exec, context, timeout).await,
         #[cfg(windows)]
         Action::Signal(_) => unreachable!("the settings refuse it"),

@@ -135,6 +135,10 @@ impl Reconciler {
     async fn record_attempt(&mut self, serial: u64, attempt: &Attempt) {
         let attempts = self.record.attempts() + 1;
         self.loaded_at = Instant::now();
+        #[cfg(windows)]
+        if let Some(local) = self.local.as_mut().filter(|_| attempt.failure.is_none()) {
+            local.reinstall = None;
+        }
         if let Some(why) = &attempt.failure {
             tracing::warn!(set = %self.settings.name, attempts, why, "a hook failed");
         }
@@ -181,6 +185,12 @@ impl Reconciler {
         if let Some(hook) = self.settings.hook.as_ref().filter(|_| !skips_reload) {
             let folder = install::current_folder(&self.settings);
             let context = self.hook_context(folder, installed.revision);
+            #[cfg(windows)]
+            let result = {
+                let again = self.local.as_ref().and_then(|it| it.reinstall.clone());
+                crate::windows::unit::run_hook(hook, &context, again).await
+            };
+            #[cfg(not(windows))]
             let result = hook::run(hook, &context).await;
             crate::fault::crash_at("hook ran");
             attempt.failure = result.err().map(|error| chain(&error));

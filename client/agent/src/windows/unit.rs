@@ -12,65 +12,50 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_client::{Report, ReportState, Standing};
+use holdfast_client::{FleetEntry, Report, Standing};
 use holdfast_model::rollout::{HEALTH_ITEM, UNCHECKED};
 use holdfast_os::{Marker, services::Service};
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
 
 use crate::{
-    monitor::{FALLBACK_ITEM, HookStatus, Statuses},
+    monitor::{FAILED_ITEM, HookStatus, Statuses},
     reconcile::{
-        Supervisor,
+        Reinstall, Supervisor,
         hook::{self, HookContext, HookError},
     },
     settings::{Action, HookSettings, SetSettings},
 };
 
-/// Restarts the service, or runs the program that reloads it.
+/// Runs a hook, unless it is for a service that is stopped.
 pub(crate) async fn run_hook(
-    name: &str,
     hook: &HookSettings,
     context: &HookContext,
+    again: Option<Reinstall>,
 ) -> Result<(), HookError> {
+    let Some(name) = hook.service() else {
+        return hook::run(hook, context).await;
+    };
     // An app and its certificate have the same service.
     let turn = Arc::clone(TURNS.lock().entry(name.to_lowercase()).or_default());
     let _turn = turn.lock().await;
-    let failed = |cause| HookError::Service {
-        name: name.to_owned(),
-        cause,
-    };
     if !is_active(name) {
         return Ok(());
     }
-    let (limit, was_restarting) = (hook.timeout.get(), restarting(name).is_set());
-    // Without the right to set it, the agent has none to restart a service either.
-    let _ = restarting(name).set(2 * limit + RECOVERY_TIME);
-    let result = match hook.action() {
-        Action::Exec(exec) => hook::run_program(exec, context, limit).await,
-        _ if let Some(resource) = Service(name).cluster_resource() => {
-            let before = Service(name).process().map_err(failed)?;
-            let restarted = restart_resource(resource, context, 2 * limit).await;
-            let is_same = before.is_some() && Service(name).process().ok() == Some(before);
-            match restarted {
-                Ok(()) if is_same => Err(failed(io::Error::other(
-                    "the failover cluster has not restarted it",
-                ))),
-                restarted => restarted,
-            }
-        }
-        _ => {
-            let name = name.to_owned();
-            let restarted =
-                tokio::task::spawn_blocking(move || restart(Service(&name), was_restarting, limit));
-            restarted
-                .await
-                .map_err(io::Error::other)
-                .flatten()
-                .map_err(failed)
+    let was_restarting = restarting(name).is_set();
+    let marking = async {
+        loop {
+            // Without the right to set it, the agent has none to restart a service either.
+            let _ = restarting(name).set(RECOVERY_TIME);
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    // After an orderly stop, the failover cluster may be moving the service.
+    let result = tokio::select! {
+        biased;
+        never = marking => never,
+        result = reload(name, hook, context, again, was_restarting) => result,
+    };
+    // After an orderly stop, someone may be moving the service.
     let is_moved = matches!(&result, Err(HookError::Service { cause, .. }) if cause.kind() == io::ErrorKind::Interrupted);
     let is_left_stopped =
         result.is_err() && !is_moved && Service(name).is_stopped().unwrap_or(false);
@@ -80,6 +65,53 @@ pub(crate) async fn run_hook(
         Duration::ZERO
     });
     result
+}
+
+async fn reload(
+    name: &str,
+    hook: &HookSettings,
+    context: &HookContext,
+    again: Option<Reinstall>,
+    was_restarting: bool,
+) -> Result<(), HookError> {
+    let failed = |cause| HookError::Service {
+        name: name.to_owned(),
+        cause,
+    };
+    let limit = hook.timeout.get();
+    if let Action::Exec(exec) = hook.action() {
+        return hook::run_program(exec, context, limit).await;
+    }
+    let Some(resource) = Service(name).cluster_resource() else {
+        let name = name.to_owned();
+        let restarted =
+            spawn_blocking(move || restart(Service(&name), again, was_restarting, limit));
+        return restarted
+            .await
+            .map_err(io::Error::other)
+            .flatten()
+            .map_err(failed);
+    };
+    let before = Service(name).process().map_err(failed)?;
+    let reinstalling = async {
+        while Service(name).process().is_ok_and(|it| it.is_some())
+            || !Service(name).is_stopped().unwrap_or(true)
+        {
+            tokio::time::sleep(STOP_POLL_INTERVAL).await;
+        }
+        drop(spawn_blocking(move || reinstall(again)).await);
+        std::future::pending().await
+    };
+    tokio::select! {
+        restarted = restart_resource(resource, context, 2 * limit) => restarted?,
+        never = reinstalling => never,
+    }
+    match before.is_some() && Service(name).process().ok() == Some(before) {
+        true => Err(failed(io::Error::other(
+            "the failover cluster has not restarted it",
+        ))),
+        false => Ok(()),
+    }
 }
 
 /// Makes the set a standby if its service is stopped now.
@@ -125,32 +157,48 @@ async fn follow_active_node(agent: &Supervisor, set: &SetSettings) {
     else {
         return;
     };
-    let reports = entries
-        .iter()
-        .filter(|it| it.standing() != Standing::Stale)
-        .map(|it| &it.report);
-    let active = reports.filter(|it| it.subject.set_name() == Some(name) && is_working(it));
-    if let Some(report) = active.max_by_key(|it| it.revision) {
-        let has_fallen_back = report.state == ReportState::Rejected
-            && report.items.iter().any(|it| it.name == FALLBACK_ITEM);
-        usage.record(|facts| {
-            facts.worked = report.revision;
-            facts.rejected = if has_fallen_back { report.offered } else { 0 };
-        });
-    }
+    let of_set = entries.iter().filter(|it| {
+        it.standing() != Standing::Stale && it.report.subject.set_name() == Some(name)
+    });
+    let working = of_set
+        .clone()
+        .filter(|it| is_working(it))
+        .map(|it| it.report.revision)
+        .max();
+    let has_failed = |it: &&Report| it.items.iter().any(|item| item.name == FAILED_ITEM);
+    let failed = of_set
+        .map(|it| &it.report)
+        .filter(has_failed)
+        .max_by_key(|it| it.offered);
+    usage.record(|facts| match (working, failed) {
+        // What has failed on a node works on another, so it gets another chance.
+        (Some(revision), Some(failed)) if revision >= failed.offered => {
+            (facts.worked, facts.rejected) = (revision, 0);
+            facts.corrections = facts.corrections.max(revision);
+        }
+        (_, Some(failed)) => (facts.worked, facts.rejected) = (failed.revision, failed.offered),
+        (working, None) => (facts.worked, facts.rejected) = (working.unwrap_or(facts.worked), 0),
+    });
 }
 
-/// Whether a service runs with the reported files, and has passed its checks.
-fn is_working(report: &Report) -> bool {
+/// Whether a service has run with the reported files for a while, and has passed its checks.
+fn is_working(entry: &FleetEntry) -> bool {
+    let items = &entry.report.items;
     let has = |name: &str, result: &str| {
-        report
-            .items
+        items
             .iter()
             .any(|it| it.name == name && it.result == result)
     };
+    let unchanged = Duration::from_millis(
+        entry
+            .heard_at
+            .as_millis()
+            .saturating_sub(entry.since.as_millis()),
+    );
     has("hook", HookStatus::SUCCEEDED)
         && !has(HEALTH_ITEM, UNCHECKED)
-        && !report.items.iter().any(|it| it.failed)
+        && !items.iter().any(|it| it.failed)
+        && unchanged + entry.heard >= PROOF_TIME
 }
 
 /// A cluster takes any other stop for a failure, and might start the service on another node while the agent starts it here.
@@ -173,10 +221,24 @@ async fn restart_resource(
     hook::run_program(&exec.map(str::to_owned), &context, limit).await
 }
 
-fn restart(service: Service<'_>, was_restarting: bool, limit: Duration) -> io::Result<()> {
-    match service.stop(Instant::now() + limit)? || was_restarting {
+fn restart(
+    service: Service<'_>,
+    again: Option<Reinstall>,
+    was_restarting: bool,
+    limit: Duration,
+) -> io::Result<()> {
+    let has_stopped = service.stop(Instant::now() + limit)?;
+    reinstall(again);
+    match has_stopped || was_restarting {
         true => service.start(START_TRIAL, Instant::now() + limit),
         false => Ok(()),
+    }
+}
+
+/// Many services save their settings when they stop, and so undo the change. A failure must not keep the service stopped.
+fn reinstall(again: Option<Reinstall>) {
+    if let Some(Err(error)) = again.map(|install| install()) {
+        tracing::warn!(%error, "cannot write the change again after the service has stopped");
     }
 }
 
@@ -196,16 +258,19 @@ fn service_of(set: &SetSettings) -> Option<&str> {
     set.hook.as_ref()?.service()
 }
 
-/// The resources that depend on it go offline with it, and return.
+/// The resources that depend on it go offline with it, and return. The pause is for [`reinstall`].
 const RESTART_RESOURCE: &str = "$ErrorActionPreference = 'Stop'; \
     $own = Get-ClusterResource | Where-Object Name -eq $env:HOLDFAST_RESOURCE; \
     if ($own.OwnerNode.Name -ne $env:COMPUTERNAME) { exit 0 }; \
     $online = @($own.OwnerGroup | Get-ClusterResource | Where-Object State -eq 'Online'); \
     $own | Stop-ClusterResource; \
+    Start-Sleep -Seconds 1; \
     @($own) + $online | Start-ClusterResource";
 static TURNS: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>> = Mutex::new(BTreeMap::new());
 /// Most services say that they run before they have read their settings.
 const START_TRIAL: Duration = Duration::from_secs(2);
 /// For the last good files to return, or for Windows to restart the agent. Later, the service may run on another node.
-const RECOVERY_TIME: Duration = Duration::from_secs(10);
+const RECOVERY_TIME: Duration = Duration::from_secs(15);
+const PROOF_TIME: Duration = Duration::from_secs(10);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@ use std::{
 
 use holdfast_app::{App, AppName, Attachment, Definition, Kind, Manifest, Owners, scan};
 use holdfast_client::{
-    Client, Context, ReportState, Standing, guarded_fs,
+    Client, Context, FleetEntry, ReportState, Standing, guarded_fs,
     identity::{Enrolment, TokenOptions},
 };
 use holdfast_model::rollout::NOT_RUN;
@@ -214,7 +214,7 @@ impl Setup {
         }
         written?;
         if self.machine.uses_units() {
-            until_installed(app, &attachment, began).await?;
+            until_installed(app, &attachment, definition, began).await?;
             units::start_service(definition)?;
             session.output.info(format_args!(
                 "{name} is attached. `kvctl app attach {name}` attaches further nodes, and `kvctl app status {name}` shows all"
@@ -423,15 +423,17 @@ async fn enrol(
 async fn until_installed(
     app: &App,
     attachment: &Attachment,
+    definition: &Definition,
     began: holdfast_client::Timestamp,
 ) -> Result<(), CommandError> {
     let (name, deadline) = (app.name(), Instant::now() + START_TIMEOUT);
     let mut problem = "it has not reported".to_owned();
     while Instant::now() < deadline {
         let reports = status::reports(app).await?;
-        let own = reports
-            .iter()
-            .find(|it| it.report.node.as_ref() == Some(&attachment.node) && it.heard_at >= began);
+        let is_own = |it: &&FleetEntry| {
+            it.report.node.as_ref() == Some(&attachment.node) && it.heard_at >= began
+        };
+        let own = reports.iter().find(is_own);
         if let Some(report) = own.map(|entry| &entry.report) {
             let failed = report
                 .items
@@ -440,7 +442,15 @@ async fn until_installed(
             match failed.filter(|item| item.name == "hook") {
                 Some(item) => problem.clone_from(&item.result),
                 None if report.state == ReportState::Applied && report.revision > 0 => {
-                    return Ok(());
+                    let certificates = status::certificate_reports(app).await;
+                    match certificates.iter().find(is_own).map(|it| &it.report) {
+                        _ if definition.dns.is_empty() => return Ok(()),
+                        Some(it) if it.state != ReportState::Rejected && it.revision > 0 => {
+                            return Ok(());
+                        }
+                        Some(it) => problem = format!("its certificate: {}", it.detail),
+                        None => "it has not reported its certificate".clone_into(&mut problem),
+                    }
                 }
                 None => problem.clone_from(&report.detail),
             }

@@ -167,9 +167,5 @@ pub(super) fn headline(path: &str, old: Option<&Entry>, new: Option<&Entry>) -> 
         Some(Kind::Link(target)) => format!(" -> {target}"),
         _ => String::new(),
     };
-    // A path of Windows has no control characters, and its backslashes must stay single.
-    match shown == path {
-        true => escape(&format!("{verb:7} {path}{kind}{detail}")),
-        false => format!("{verb:7} {shown}{kind}{detail}"),
-    }
+    escape(&format!("{verb:7} {shown}{kind}{detail}"))
 }

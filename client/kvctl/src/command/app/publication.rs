@@ -153,8 +153,12 @@ impl Publication {
             .iter()
             .find(|it| !it.deleted)
             .map_or(0, |it| it.entry.modified.get());
+        let log = match app.definition().await.is_ok_and(|it| it.is_for_windows()) {
+            true => "the event log".to_owned(),
+            false => format!("`journalctl -u kvagent@{name}`"),
+        };
         Err(CommandError::failed(format!(
-            "the change was reverted: {}. The details are in `journalctl -u kvagent@{name}` on the node, and `kvctl app export {name} --revision {tried} --root DIR` saves the files that were tried. If the service was down before, add --now",
+            "the change was reverted: {}. The details are in {log} on the node, and `kvctl app export {name} --revision {tried} --root DIR` saves the files that were tried. If the service was down before, add --now",
             ended.reason
         )))
     }

@@ -2,9 +2,9 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use holdfast_app::{App, AppName, Definition, NOTE_ITEM};
+use holdfast_app::{App, AppName, Definition, NOTE_ITEM, windows_path::shown};
 use holdfast_client::{
-    Entry, FleetEntry, HistoryOptions, ReadError, Standing, services::ServiceError,
+    Entry, FleetEntry, HistoryOptions, ReadError, ReportState, Standing, services::ServiceError,
 };
 use holdfast_model::{
     rollout::{NOT_RUN, SILENT_MS},
@@ -78,7 +78,7 @@ pub(super) async fn list(session: &Session) -> Result<(), CommandError> {
         };
         [
             name.to_string(),
-            paths.join(", "),
+            Vec::from_iter(paths.iter().map(|it| shown(it))).join(", "),
             names(|_| true),
             names(|it| !it.problems.is_empty()),
         ]
@@ -196,13 +196,7 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
     let all = [
         (
             "paths",
-            Vec::from_iter(
-                definition
-                    .paths
-                    .iter()
-                    .map(|it| holdfast_app::windows_path::shown(it)),
-            )
-            .join(", "),
+            Vec::from_iter(definition.paths.iter().map(|it| shown(it))).join(", "),
         ),
         ("exclude", definition.exclude.join(", ")),
         ("unit", text(&definition.unit)),
@@ -223,7 +217,10 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
 pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
     let service = service(app).await?;
     let holder = service.as_ref().and_then(|service| service.holder.as_ref());
+    let certificates = certificate_reports(app).await;
     let describe = |entry: FleetEntry| {
+        let of_node = certificates.iter().find(|it| it.identity == entry.identity);
+        let certificate = of_node.filter(|it| it.report.state == ReportState::Rejected);
         let node = entry
             .report
             .node
@@ -250,7 +247,8 @@ pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
         let problems = silence
             .into_iter()
             .chain([report.detail])
-            .chain(items.map(|item| item.result));
+            .chain(items.map(|item| item.result))
+            .chain(certificate.map(|it| format!("its certificate: {}", it.report.detail)));
         Node {
             runs_service: holder.is_some_and(|holder| holder.node == node),
             state: standing.as_str(),
@@ -275,6 +273,19 @@ pub(super) async fn reports(app: &App) -> Result<Vec<FleetEntry>, CommandError> 
         .entries;
     entries.retain(|entry| entry.report.subject.set_name() == Some(app.name().as_str()));
     Ok(entries)
+}
+
+/// Those of its agents about its certificate, as far as the caller may see them.
+pub(super) async fn certificate_reports(app: &App) -> Vec<FleetEntry> {
+    let listed = app
+        .client()
+        .fleet()
+        .list(format!("certificates/{}/", app.name()))
+        .await;
+    let mut entries = listed.map(|it| it.entries).unwrap_or_default();
+    let own = format!("certificate:{}", app.name());
+    entries.retain(|entry| entry.report.subject.set_name() == Some(&own));
+    entries
 }
 
 /// `None` if the app has no failover, no agent has joined yet, or the caller may not see it.
