@@ -178,7 +178,7 @@ cat /proc/sys/kernel/random/uuid >id; printf 'added\r\n{%s}\r\n' "$(cat id)"; ca
             group.len() == 6
                 && group
                     .parse()
-                    .is_ok_and(|it: u32| it % 11 == 0 && it < 720_896)
+                    .is_ok_and(|it: u32| it.is_multiple_of(11) && it < 720_896)
         };
         assert!(
             password.len() == 55 && password.split('-').all(is_valid),

@@ -5,7 +5,7 @@ use std::{path::PathBuf, process::Command};
 use clap::Parser as _;
 
 use super::*;
-use crate::arguments::{self, Arguments, DEFAULT_SETTINGS};
+use crate::arguments::{self, Arguments, default_settings};
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()
@@ -48,7 +48,7 @@ fn unit_creates_the_default_folders() {
     let arguments::Command::Run(run) = exec_start(&unit).command else {
         panic!("the unit does not run the agent");
     };
-    assert_eq!(run.config, Path::new(DEFAULT_SETTINGS));
+    assert_eq!(run.config, default_settings());
     let state = Path::new("/var/lib").join(setting(&unit, "StateDirectory"));
     assert_eq!(state, default_state());
     let writable = setting(&unit, "ReadWritePaths");
