@@ -97,7 +97,21 @@ async fn the_store_follows_renewals_retirements_and_deletions() {
     node.until("the retirement", async || !has(&node, "My", &first).await)
         .await;
 
-    // Wine cannot store its key.
+    node.write(r"C:\Till\a", "");
+    node.line(r"kvctl app add till C:\Till --dns till.test")
+        .await
+        .success();
+    let checked = node
+        .line(r"kvagent check --config C:\ProgramData\Holdfast\apps\till.toml")
+        .await
+        .success();
+    assert!(
+        checked.contains("confirmed: the machine's store has certificate[till]"),
+        "{checked}"
+    );
+
+    // Wine cannot store this key.
+    admin.ok("certificate issue shop --dns shop.test").await;
     node.write(r"C:\Shop\a", "");
     let mut add = tokio::process::Command::from(node.command("wine"));
     add.args(r"C:\Tools\kvctl.exe app add shop C:\Shop --dns shop.test".split(' '));
@@ -120,11 +134,7 @@ async fn the_store_follows_renewals_retirements_and_deletions() {
     admin.ok("certificate destroy web --yes").await;
     node.until("the deletion", async || !has(&node, "My", &web[2]).await)
         .await;
-    assert_eq!(
-        node.ok(&["shop", "certificates", "My"])
-            .await
-            .lines()
-            .count(),
-        3
-    );
+    // Three of `data` stay, and that of `till`.
+    let left = node.ok(&["shop", "certificates", "My"]).await;
+    assert_eq!(left.lines().count(), 4);
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use holdfast_app::{App, Definition, Manifest, Scan, Scope, scan};
 use holdfast_client::{
     Retention, Transaction,
-    certificates::{CertificateName, CertificatePart, IssueCertificate},
+    certificates::{CertificateName, CertificatePart, IssueCertificate, KeyAlgorithm},
     limits,
 };
 use serde_json::json;
@@ -279,6 +279,8 @@ async fn issue_certificate(
     }
     let certificate = IssueCertificate {
         names: definition.dns.clone(),
+        // The CryptoAPI, which many services of Windows use, has no other keys.
+        algorithm: definition.is_for_windows().then_some(KeyAlgorithm::Rsa3072),
         ..IssueCertificate::default()
     };
     app.client()

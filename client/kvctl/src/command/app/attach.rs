@@ -443,8 +443,11 @@ async fn until_installed(
                 Some(item) => problem.clone_from(&item.result),
                 None if report.state == ReportState::Applied && report.revision > 0 => {
                     let certificates = status::certificate_reports(app).await;
+                    let Some(certificates) = certificates.filter(|_| !definition.dns.is_empty())
+                    else {
+                        return Ok(());
+                    };
                     match certificates.iter().find(is_own).map(|it| &it.report) {
-                        _ if definition.dns.is_empty() => return Ok(()),
                         Some(it) if it.state != ReportState::Rejected && it.revision > 0 => {
                             return Ok(());
                         }

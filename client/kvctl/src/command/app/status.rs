@@ -217,7 +217,7 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
 pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
     let service = service(app).await?;
     let holder = service.as_ref().and_then(|service| service.holder.as_ref());
-    let certificates = certificate_reports(app).await;
+    let certificates = certificate_reports(app).await.unwrap_or_default();
     let describe = |entry: FleetEntry| {
         let of_node = certificates.iter().find(|it| it.identity == entry.identity);
         let certificate = of_node.filter(|it| it.report.state == ReportState::Rejected);
@@ -275,17 +275,13 @@ pub(super) async fn reports(app: &App) -> Result<Vec<FleetEntry>, CommandError> 
     Ok(entries)
 }
 
-/// Those of its agents about its certificate, as far as the caller may see them.
-pub(super) async fn certificate_reports(app: &App) -> Vec<FleetEntry> {
-    let listed = app
-        .client()
-        .fleet()
-        .list(format!("certificates/{}/", app.name()))
-        .await;
-    let mut entries = listed.map(|it| it.entries).unwrap_or_default();
+/// Those of its agents about its certificate. `None` if the caller cannot see them.
+pub(super) async fn certificate_reports(app: &App) -> Option<Vec<FleetEntry>> {
+    let prefix = format!("certificates/{}/", app.name());
+    let mut entries = app.client().fleet().list(prefix).await.ok()?.entries;
     let own = format!("certificate:{}", app.name());
     entries.retain(|entry| entry.report.subject.set_name() == Some(&own));
-    entries
+    Some(entries)
 }
 
 /// `None` if the app has no failover, no agent has joined yet, or the caller may not see it.
