@@ -319,13 +319,15 @@ async fn a_change_that_stops_the_service_is_undone_on_both_nodes() {
         })
         .await;
     assert!(active.is_running("ShopService").await);
-    assert!(
-        passive
-            .line("kvagent wait --app shop")
-            .await
-            .success()
-            .contains("last good")
-    );
+    // The passive node looks at the reports each second, which include its own.
+    for _ in 0..5 {
+        let waited = passive.line("kvagent wait --app shop").await.success();
+        assert!(
+            waited.contains("last good") && has_port(passive, 81).await,
+            "{waited}"
+        );
+        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+    }
 
     active.set_active(false).await;
     let starts = active.read(r"C:\starts");

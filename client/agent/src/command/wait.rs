@@ -121,7 +121,16 @@ fn installed_state(set: &SetSettings, record: &Record) -> Result<(u64, usize), S
         return Err("the installed state has failed".to_owned());
     }
     if let Some(app) = &set.app {
-        return changes_of_whole(app, installed).map(|changes| (installed.revision, changes.len()));
+        // A killed agent may have written all, some or none of the next files.
+        let mut installed = installed.clone();
+        if let Some(next) = &record.pending {
+            if changes_of_whole(app, next).is_ok_and(|changes| changes.is_empty()) {
+                return Ok((next.revision, 0));
+            }
+            installed.interrupted.extend(next.manifest.clone());
+        }
+        return changes_of_whole(app, &installed)
+            .map(|changes| (installed.revision, changes.len()));
     }
     match find_drift(set, installed)
         .map_err(|error| chain(&error))?

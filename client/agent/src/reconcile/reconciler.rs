@@ -461,7 +461,7 @@ impl Reconciler {
         let is_proven = self.record.failed.as_ref().is_some_and(|it| it.is_proven);
         self.status.has_working_fallback = self.status.problem.is_some()
             && (is_proven || self.status.hook == HookStatus::Succeeded);
-        self.status.has_failed = self.record.failed.is_some();
+        self.status.has_failed = self.record.failed.is_some() && !self.is_failed_set_installed();
         self.status.certificate = self.certificate_status();
         self.status.notes = self.notes();
         self.publish_trial();

@@ -165,7 +165,10 @@ async fn follow_active_node(agent: &Supervisor, set: &SetSettings) {
         .filter(|it| is_working(it))
         .map(|it| it.report.revision)
         .max();
-    let has_failed = |it: &&Report| it.items.iter().any(|item| item.name == FAILED_ITEM);
+    // Until a node has gone back, its revision is the failed one.
+    let has_failed = |it: &&Report| {
+        it.revision < it.offered && it.items.iter().any(|item| item.name == FAILED_ITEM)
+    };
     let failed = of_set
         .map(|it| &it.report)
         .filter(has_failed)

@@ -150,6 +150,19 @@ async fn an_interrupted_installation_is_completed_and_a_lost_folder_restored_wit
             .unwrap();
         second.start_with(&[("HOLDFAST_DIE_AT", step)]);
         until(step, || second.agent.as_mut().unwrap().exited().is_some()).await;
+        let mut command =
+            tokio::process::Command::new(holdfast_tests::harness::binaries::kvagent());
+        command
+            .args(["wait", "--timeout", "300ms", "--config"])
+            .arg(second.settings());
+        let waited = holdfast_tests::harness::program::run(&mut command).await;
+        let is_whole = second.read("a") == second.read("b");
+        assert_eq!(
+            waited.code == Some(0),
+            is_whole,
+            "{step}: {}",
+            waited.stderr
+        );
         second.start();
         until("the reload", || {
             second.reloads().last() == Some(&value.repeat(2))
