@@ -330,6 +330,11 @@ async fn a_change_that_stops_the_service_is_undone_on_both_nodes() {
     }
 
     active.set_active(false).await;
+    let waited = active.line("kvagent wait --app shop").await.success();
+    assert!(
+        waited.contains("last good") && !waited.contains("on the active node"),
+        "{waited}"
+    );
     let starts = active.read(r"C:\starts");
     push(82).await.success();
     assert_eq!(

@@ -212,7 +212,14 @@ impl Node {
             .unwrap()
             .flatten()
             .flat_map(|it| it.file_name().to_string_lossy().parse());
-        ids.filter(|id| read(id, "comm").trim() == name && read(id, "environ").contains(&prefix))
+        // Wine gives a process the name of its first thread, so `comm` is useless.
+        let runs = |id: &u32| {
+            read(id, "cmdline")
+                .split('\0')
+                .take(1)
+                .any(|it| it.contains(name))
+        };
+        ids.filter(|id| runs(id) && read(id, "environ").contains(&prefix))
             .collect()
     }
 

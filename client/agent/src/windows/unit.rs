@@ -173,12 +173,21 @@ async fn follow_active_node(agent: &Supervisor, set: &SetSettings) {
         .map(|it| &it.report)
         .filter(has_failed)
         .max_by_key(|it| it.offered);
+    let avoided = agent
+        .statuses
+        .subscribe()
+        .borrow()
+        .get(name)
+        .filter(|it| it.has_failed)
+        .map(|it| it.offered);
     usage.record(|facts| match (working, failed) {
         // What has failed on a node works on another, so it gets another chance.
         (Some(revision), Some(failed)) if revision >= failed.offered => {
             (facts.worked, facts.rejected) = (revision, 0);
             facts.corrections = facts.corrections.max(revision);
         }
+        // The report of a node that follows this one must not make its last good files look outdated.
+        (_, Some(failed)) if avoided >= Some(failed.offered) => {}
         (_, Some(failed)) => (facts.worked, facts.rejected) = (failed.revision, failed.offered),
         (working, None) => (facts.worked, facts.rejected) = (working.unwrap_or(facts.worked), 0),
     });
