@@ -56,7 +56,7 @@ pub fn is_registry_value(path: &str) -> bool {
     is_registry(path) && split(path).1.starts_with(VALUE)
 }
 
-/// The stored form of an absolute path on this machine. The reverse of [`on_machine`].
+/// The stored form of an absolute path on this machine.
 pub fn stored(path: &Path) -> String {
     let path = path.to_string_lossy();
     match path
