@@ -1,6 +1,7 @@
 //! `app`: puts an existing service on several nodes, with its files unchanged. See [`holdfast_app`].
 
 mod add;
+mod agent_settings;
 mod attach;
 mod detach;
 pub(crate) mod diff;

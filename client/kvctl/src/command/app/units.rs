@@ -9,7 +9,7 @@ use std::{
 use holdfast_app::{AppName, Attachment, Definition};
 use holdfast_client::guarded_fs;
 
-use super::attach::{SETTINGS_MODE, check_settings, output_of, restore_file, write_file};
+use super::agent_settings::{SETTINGS_MODE, check_settings, output_of, restore_file, write_file};
 use crate::{command::kv::edit::file_error, error::CommandError};
 
 /// Fails unless this process can change the units, and they exist.

@@ -5,7 +5,7 @@ use std::path::Path;
 use holdfast_app::{AppName, Attachment, Definition};
 use holdfast_os::{Owner, services::Service};
 
-use super::attach::{kvagent, output_of, write_settings};
+use super::agent_settings::{kvagent, output_of, write_settings};
 use crate::error::CommandError;
 
 /// Fails unless this process can change services, and that of the app exists.
