@@ -35,6 +35,12 @@ escrow_settings() {
     printf '[[escrow]]\nname = "disk"\nexec = ["/bin/sh", "-c", "cat > %s"]\n' "$HOME/deposited"
 }
 
+# Adds the app `till` on a machine in the folder `node`.
+add_app() {
+    mkdir -p node/etc/till && echo first >node/etc/till/a &&
+        kvctl app add till /etc/till --root node --config till.toml --node db7 --check '! grep -q bad node/etc/till/a' --reload true
+}
+
 # signal_agents SIGNAL: only those that this script has started in the background.
 signal_agents() {
     for pid in $(pgrep -P "$PPID" -x kvagent); do

@@ -7,9 +7,11 @@ use super::{shell::Shell, transcript};
 #[tokio::test]
 #[ignore = "ci: slow"]
 async fn command_lines_of_earlier_releases_have_the_same_results() {
-    for release in Release::all() {
-        repeat(&release, Shell::new(None, None), true).await;
-    }
+    let releases = Release::all();
+    let repetitions = releases
+        .iter()
+        .map(|release| repeat(release, Shell::new(None, None), true));
+    futures::future::join_all(repetitions).await;
 }
 
 #[tokio::test]
@@ -63,6 +65,7 @@ const VARYING: &[&str] = &[
     "cluster_time",
     "asked_at",
     "backup_at",
+    "confirmed_at",
     "created_at",
     "deposited_at",
     "expires_at",

@@ -63,14 +63,45 @@ async fn backups_of_earlier_releases_are_restored() {
 async fn caches_of_earlier_releases_start_a_command_without_servers() {
     for release in Release::all() {
         let mut shell = unpack(&release).await;
-        // The cache contains the address, too. Nothing else may answer there.
-        let context = Context::load(shell.folder.join("shop/shop.toml")).unwrap();
-        let bind = || async { TcpListener::bind(&context.endpoints[0]).ok() };
-        let _silent = wait::until("the recorded address", Duration::from_secs(60), bind)
-            .await
-            .unwrap();
+        let _silent = silence(&shell).await;
         let expected = fs::read_to_string(shell.folder.join("environment")).unwrap();
         assert_eq!(shell.succeed("cached_environment").await, expected);
+    }
+}
+
+/// The newest files in its cache are ones that the released agent has rejected.
+#[tokio::test]
+#[ignore = "ci: needs root"]
+async fn an_attached_app_gets_its_last_good_files_without_servers() {
+    for release in Release::all() {
+        let mut shell = unpack(&release).await;
+        let Ok(settings) = fs::read_to_string(shell.folder.join("till.toml")) else {
+            continue;
+        };
+        // The record names the files by their whole paths.
+        let settings: toml::Table = settings.parse().unwrap();
+        let root = Path::new(settings["set"][0]["app"]["root"].as_str().unwrap());
+        let (home, name) = (root.parent().unwrap(), root.parent().unwrap().file_name());
+        let _home = tempfile::Builder::new()
+            .prefix(name.unwrap())
+            .rand_bytes(0)
+            .tempdir_in(home.parent().unwrap())
+            .unwrap();
+        let _silent = silence(&shell).await;
+        shell.set("OLD", home.display());
+        shell
+            .succeed("mv node till.toml $OLD && rm -r $OLD/node/etc/till")
+            .await;
+        shell
+            .run("env -C $OLD kvagent run --config till.toml &")
+            .await;
+        shell.succeed("retry grep first $OLD/node/etc/till/a").await;
+        let copies = "kvagent copies --config $OLD/till.toml";
+        let restore =
+            format!("{copies} --restore $({copies} | awk 'NR == 2 {{ print $1 }}') --to copy");
+        shell.succeed(&restore).await;
+        assert_eq!(shell.succeed("cat copy").await, "replaced\n");
+        shell.stop();
     }
 }
 
@@ -123,6 +154,15 @@ async fn unpack(release: &Release) -> Shell {
     let age = jiff::Timestamp::now().as_second() - written.as_second();
     shell.set("HOLDFAST_CLOCK_AHEAD_S", -age);
     shell
+}
+
+/// Caches contain the address of the node, too. Nothing else may answer there.
+async fn silence(shell: &Shell) -> TcpListener {
+    let context = Context::load(shell.folder.join("shop/shop.toml")).unwrap();
+    let bind = || async { TcpListener::bind(&context.endpoints[0]).ok() };
+    wait::until("the recorded address", Duration::from_secs(60), bind)
+        .await
+        .unwrap()
 }
 
 /// What `kvctl backup create` printed.
