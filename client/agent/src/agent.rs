@@ -4,12 +4,11 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use holdfast_client::{Client, ClientOptions, Context, MemberFile, Place, default_instance};
 use holdfast_os::{StopSignals, modes};
-use tokio::sync::watch;
 
 use crate::{
     error::CommandError,
     monitor::{Health, Notifier, Statuses, report_to_fleet},
-    reconcile::Supervisor,
+    reconcile::{Drivers, Supervisor},
     settings::{SetSettings, Settings},
     values::MirrorPool,
 };
@@ -51,17 +50,20 @@ impl Agent {
         Health::new(names, self.supervisor.statuses.subscribe())
     }
 
-    /// Keeps the sets up to date and reports their status until `end`.
-    pub(crate) async fn run_until(self, sets: Vec<Arc<SetSettings>>, end: impl Future) {
-        let (stop, stopped) = watch::channel(false);
-        let _notifier = Notifier::start(self.health(&sets));
+    /// Runs the planners and reports the status of their sets until `end`. They still run during `last`.
+    pub(crate) async fn run_until(
+        &self,
+        sets: &[Arc<SetSettings>],
+        mut drivers: Drivers,
+        end: impl Future,
+        last: impl Future,
+    ) {
+        let _notifier = Notifier::start(self.health(sets));
         let place = self.supervisor.place.clone();
         let reporting = report_to_fleet(&self.client, place, self.supervisor.statuses.subscribe());
-        let reconciling = tokio::spawn(self.supervisor.run(sets, stopped));
-        end.await;
-        stop.send_replace(true);
+        drivers.run_until(end).await;
         // Lets a running hook finish, within the time that systemd allows.
-        if tokio::time::timeout(SHUTDOWN_TIMEOUT, reconciling)
+        if tokio::time::timeout(SHUTDOWN_TIMEOUT, drivers.finish())
             .await
             .is_err()
         {
@@ -69,6 +71,8 @@ impl Agent {
                 "stopping a hook that is still running; it runs again at the next start"
             );
         }
+        last.await;
+        drivers.close().await;
         reporting.abort();
     }
 }

@@ -35,11 +35,11 @@ use holdfast_os::{Access, Directory, Owner};
 
 pub(crate) use self::{
     copies::{Copies, CopyError, Original},
-    desired::DesiredSet,
+    desired::{BuildError, DesiredSet},
     diff::diff,
     drift::find_drift,
     foreign::keep_foreign_files,
-    record::{FailedSet, HookRun, Installed, Record, RecordError, RecordFile, now_ms},
+    record::{HookRun, Installed, Recipe, Record, RecordError, RecordFile, now_ms},
 };
 use self::{desired::DesiredFile, diff::FileOnDisk, record::InstalledFile};
 use crate::settings::{SetSettings, Target};

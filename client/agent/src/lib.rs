@@ -25,7 +25,7 @@
 //! Services that use the SDK can connect through the agent's socket: see `socket`. Others use a client of Vault: see `vault`.
 //!
 //! Modules: `settings` is the configuration file; `values` are the keys at one revision; `render` builds file
-//! contents from them; `install` writes sets to disk; `reconcile` keeps each set up to date and runs its hook;
+//! contents from them; `install` writes sets to disk; `reconcile` carries out what the [planner](holdfast_plan) decides;
 //! `monitor` reports the status to the cluster, systemd and monitoring systems; `exec` runs a command with keys
 //! as environment variables; `enroll` gets the agent's identity; `escrow` deposits secrets of this machine;
 //! `service` runs a service on one node of several; `preflight` finds what would keep settings from working; `reload` applies new ones;

@@ -9,10 +9,9 @@ mod removed;
 mod status;
 #[cfg_attr(windows, path = "windows/no_systemd.rs")]
 mod systemd;
-mod usage;
 
 #[cfg(windows)]
-pub(crate) use self::fleet::FAILED_ITEM;
+pub(crate) use self::fleet::{FAILED_ITEM, PROVEN_ITEM, SECOND_STEP};
 #[cfg(test)]
 pub(crate) use self::systemd::STARTUP_TIMEOUT;
 pub(crate) use self::{
@@ -22,9 +21,7 @@ pub(crate) use self::{
     own_report::OwnReport,
     removed::withdraw_removed,
     status::{
-        CertificateStatus, FileStatus, HookStatus, Progress, ServiceHealth, SetStatus, Sets,
-        Statuses,
+        AppStatus, CertificateStatus, FileStatus, HookStatus, ServiceHealth, SetStatus, Statuses,
     },
     systemd::Notifier,
-    usage::{Remedy, Usage},
 };

@@ -34,7 +34,12 @@ pub(crate) async fn load(file: &Path, sandbox: Option<&Sandbox>) -> Result<Setti
     };
     problems.extend(check_parts(&settings).await);
     #[cfg(windows)]
-    problems.extend(settings.sets.iter().filter_map(crate::windows::unit::check));
+    problems.extend(
+        settings
+            .sets
+            .iter()
+            .filter_map(crate::reconcile::unit::check),
+    );
     problems.extend(addresses::problems(&settings).await);
     problems.extend(paths::problems(&settings, sandbox));
     match problems.is_empty() {

@@ -1,7 +1,7 @@
 //! Runs a service on one node of several, and moves it when it or its node fails.
 //!
-//! Each service has a task: a [`Candidate`] with one lease. It publishes whether this node is ready, takes over when it is its
-//! turn, and then holds the service in a `tenure`. The processes belong to a [guard](holdfast_guard), which also keeps the
+//! Each service has a task: a [`Candidate`] with one lease. It publishes whether this node is ready, and its `holder`
+//! carries out what the [planner](holdfast_plan::service) decides. The processes belong to a [guard](holdfast_guard), which also keeps the
 //! address. The rules are in [`holdfast_model::service`].
 //!
 //! Invariants:
@@ -18,26 +18,32 @@ mod address;
 mod candidate;
 mod exclusion;
 mod guard;
-mod health;
+mod holder;
 mod launcher;
 mod maintenance;
 mod memory;
-mod needs;
+
 mod readiness;
 mod standing;
-mod tenure;
+
 mod unit;
 
 use std::{collections::BTreeMap, fs::File, sync::Arc, time::Duration};
 
+use holdfast_client::LeaseId;
 use holdfast_guard::BootTime;
+use holdfast_plan::service::Event;
 use tokio::{sync::watch, task::JoinSet};
 use tracing::Instrument as _;
 
 pub use self::guard::run_if_guard;
-pub(crate) use self::{address::FloatingAddress, readiness::check, unit::systemctl};
+pub(crate) use self::{
+    address::FloatingAddress,
+    readiness::check,
+    unit::{Properties, systemctl},
+};
 use self::{candidate::Candidate, launcher::Launcher, memory::Memory};
-use crate::{agent::Agent, error::CommandError, settings::Settings};
+use crate::{agent::Agent, error::CommandError, reconcile::ServiceLink, settings::Settings};
 
 /// The tasks of all services.
 pub(crate) struct Services {
@@ -67,6 +73,7 @@ impl Services {
     pub(crate) async fn start(
         agent: &Agent,
         settings: &mut Settings,
+        links: Vec<ServiceLink>,
     ) -> Result<Self, CommandError> {
         let locks = settings
             .services
@@ -78,18 +85,35 @@ impl Services {
             activities: BTreeMap::new(),
             _locks: locks.collect::<Result<_, _>>()?,
         };
-        for service in std::mem::take(&mut settings.services) {
-            let (name, statuses) = (service.name.to_string(), agent.supervisor.statuses.clone());
-            let launcher = Launcher::new(&service, &settings.state);
+        for (service, link) in std::mem::take(&mut settings.services)
+            .into_iter()
+            .zip(links)
+        {
+            let (name, launcher) = (
+                service.name.to_string(),
+                Launcher::new(&service, &settings.state),
+            );
+            let memory = Memory::load(&settings.state, &service.name);
+            if let Some(time) = memory.notes().start_time {
+                link.tell(Event::LastStart(time));
+            }
             let adopted = launcher.adopt(&service.name).await;
-            statuses.publish_use(&name, &service.needs, adopted.is_some());
+            if let Some((_, plan)) = &adopted {
+                tracing::info!(
+                    service = name,
+                    is_adopted = true,
+                    "found the guard of an earlier agent"
+                );
+                link.tell(Event::Lease(LeaseId::new(plan.lease)));
+                link.tell(Event::Adopted { token: plan.token });
+            }
             let candidate = Candidate {
                 client: agent.client.clone(),
                 node: settings.node.clone(),
-                memory: Memory::load(&settings.state, &service.name),
+                memory,
                 settings: service,
                 launcher,
-                statuses,
+                link,
                 activity: watch::Sender::default(),
                 stop: StopSignal(this.stop.subscribe()),
             };

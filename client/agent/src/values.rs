@@ -29,6 +29,8 @@ pub(crate) struct Values {
     pub(crate) revision: u64,
     /// The revision of the latest change to one of the values.
     pub(crate) last_change: u64,
+    /// Whether one of them is from a rollout that has selected this node.
+    pub(crate) is_staged: bool,
     /// Whether a server has recently confirmed that the values are current.
     pub(crate) is_confirmed: bool,
     pub(crate) place: Place,
@@ -179,6 +181,12 @@ impl Values {
         SavedState::new(revision, &self.views, secrets)
     }
 
+    /// The earliest revision that is known to have these values.
+    pub(crate) fn since(&self) -> u64 {
+        let changed = self.views.iter().map(|view| view.changed()).max();
+        changed.unwrap_or(0).min(self.revision)
+    }
+
     /// Whether the values are known to be those of a revision.
     pub(crate) fn are_of(&self, revision: u64) -> bool {
         revision <= self.revision && self.views.iter().all(|view| view.changed() <= revision)
@@ -203,6 +211,7 @@ impl Values {
         Self {
             revision,
             last_change: 0,
+            is_staged: false,
             is_confirmed,
             place,
             templates: TemplateReader::default(),
@@ -243,6 +252,7 @@ impl Values {
                 continue;
             }
             self.last_change = self.last_change.max(entry.modified.get());
+            self.is_staged |= holdfast_model::rollout::unstaged(entry.key.as_bytes()).is_some();
             let item = match entry.is_secret() {
                 true => open(&entry)?,
                 false => Item::Plaintext(entry),

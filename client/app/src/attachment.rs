@@ -41,6 +41,12 @@ pub struct AppSettings {
     /// On Windows: the account of the service, which may use what the agent creates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
+    /// The unit, if a reload command keeps the hook from naming it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
+    /// Whether a service without a unit is restarted after each change.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restart: bool,
 }
 
 impl AppSettings {
@@ -62,6 +68,11 @@ impl Attachment {
                 capture: definition.capture,
                 definition: definition.digest(),
                 account: None,
+                unit: definition
+                    .unit
+                    .clone()
+                    .filter(|_| definition.reload.is_some() && !cfg!(windows)),
+                restart: definition.restart && definition.unit.is_none(),
             },
             node: node.to_owned(),
             state: places::state(root).join("apps").join(name.as_str()),
@@ -142,15 +153,17 @@ impl Attachment {
         let (name, shell) = (&self.app.name, |command: &String| {
             json!(holdfast_os::shell(command))
         });
-        let of_unit = |unit| json!(["systemctl", "reload-or-restart", "--", unit]);
+        let of_unit = |command: &[&str], unit: &String| json!([command, &[unit]].concat());
         let reload = definition.reload.as_ref().map(shell);
         let hook = match (reload, &definition.unit) {
             (Some(exec), unit) if cfg!(windows) => {
                 Some(json!({ "exec": exec, "while_running": unit }))
             }
-            (None, Some(unit)) if cfg!(windows) => Some(json!({ "restart": unit })),
+            (None, Some(unit)) if cfg!(windows) || definition.restart => {
+                Some(json!({ "restart": unit }))
+            }
             (reload, unit) => reload
-                .or(unit.as_ref().map(of_unit))
+                .or(unit.as_ref().map(|unit| of_unit(&RELOAD_OR_RESTART, unit)))
                 .map(|exec| json!({ "exec": exec })),
         };
         let health = definition.health.as_ref().map(|health| match health.split_once("://") {
@@ -163,7 +176,7 @@ impl Attachment {
             .unit
             .as_ref()
             .filter(|_| !definition.failover && !cfg!(windows));
-        let is_active = |unit| json!({ "exec": ["systemctl", "is-active", "--quiet", "--", unit], "interval": "2s" });
+        let is_active = |unit| json!({ "exec": of_unit(&IS_ACTIVE, unit), "interval": "2s" });
         let health = health.or(unit.map(is_active));
         let check = definition
             .check
@@ -199,6 +212,11 @@ impl Attachment {
         ))
     }
 }
+
+/// With a unit after it, the default hook. The agent knows it, and carries out a restart step by step.
+pub const RELOAD_OR_RESTART: [&str; 3] = ["systemctl", "reload-or-restart", "--"];
+/// With a unit after it, the default health check.
+pub const IS_ACTIVE: [&str; 4] = ["systemctl", "is-active", "--quiet", "--"];
 
 /// TOML has none.
 fn remove_nulls(json: &mut Json) {

@@ -37,6 +37,9 @@ pub struct Definition {
     pub failover: bool,
     /// Whether agents publish local changes.
     pub capture: bool,
+    /// Whether a change restarts the service instead of reloading it. Definitions without it keep their digests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restart: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -86,6 +89,13 @@ impl Definition {
             .is_some_and(|path| windows_path::is_windows(path))
     }
 
+    /// Whether anything says that a service uses the files.
+    pub fn has_service(&self) -> bool {
+        [&self.unit, &self.exec, &self.reload, &self.health]
+            .iter()
+            .any(|it| it.is_some())
+    }
+
     /// The least rights of its agents.
     pub fn rules(&self, name: &AppName) -> Vec<Rule> {
         let prefix = name.prefix();
@@ -130,6 +140,10 @@ impl Definition {
                 || format!("{text:?} is empty or has a control character; write it in one line"),
             )?;
         }
+        let can_restart = (self.unit.is_some() || self.exec.is_some()) && self.reload.is_none();
+        require(!self.restart || can_restart, || {
+            "--restart needs --unit or --exec, and replaces --reload".to_owned()
+        })?;
         if self.is_for_windows() {
             return self.check_for_windows();
         }

@@ -29,22 +29,21 @@ pub mod places;
 #[cfg(windows)]
 mod registry;
 pub mod registry_value;
+mod report;
 mod scan;
 mod scope;
 mod store;
 pub mod windows_path;
 
 pub use self::{
-    attachment::{AppSettings, Attachment},
+    attachment::{AppSettings, Attachment, IS_ACTIVE, RELOAD_OR_RESTART},
     definition::Definition,
     error::AppError,
     install::{Owners, install},
     manifest::{Changes, Entry, Kind, Manifest, Merged, digest},
     name::AppName,
+    report::{LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM},
     scan::{Contents, Scan, scan},
     scope::Scope,
     store::{App, Files},
 };
-
-/// The name of the items in an agent's report that say what needs attention on its node.
-pub const NOTE_ITEM: &str = "note";

@@ -20,6 +20,9 @@ pub struct Manifest {
     /// The names of the stored contents, by their digests.
     #[serde(default)]
     pub contents: BTreeMap<String, String>,
+    /// A random name for the last push that has asked for a restart. A node restarts the service when it gets another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart: Option<String>,
 }
 
 /// A file, folder or link. Two are equal if they are the same on a disk.
@@ -42,7 +45,7 @@ pub struct Entry {
 }
 
 /// The content of an entry.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
     /// A folder, which may be empty.
@@ -86,7 +89,14 @@ impl Manifest {
         let mut manifest = stored.map_err(|_| AppError::Invalid(damaged()))?.manifest;
         let is_name =
             |name: &String| name.len() <= 64 && name.chars().all(|c| c.is_ascii_hexdigit());
-        require(manifest.contents.values().all(is_name), damaged)?;
+        require(
+            manifest
+                .contents
+                .values()
+                .chain(&manifest.restart)
+                .all(is_name),
+            damaged,
+        )?;
         for (path, entry) in &mut manifest.entries {
             require(is_plain(path), damaged)?;
             entry.mode = entry.kind.allowed(entry.mode);
@@ -139,8 +149,32 @@ impl Manifest {
                 entries.insert(path.clone(), entry.clone());
             }
         }
-        let contents = self.contents.clone();
-        Self { entries, contents }
+        Self {
+            entries,
+            contents: self.contents.clone(),
+            restart: self.restart.clone(),
+        }
+    }
+
+    /// Undoes what it changes outside the scope of the stored definition. Nodes with an earlier definition would still follow such a
+    /// change. Returns the paths.
+    pub fn confine(&mut self, scope: &Scope, stored: &Self) -> Vec<String> {
+        let mut outside = self.changes_to(stored);
+        outside.retain(|path, _| !scope.contains(path));
+        *self = self.merge(self, &outside, None).manifest;
+        self.restore_folders(&[stored]);
+        self.contents.extend(stored.contents.clone());
+        outside.into_keys().collect()
+    }
+
+    /// Whether nodes would do the same with both.
+    pub fn is_same(&self, other: &Self) -> bool {
+        (&self.entries, &self.restart) == (&other.entries, &other.restart)
+    }
+
+    /// Asks each node that installs it to restart the service.
+    pub fn request_restart(&mut self) {
+        self.restart = Some(format!("{:016x}", rand::random::<u64>()));
     }
 
     /// What turns it into `other`.
@@ -216,6 +250,14 @@ impl Kind {
     /// A file with this content.
     pub fn of(content: &[u8]) -> Self {
         Self::File(digest(content), content.len() as u64)
+    }
+
+    /// That of a file.
+    pub fn digest(&self) -> Option<&str> {
+        match self {
+            Self::File(digest, _) => Some(digest),
+            Self::Folder | Self::Link(_) => None,
+        }
     }
 
     /// The part of a mode that an app has.

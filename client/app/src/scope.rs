@@ -103,6 +103,11 @@ impl Scope {
         Self { account, ..self }
     }
 
+    /// The folder that stands for `/`.
+    pub fn root(&self) -> &Path {
+        &self.root
+    }
+
     /// The files and folders that the definition names.
     pub fn paths(&self) -> &[String] {
         &self.paths

@@ -115,15 +115,39 @@ impl App {
         files: &Files,
         is_wanted: impl Fn(&str, &str) -> bool,
     ) -> Result<Contents, AppError> {
+        self.read_contents(&files.manifest, Some(files.revision), is_wanted)
+            .await
+    }
+
+    /// The same for files that a later change may have replaced.
+    pub async fn earlier_contents(
+        &self,
+        manifest: &Manifest,
+        is_wanted: impl Fn(&str, &str) -> bool,
+    ) -> Result<Contents, AppError> {
+        self.read_contents(manifest, None, is_wanted).await
+    }
+
+    /// Without a revision, each content is read at the one that wrote it.
+    async fn read_contents(
+        &self,
+        manifest: &Manifest,
+        revision: Option<u64>,
+        is_wanted: impl Fn(&str, &str) -> bool,
+    ) -> Result<Contents, AppError> {
         let mut contents = Contents::new();
-        for (path, wanted, size) in files.manifest.files() {
+        for (path, wanted, size) in manifest.files() {
             if contents.contains_key(wanted) || !is_wanted(path, wanted) {
                 continue;
             }
-            let content = match files.manifest.contents.get(wanted).filter(|_| size > 0) {
+            let content = match manifest.contents.get(wanted).filter(|_| size > 0) {
                 Some(name) => {
-                    self.reveal(self.name.content_key(name), files.revision)
-                        .await?
+                    let key = self.name.content_key(name);
+                    let revision = match revision {
+                        Some(revision) => revision,
+                        None => self.written_at(&key).await?,
+                    };
+                    self.reveal(key, revision).await?
                 }
                 None => Vec::new().into(),
             };
@@ -255,6 +279,17 @@ impl App {
             .client
             .history(self.name.content_key(content_name), options);
         Ok(!history.await?.versions.is_empty())
+    }
+
+    /// The revision that wrote a content, or 0 if the history no longer has it.
+    async fn written_at(&self, key: &Key) -> Result<u64, ReadError> {
+        let options = HistoryOptions {
+            values: false,
+            ..HistoryOptions::default()
+        };
+        let versions = self.client.history(key.clone(), options).await?.versions;
+        let written = versions.iter().find(|version| !version.deleted);
+        Ok(written.map_or(0, |version| version.entry.modified.get()))
     }
 
     async fn reveal(&self, key: Key, revision: u64) -> Result<Secret, ReadError> {

@@ -71,13 +71,16 @@ pub struct ServiceState {
     pub is_planned: bool,
     /// What is wrong while it is [`Phase::Failing`].
     pub problem: Option<String>,
-    /// For each set that it needs: the revision with which it has last worked. No node starts it with an older one.
+    /// For each set that it needs: the revision of the proven files. No node starts it with an older one.
     /// Programs of earlier releases drop it; a node then needs the newest revision.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub worked: BTreeMap<String, u64>,
     /// For each of these sets that has templates: their digest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub templates: BTreeMap<String, String>,
+    /// For each set: the files with which it was last healthy, unless those are the proven ones.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub running: BTreeMap<String, Running>,
     /// How long its last start took, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub start_ms: Option<u64>,
@@ -97,6 +100,15 @@ pub struct ServiceState {
     pub moving: Option<Move>,
     /// The nodes that have given up, with their reasons.
     pub failed: BTreeMap<String, String>,
+}
+
+/// The files of a set that the holder uses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Running {
+    /// The revision of their values.
+    pub revision: u64,
+    /// Whether the holder has gone back to them by two steps.
+    pub is_second_step: bool,
 }
 
 /// What the service does on its node.
@@ -154,6 +166,9 @@ pub struct Agent {
 pub struct Readiness {
     /// Why it could not take over.
     pub problem: Option<String>,
+    /// Whether it takes over in spite of that problem if no other node is ready.
+    #[serde(default)]
+    pub can_stand_in: bool,
     /// Its place among the preferred nodes, from 0.
     pub preference: Option<usize>,
     /// Why its hook has failed.
@@ -270,18 +285,31 @@ impl Service {
         }
     }
 
-    /// The nodes that could take over, in the order in which they try.
+    /// The nodes that are ready, in the order in which they try to take over.
     pub fn successors(&self) -> Vec<&str> {
-        let (state, moving) = (&self.state, self.state.moving.as_ref());
+        let mut nodes = self.candidates();
+        nodes.retain(|node| self.obstacle(node).is_none());
+        nodes
+    }
+
+    /// The same with those that [can stand in](Readiness::can_stand_in).
+    pub fn candidates(&self) -> Vec<&str> {
+        let state = &self.state;
+        let moving = state.moving.as_ref();
+        let can_run = |it: &Readiness| it.problem.is_none() || it.can_stand_in;
         let nodes = self.nodes.keys().map(String::as_str);
         let mut nodes: Vec<&str> = nodes
-            .filter(|node| Some(*node) != self.active() && self.obstacle(node).is_none())
+            .filter(|node| {
+                Some(*node) != self.active() && self.readiness(node).is_some_and(can_run)
+            })
             .collect();
         nodes.sort_by_key(|&node| {
+            let is_ready = self.obstacle(node).is_none();
             (
-                moving.is_none_or(|moving| moving.to != node),
+                moving.is_none_or(|moving| moving.to != node || !is_ready),
                 moving.is_none_or(|moving| moving.from.as_deref() != Some(node)),
                 state.failed.contains_key(node),
+                !is_ready,
                 self.preference(node),
                 state.node.as_deref() != Some(node),
             )

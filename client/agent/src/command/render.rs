@@ -30,7 +30,10 @@ pub(crate) async fn run(render: &Render) -> Result<ExitCode, CommandError> {
         return show_diffs(&agent, &settings, &sets).await;
     }
     if !render.once {
-        agent.run_until(sets, crate::agent::stop_signal()).await;
+        let (drivers, _) = agent.supervisor.drivers(&sets, &[]);
+        agent
+            .run_until(&sets, drivers, crate::agent::stop_signal(), async {})
+            .await;
         return Ok(ExitCode::SUCCESS);
     }
     let mut first_error = None;
@@ -75,14 +78,17 @@ fn select_sets(
 
 async fn install_once(agent: &Agent, set: &Arc<SetSettings>) -> Result<(), CommandError> {
     let named = |why: String| format!("{}: {why}", set.name);
-    let reconciler = agent.supervisor.reconciler(set);
-    let reconciler = reconciler.map_err(|error| CommandError::from_error(Exit::Failed, &error))?;
-    reconciler.run_once().await.map_err(|error| match error {
-        ReconcileError::Read(ReadError::Unreachable { .. }) => {
-            CommandError::new(Exit::Unreachable, named(chain(&error)))
-        }
-        error => CommandError::new(Exit::Failed, named(chain(&error))),
-    })
+    agent
+        .supervisor
+        .run_once(set)
+        .await
+        .map_err(|error| match error {
+            ReconcileError::Record(error) => CommandError::from_error(Exit::Failed, &error),
+            ReconcileError::Read(ReadError::Unreachable { .. }) => {
+                CommandError::new(Exit::Unreachable, named(chain(&error)))
+            }
+            error => CommandError::new(Exit::Failed, named(chain(&error))),
+        })
 }
 
 async fn show_diffs(

@@ -35,8 +35,9 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
     let withdrawing = withdraw_removed(&agent, &settings);
     let sets = std::mem::take(&mut settings.sets);
     let sets: Vec<_> = sets.into_iter().map(Arc::new).collect();
+    let (drivers, links) = agent.supervisor.drivers(&sets, &settings.services);
     // Before the sets, whose hooks depend on where the services run.
-    let services = Services::start(&agent, &mut settings).await?;
+    let services = Services::start(&agent, &mut settings, links).await?;
     #[cfg(unix)]
     let socket = match settings.socket.take() {
         Some(socket) => {
@@ -67,22 +68,12 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
         let of_vault = vault.iter().flat_map(Vault::problems);
         of_vault.chain(control.problem()).chain(of_sets).collect()
     };
-    let (captures, mut services) = (sets.iter().any(|set| set.captures()), Some(services));
-    let running = async {
-        control.running().await;
-        // A set publishes the last changes of a service that is handed over.
-        if let Some(services) = services.take_if(|_| captures) {
-            services.stop().await;
-        }
-    };
     tokio::select! {
-        () = agent.run_until(sets, running) => {}
+        // The sets publish the last changes of a service that is handed over.
+        () = agent.run_until(&sets, drivers, control.running(), services.stop()) => {}
         never = own_report.run(problems) => match never {},
     }
     escrow.shutdown().await;
-    if let Some(services) = services {
-        services.stop().await;
-    }
     #[cfg(unix)]
     if let Some(socket) = socket {
         socket.close();

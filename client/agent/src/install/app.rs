@@ -10,7 +10,7 @@ use std::{
 };
 
 use holdfast_app::{
-    AppError, AppSettings, Changes, Kind, Manifest, Owners, Scope, digest, install, scan,
+    AppError, AppSettings, Changes, Entry, Kind, Manifest, Owners, Scope, digest, install, scan,
     windows_path::shown,
 };
 
@@ -25,12 +25,12 @@ pub(crate) struct AppFiles {
     contents: BTreeMap<String, (String, Arc<Values>)>,
 }
 
-/// What an installation does with local changes.
-#[derive(Clone, Copy)]
-pub(crate) enum LocalChanges<'a> {
-    /// They stay unless the store has changed the same file. With the name of this node.
-    Merge(&'a str),
-    Replace,
+/// What an installation has done.
+pub(crate) struct Written {
+    /// What it has changed on the disk.
+    pub(crate) changes: Changes,
+    /// The paths whose edits it has left in place.
+    pub(crate) edits: BTreeSet<String>,
 }
 
 /// The digests of installed contents that an installation replaces, and that no rollback could bring back.
@@ -133,25 +133,27 @@ impl AppFiles {
             all += &format!("{head} {kind:?}\n");
             public += &format!("{head} {name:?}\n");
         }
+        // A request for a restart is a change, also of the same files.
+        all += self.manifest.restart.as_deref().unwrap_or_default();
         (
             desired::digest(all.as_bytes()),
             desired::digest(public.as_bytes()),
         )
     }
 
-    /// Returns what it has changed on the disk.
+    /// Local changes stay unless the store has changed the same file. `node` is the name of this one.
     pub(crate) fn install(
         &self,
         scope: &Scope,
         installed: Option<&Installed>,
-        local: LocalChanges<'_>,
+        node: &str,
         lost: &Lost,
         copies: &Copies,
-    ) -> Result<Changes, AppError> {
+    ) -> Result<Written, AppError> {
         let base = installed.and_then(|it| it.manifest.as_ref());
         let present = scan(scope, base.unwrap_or(&self.manifest))?.manifest;
-        let target = match (local, installed.zip(base)) {
-            (LocalChanges::Merge(node), Some((installed, base))) => {
+        let target = match installed.zip(base) {
+            Some((installed, base)) => {
                 let changes = local_changes(scope, installed, &present);
                 let mut merged = self.manifest.merge(base, &changes, Some(node)).manifest;
                 // Such a file may be a key in use. As a local change, it is published again.
@@ -170,20 +172,17 @@ impl AppFiles {
                 merged.restore_folders(&[&present]);
                 merged
             }
-            _ => self.manifest.clone(),
+            None => self.manifest.clone(),
         };
-        let changes = present.changes_to(&target.within(scope));
+        let target = target.within(scope);
+        let changes = present.changes_to(&target);
         let interrupted = installed.iter().flat_map(|it| &it.interrupted);
         let stored: Vec<_> = interrupted.chain(base).chain([&self.manifest]).collect();
-        let content = |wanted: &str| match self.contents.get(wanted) {
-            Some((key, values)) => Some(&values.secret(key).ok()?.expose()[..]),
-            None => (digest(&[]) == wanted).then_some(&[][..]),
-        };
         install(
             scope,
             &changes,
             Owners::by_name(),
-            content,
+            |digest| self.content(digest),
             |path, kind, access, content| {
                 crate::fault::crash_at("a file replaced");
                 let has_it = |it: &&Manifest| {
@@ -203,8 +202,86 @@ impl AppFiles {
                 )
             },
         )?;
-        Ok(changes)
+        let edits = self.manifest.changes_to(&target).into_keys().collect();
+        Ok(Written { changes, edits })
     }
+
+    /// Gives these paths their installed state, and keeps a copy of each file that it replaces. Returns the edits that it has undone.
+    pub(crate) fn undo_edits(
+        &self,
+        scope: &Scope,
+        paths: &BTreeSet<String>,
+        copies: &Copies,
+        is_conflict: impl Fn(&str, &Kind) -> bool,
+    ) -> Result<Changes, AppError> {
+        let present = scan(scope, &self.manifest)?.manifest;
+        let (mut changes, mut edits) = (
+            present.changes_to(&self.manifest),
+            self.manifest.changes_to(&present),
+        );
+        changes.retain(|path, _| paths.contains(path));
+        edits.retain(|path, _| paths.contains(path));
+        let keep = |path: &str, kind: &Kind, access, content: &[u8]| {
+            let original = Original::new(scope.on_disk(path), access);
+            copies.keep_entry(original, kind, content, is_conflict(path, kind))
+        };
+        install(
+            scope,
+            &changes,
+            Owners::by_name(),
+            |digest| self.content(digest),
+            keep,
+        )?;
+        Ok(edits)
+    }
+
+    fn content(&self, wanted: &str) -> Option<&[u8]> {
+        match self.contents.get(wanted) {
+            Some((key, values)) => Some(&values.secret(key).ok()?.expose()[..]),
+            None => (digest(&[]) == wanted).then_some(&[][..]),
+        }
+    }
+}
+
+/// Puts back edits that were undone, from their copies. A path that was edited again stays as it is.
+pub(crate) fn restore_edits(
+    scope: &Scope,
+    installed: &Manifest,
+    mut edits: Changes,
+    copies: &Copies,
+) -> Result<(), AppError> {
+    let present = scan(scope, installed)?.manifest;
+    edits.retain(|path, _| present.entries.get(path) == installed.entries.get(path));
+    let mut used = Vec::new();
+    for id in copies.ids() {
+        let Ok((original, content)) = copies.read(&id) else {
+            continue;
+        };
+        let kind = original
+            .link
+            .map_or_else(|| Kind::of(content.expose()), Kind::Link);
+        let is_it = |(path, edit): (&String, &Option<Entry>)| {
+            scope.on_disk(path) == original.path && edit.as_ref().is_some_and(|it| it.kind == kind)
+        };
+        if edits.iter().any(is_it) {
+            used.push((id, kind, content));
+        }
+    }
+    let content = |wanted: &str| {
+        let (.., content) = used
+            .iter()
+            .find(|(_, kind, _)| kind.digest() == Some(wanted))?;
+        Some(&content.expose()[..])
+    };
+    // The store has what these replace.
+    install(scope, &edits, Owners::by_name(), content, |_, _, _, _| {
+        Ok(())
+    })?;
+    for (id, ..) in &used {
+        // A copy that stays is reported, and does no harm.
+        let _ = copies.remove(id);
+    }
+    Ok(())
 }
 
 /// What was changed on the disk since the installation.
@@ -253,10 +330,16 @@ pub(super) fn damage(app: &AppSettings, installed: &Installed) -> Vec<String> {
         return vec!["the installation was interrupted".to_owned()];
     };
     // A scan that fails is reported with the local changes.
-    let lost = scan(&scope, base).map(|present| lost_paths(&scope, base, &present.manifest));
-    lost.iter()
-        .flatten()
-        .map(|path| format!("{} is missing or empty", shown(path)))
+    scan(&scope, base).map_or_else(
+        |_| Vec::new(),
+        |present| damage_in(&scope, base, &present.manifest),
+    )
+}
+
+/// The same for a disk that was scanned.
+pub(crate) fn damage_in(scope: &Scope, base: &Manifest, present: &Manifest) -> Vec<String> {
+    let lost = lost_paths(scope, base, present).into_iter();
+    lost.map(|path| format!("{} is missing or empty", shown(&path)))
         .collect()
 }
 

@@ -9,9 +9,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use holdfast_app::Manifest;
+use holdfast_app::{Changes, Manifest};
 use holdfast_client::guarded_fs;
 use holdfast_os::{AccountId, Replacement, modes, write_options};
+use holdfast_plan::set::{Digest, Memory, Rejection, Slot};
 use serde::{Deserialize, Serialize};
 
 use super::DesiredSet;
@@ -32,15 +33,30 @@ pub(crate) struct Record {
     /// An installation that was started and may or may not have taken place.
     #[serde(rename = "intended")]
     pub(crate) pending: Option<Installed>,
-    /// The newest set, while the last good one is installed in its place.
+    /// What the planner must know after a crash.
+    #[serde(default)]
+    pub(crate) memory: Memory,
+    /// Where earlier releases have what is now the rejection in `memory`.
+    #[serde(default, skip_serializing)]
+    failed: Option<FailedSet>,
+    /// That of the proven files.
+    #[serde(flatten)]
+    proven: Recipe,
+    /// Those of the other kept files.
+    #[serde(default)]
+    recent: [Recipe; 2],
+    /// For an app: the paths that were changed since the service last accepted its files, with what they were before.
+    #[serde(default, skip_serializing_if = "Changes::is_empty")]
+    pub(crate) changed: Changes,
+    /// For an app: the last [request for a restart](Manifest::restart) that the service has followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) failed: Option<FailedSet>,
-    /// The templates of the last good state. Without them, it uses those on the disk.
-    #[serde(default, skip_serializing_if = "Templates::is_empty")]
-    pub(crate) good_templates: Templates,
-    /// The settings of the last good state. Without them, it uses the current ones.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) good_layout: Option<Layout>,
+    restart: Option<String>,
+    /// For an app: the edits that were last set aside.
+    #[serde(default, skip_serializing_if = "Changes::is_empty")]
+    pub(crate) aside: Changes,
+    /// What was running when the unit was last stopped, and depends on it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) dependents: Vec<String>,
     /// The latest run of the hook.
     #[serde(rename = "ran")]
     pub(crate) hook_run: Option<HookRun>,
@@ -69,17 +85,35 @@ pub(crate) struct Installed {
     pub(crate) interrupted: Vec<Manifest>,
 }
 
+/// What kept files need beside their values.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+pub(crate) struct Recipe {
+    /// Without them, those on the disk are used.
+    #[serde(
+        default,
+        rename = "good_templates",
+        skip_serializing_if = "Templates::is_empty"
+    )]
+    pub(crate) templates: Templates,
+    /// Without it, that of the settings is used.
+    #[serde(
+        default,
+        rename = "good_layout",
+        skip_serializing_if = "Option::is_none"
+    )]
+    pub(crate) layout: Option<Layout>,
+}
+
 /// A set that did not work.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct FailedSet {
-    pub(crate) revision: u64,
-    pub(crate) digest: String,
-    pub(crate) why: String,
-    /// Whether another attempt would leave the service running.
-    pub(crate) is_harmless: bool,
+#[derive(Clone, Debug, Deserialize)]
+struct FailedSet {
+    revision: u64,
+    digest: Digest,
+    why: String,
+    is_harmless: bool,
     /// Whether the hook has succeeded with the last good files since.
     #[serde(default)]
-    pub(crate) is_proven: bool,
+    is_proven: bool,
 }
 
 /// An installed file.
@@ -115,9 +149,6 @@ pub(crate) struct HookRun {
     /// The certificate that the service used after this attempt, if it was probed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) served: Option<CertificateSummary>,
-    /// Whether the service was not reloaded, as after a change that its own node has captured.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) was_skipped: bool,
 }
 
 /// The file of a record, locked while this exists.
@@ -155,14 +186,77 @@ impl Record {
         !done
     }
 
-    /// Number of hook attempts for the installed set.
-    pub(crate) fn attempts(&self) -> u32 {
-        let serial = self.installed.as_ref().map(|installed| installed.serial);
-        let run = self
-            .hook_run
-            .as_ref()
-            .filter(|run| Some(run.serial) == serial);
-        run.map_or(0, |run| run.attempts)
+    pub(crate) fn recipe(&self, slot: Slot) -> &Recipe {
+        match slot {
+            Slot::Proven => &self.proven,
+            Slot::First => &self.recent[0],
+            Slot::Second => &self.recent[1],
+        }
+    }
+
+    pub(crate) fn recipe_mut(&mut self, slot: Slot) -> &mut Recipe {
+        match slot {
+            Slot::Proven => &mut self.proven,
+            Slot::First => &mut self.recent[0],
+            Slot::Second => &mut self.recent[1],
+        }
+    }
+
+    /// Whether the installed files of an app ask for a restart that the service has not had.
+    pub(crate) fn asks_restart(&self) -> bool {
+        self.manifest().is_some_and(|it| it.restart != self.restart)
+    }
+
+    /// The files of an app are about to change. `is_no_push`: they are the first, or captured ones.
+    pub(crate) fn note_change(
+        &mut self,
+        base: Option<&Manifest>,
+        next: &Manifest,
+        node: &str,
+        is_no_push: bool,
+    ) {
+        // Agents of earlier releases drop the request when they capture.
+        if base.is_none() || (is_no_push && next.restart.is_none()) {
+            self.restart = next.restart.clone();
+        }
+        let empty = Manifest::default();
+        let base = base.unwrap_or(&empty);
+        for (path, entry) in base.changes_to(next) {
+            if is_no_push && entry.is_some_and(|it| it.captured_by.as_deref() == Some(node)) {
+                self.changed.remove(&path);
+            } else {
+                let earlier = base.entries.get(&path).cloned();
+                self.changed.entry(path).or_insert(earlier);
+            }
+        }
+    }
+
+    /// The service has been given the installed files.
+    pub(crate) fn note_load(&mut self, has_accepted_them: bool) {
+        self.restart = self.manifest().and_then(|it| it.restart.clone());
+        if has_accepted_them {
+            self.changed.clear();
+        }
+    }
+
+    fn manifest(&self) -> Option<&Manifest> {
+        self.installed.as_ref()?.manifest.as_ref()
+    }
+
+    /// The last good state of an earlier release counts as proven.
+    fn migrated(mut self) -> Self {
+        if let Some(failed) = self.failed.take() {
+            self.memory.rejection = Some(Rejection {
+                digest: failed.digest,
+                revision: failed.revision,
+                why: failed.why,
+                instead: Slot::Proven,
+                is_second_step: false,
+                is_harmless: failed.is_harmless,
+                is_confirmed: failed.is_proven,
+            });
+        }
+        self
     }
 }
 
@@ -265,7 +359,7 @@ impl RecordFile {
             }
         };
         match serde_json::from_slice::<Record>(&text) {
-            Ok(record) if record.format == FORMAT => record,
+            Ok(record) if record.format == FORMAT => record.migrated(),
             Ok(record) => {
                 let format = record.format;
                 tracing::warn!(path = %path.display(), format, "the record of a set has an unsupported format");

@@ -352,11 +352,9 @@ fn record_is_locked_and_a_damaged_one_counts_as_empty() {
     let other = RecordFile::open(&root, &set.name).err().unwrap();
     assert!(other.to_string().contains("another kvagent"));
     let installed = install(&set, 4, "site").unwrap();
-    let record = Record {
-        serial: 4,
-        installed: Some(installed),
-        ..Record::default()
-    };
+    let mut record = Record::default();
+    record.serial = 4;
+    record.installed = Some(installed);
     file.save(&record).unwrap();
     let loaded = file.load();
     assert_eq!(

@@ -2,20 +2,27 @@
 
 use std::time::SystemTime;
 
+use holdfast_app::{LOADED_ITEM, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM};
 use holdfast_client::{Client, Place, Report, ReportItem, Rollout, Subject, default_instance};
 use holdfast_model::{
     certificate::DECRYPTS_ITEM,
     rollout::{HEALTH_ITEM, NOT_RUN, PREFIX_ITEM, UNCHECKED},
 };
+use holdfast_plan::set::StepBack;
 use tokio::{sync::watch, task::JoinHandle};
 
-use super::status::{HookStatus, ServiceHealth, SetStatus, Sets};
+use super::status::{AppStatus, HookStatus, ServiceHealth, SetStatus, Sets};
 use crate::certificate::CertificateSummary;
 
 /// Tells other agents that a rejected change, and not a stopped service, has made the hook fail.
 pub(crate) const FALLBACK_ITEM: &str = "fallback";
 /// Tells the passive nodes of Windows to avoid the offered revision. On Linux, the record of the service does that.
 pub(crate) const FAILED_ITEM: &str = "failed";
+
+/// The result of that item after the second step back.
+pub(crate) const SECOND_STEP: &str = "the newest files and those before them do not work";
+/// Tells the passive nodes of Windows the revision of the proven files, or 0.
+pub(crate) const PROVEN_ITEM: &str = "proven";
 
 /// Reports every change of a status, until the task is aborted.
 pub(crate) fn report_to_fleet(
@@ -99,29 +106,28 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
         item.result = format!("{address}: {}", item.result);
         report.items.insert(0, item);
     }
-    let notes = status.notes.iter().map(|note| ReportItem {
-        name: holdfast_app::NOTE_ITEM.to_owned(),
-        result: note.clone(),
-        ..ReportItem::default()
-    });
-    report.items.splice(..0, notes);
+    let notes = status.notes.iter().map(|note| item(NOTE_ITEM, note));
+    report
+        .items
+        .splice(..0, notes.chain(status.app.iter().flat_map(app_items)));
     // First in the list, because a long list of files is truncated.
     report.items.insert(0, rollout_item());
     if status.has_working_fallback {
-        let item = ReportItem {
-            name: FALLBACK_ITEM.to_owned(),
-            result: "the hook has succeeded with the last good files".to_owned(),
-            ..ReportItem::default()
-        };
-        report.items.insert(0, item);
+        report.items.insert(
+            0,
+            item(
+                FALLBACK_ITEM,
+                "the hook has succeeded with the last good files",
+            ),
+        );
     }
-    if cfg!(windows) && status.has_failed {
-        let item = ReportItem {
-            name: FAILED_ITEM.to_owned(),
-            result: "the newest files do not work".to_owned(),
-            ..ReportItem::default()
-        };
-        report.items.insert(0, item);
+    if cfg!(windows) {
+        let failed = status.step_back.map(|step| match step {
+            StepBack::First => item(FAILED_ITEM, "the newest files do not work"),
+            StepBack::Second => item(FAILED_ITEM, SECOND_STEP),
+        });
+        let proven = item(PROVEN_ITEM, &status.proven.to_string());
+        report.items.splice(..0, failed.into_iter().chain([proven]));
     }
     if status.problem.is_some() && certificate.is_none() {
         let further = status.prefixes.iter().skip(1).map(|prefix| ReportItem {
@@ -161,6 +167,30 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     };
     report.items.insert(0, hook);
     report
+}
+
+fn app_items(app: &AppStatus) -> impl Iterator<Item = ReportItem> {
+    let unproven = app
+        .lacks_proof
+        .then(|| item(UNPROVEN_ITEM, "no files are proven"));
+    let saving = app
+        .has_pending_save
+        .then(|| item(SAVING_ITEM, "a save waits to be published"));
+    [
+        Some(item(LOADED_ITEM, app.loaded.as_str())),
+        unproven,
+        saving,
+    ]
+    .into_iter()
+    .flatten()
+}
+
+fn item(name: &str, result: &str) -> ReportItem {
+    ReportItem {
+        name: name.to_owned(),
+        result: result.to_owned(),
+        ..ReportItem::default()
+    }
 }
 
 /// Says that the agent supports rollouts.

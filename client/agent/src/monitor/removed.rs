@@ -1,4 +1,4 @@
-//! Withdraws the reports on what is no longer in the settings, and deletes its last good state.
+//! Withdraws the reports on what is no longer in the settings, and deletes the files that were kept of it.
 //!
 //! The state folder lists what this agent reports on. The fleet cannot tell: another agent may have the same identity and node.
 
@@ -14,7 +14,7 @@ use holdfast_client::{Client, Subject, default_instance, guarded_fs};
 use holdfast_os::modes;
 use serde::{Deserialize, Serialize};
 
-use crate::{agent::Agent, settings::Settings, values::MirrorPool};
+use crate::{agent::Agent, reconcile::discard_kept_files, settings::Settings, values::MirrorPool};
 
 #[derive(PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Reported {
@@ -59,7 +59,7 @@ async fn update(
     for removed in earlier.difference(&present) {
         // Nothing would remove a destroyed secret from it any more.
         if !removed.set.is_empty() && present.iter().all(|kept| kept.set != removed.set) {
-            mirrors.last_good(&removed.set).await.discard().await;
+            discard_kept_files(&mirrors, &removed.set).await;
         }
     }
     for removed in earlier.difference(&present) {

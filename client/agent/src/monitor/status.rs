@@ -2,11 +2,12 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Instant};
 
-use parking_lot::Mutex;
+use holdfast_app::Loaded;
+pub(crate) use holdfast_plan::set::Health as ServiceHealth;
+use holdfast_plan::set::StepBack;
 use tokio::sync::watch;
 
-use super::Usage;
-use crate::{certificate::CertificateSummary, values::Extent};
+use crate::certificate::CertificateSummary;
 
 /// The status of all sets, by name.
 pub(crate) type Sets = BTreeMap<String, SetStatus>;
@@ -15,33 +16,6 @@ pub(crate) type Sets = BTreeMap<String, SetStatus>;
 #[derive(Clone, Debug)]
 pub(crate) struct Statuses {
     sets: Arc<watch::Sender<Sets>>,
-    /// For each set that services need: whether each of them runs here.
-    users: Arc<watch::Sender<BTreeMap<String, BTreeMap<String, bool>>>>,
-    progress: Arc<Mutex<BTreeMap<String, Progress>>>,
-}
-
-/// How far a set follows the cluster.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Progress {
-    /// The keys that it was last built from; `None` until then. Its status says whether that has worked.
-    pub(crate) extents: Option<Vec<Extent>>,
-    /// Set while it is being built, checked and installed.
-    pub(crate) busy_since: Option<Instant>,
-    /// The revision of the last files that have worked on this node; 0: none.
-    pub(crate) worked: u64,
-    /// The digest of their templates.
-    pub(crate) templates: Option<String>,
-    /// Whether the installed files are others than the last good ones, to which it could return.
-    pub(crate) is_untried: bool,
-    /// The revision with which its service has failed, while that is healthy with the last good files; or 0.
-    pub(crate) rejected: u64,
-    /// How often other files have replaced some that had failed.
-    pub(crate) corrections: u64,
-    /// While it has a problem: whether it has a last good state that it may use.
-    pub(crate) has_fallback: bool,
-    /// Whether it publishes the changes that its service makes.
-    pub(crate) captures: bool,
-    pub(crate) usage: Arc<Usage>,
 }
 
 /// The status of a set.
@@ -70,8 +44,10 @@ pub(crate) struct SetStatus {
     pub(crate) is_damaged: bool,
     /// Whether the hook has succeeded with the files that stay because of `problem`, if only before a reboot.
     pub(crate) has_working_fallback: bool,
-    /// Whether the newest files are known not to work, and are not merely held up.
-    pub(crate) has_failed: bool,
+    /// How far it has gone back, because the newest files have failed.
+    pub(crate) step_back: Option<StepBack>,
+    /// The revision of the proven files, or 0.
+    pub(crate) proven: u64,
     /// The node that installs a new certificate first.
     pub(crate) waits_for: Option<String>,
     /// Installations since the agent started.
@@ -86,37 +62,17 @@ pub(crate) struct SetStatus {
     pub(crate) health: Option<ServiceHealth>,
     /// Whether it is for services that do not run on this node now. Its hook, probe and health check then do not run.
     pub(crate) is_standby: bool,
+    pub(crate) app: Option<AppStatus>,
 }
 
-/// Whether the service of a set works.
+/// What `kvctl app` needs to know of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ServiceHealth {
-    /// No check has ended that began with the installed files, after their hook.
-    Unchecked,
-    Healthy,
-    Unhealthy(String),
-    /// Like `Unchecked`, and the last check before has failed.
-    WasUnhealthy(String),
-}
-
-impl ServiceHealth {
-    /// What is known after the service has got other files.
-    fn outdated(self) -> Self {
-        match self {
-            Self::Unchecked | Self::Healthy => Self::Unchecked,
-            Self::Unhealthy(why) | Self::WasUnhealthy(why) => Self::WasUnhealthy(why),
-        }
-    }
-}
-
-impl SetStatus {
-    /// What the service runs with. A check counts only if this is the same at its start and its end.
-    pub(crate) fn generation(&self) -> (String, bool) {
-        (
-            self.digest.clone(),
-            self.hook == HookStatus::Pending || self.is_standby,
-        )
-    }
+pub(crate) struct AppStatus {
+    pub(crate) loaded: Loaded,
+    /// Whether no files are proven, and only a restart can change that.
+    pub(crate) lacks_proof: bool,
+    /// Whether a save waits to be published.
+    pub(crate) has_pending_save: bool,
 }
 
 /// An installed file.
@@ -162,72 +118,7 @@ impl Statuses {
     pub(crate) fn new() -> Self {
         Self {
             sets: Arc::default(),
-            users: Arc::default(),
-            progress: Arc::default(),
         }
-    }
-
-    /// Notes whether a service that needs these sets runs on this node.
-    pub(crate) fn publish_use(&self, service: &str, needs: &[String], runs_here: bool) {
-        for set in needs {
-            self.users.send_modify(|users| {
-                users
-                    .entry(set.clone())
-                    .or_default()
-                    .insert(service.to_owned(), runs_here);
-            });
-            self.sets.send_modify(|sets| {
-                if let Some(status) = sets
-                    .get_mut(set)
-                    .filter(|status| status.is_standby != self.is_standby(set))
-                {
-                    status.is_standby = !status.is_standby;
-                    status.health = status.health.as_ref().map(|_| ServiceHealth::Unchecked);
-                }
-            });
-        }
-    }
-
-    /// Notes whether the service of a set runs here, if something else than the agent starts it.
-    #[cfg(windows)]
-    pub(crate) fn publish_outside_use(&self, set: &str, runs_here: bool) {
-        if self.is_standby(set) == runs_here {
-            self.publish_use(OUTSIDE, &[set.to_owned()], runs_here);
-        }
-    }
-
-    /// Whether a service of the agent needs a set.
-    pub(crate) fn is_needed(&self, set: &str) -> bool {
-        let users = self.users.borrow();
-        users
-            .get(set)
-            .is_some_and(|users| !users.contains_key(OUTSIDE))
-    }
-
-    /// See [`SetStatus::is_standby`].
-    pub(crate) fn is_standby(&self, set: &str) -> bool {
-        let users = self.users.borrow();
-        users
-            .get(set)
-            .is_some_and(|users| !users.values().any(|runs_here| *runs_here))
-    }
-
-    /// Waits until a set is a standby, or is none.
-    pub(crate) async fn standby(&self, set: &str, is_so: bool) {
-        let mut users = self.users.subscribe();
-        while self.is_standby(set) != is_so && users.changed().await.is_ok() {}
-    }
-
-    pub(crate) fn publish_progress(&self, set: &str, change: impl FnOnce(&mut Progress)) {
-        change(self.progress.lock().entry(set.to_owned()).or_default());
-    }
-
-    pub(crate) fn progress(&self, set: &str) -> Progress {
-        self.progress
-            .lock()
-            .entry(set.to_owned())
-            .or_default()
-            .clone()
     }
 
     /// Receives the status of all sets when it changes.
@@ -235,48 +126,14 @@ impl Statuses {
         self.sets.subscribe()
     }
 
-    /// Updates the health of a set's service, and notifies subscribers if it has changed.
-    pub(crate) fn publish_health(
-        &self,
-        set: &str,
-        health: ServiceHealth,
-        checked: &(String, bool),
-    ) {
+    /// Updates the status of a set, and notifies subscribers if it has changed. Returns the one before.
+    pub(crate) fn publish(&self, set: &str, status: SetStatus) -> Option<SetStatus> {
+        let mut before = None;
         self.sets.send_if_modified(|sets| {
-            // Without a status there is nothing to report yet.
-            let Some(status) = sets.get_mut(set) else {
-                return false;
-            };
-            let is_current = status.generation() == *checked && status.hook != HookStatus::Pending;
-            let health = if is_current {
-                health
-            } else {
-                health.outdated()
-            };
-            let has_changed = status.health.as_ref() != Some(&health);
-            status.health = Some(health);
-            has_changed
-        });
-    }
-
-    /// Updates the status of a set except for its health, and notifies subscribers if it has changed.
-    pub(crate) fn publish(&self, set: &str, mut status: SetStatus) {
-        self.sets.send_if_modified(|sets| {
-            status.is_standby = self.is_standby(set);
-            status.health =
-                sets.get(set)
-                    .and_then(|known| match known.generation() == status.generation() {
-                        true => known.health.clone(),
-                        false => known.health.clone().map(ServiceHealth::outdated),
-                    });
             let has_changed = sets.get(set) != Some(&status);
-            if has_changed {
-                sets.insert(set.to_owned(), status);
-            }
+            before = sets.insert(set.to_owned(), status);
             has_changed
         });
+        before
     }
 }
-
-/// No service has this name.
-const OUTSIDE: &str = "";

@@ -13,13 +13,24 @@ use holdfast_client::{
 use holdfast_model::lost_key::KeyId;
 use holdfast_os::{Access, Owner};
 
-use super::Reconciler;
+use super::Context;
 use crate::{
     certificate::{OTHER_VERSIONS, is_for_encryption},
-    install::{self, Original},
+    install::{self, Original, Record},
     render,
     values::{Feed, Item, Values},
 };
+
+/// The versions that a set has had.
+pub(super) struct HeldVersions {
+    context: Context,
+    /// `None` unless the set has or had an encryption certificate.
+    keys: Option<HeldKeys>,
+    /// Whether the installed files have a key that has turned out to be retired.
+    pub(super) has_retired: bool,
+    /// How many were lost at the last [`Self::take_change`].
+    lost_before: usize,
+}
 
 /// An installed keystore that has another password than the present one.
 struct LockedKeystore {
@@ -27,55 +38,81 @@ struct LockedKeystore {
     content: Vec<u8>,
 }
 
-impl Reconciler {
+impl HeldVersions {
+    pub(super) fn new(context: Context) -> Self {
+        Self {
+            context,
+            keys: None,
+            has_retired: false,
+            lost_before: 0,
+        }
+    }
+
+    pub(super) fn take_change(&mut self) -> bool {
+        let lost = self.lost().len();
+        std::mem::replace(&mut self.lost_before, lost) != lost
+    }
+
     /// Remembers the versions in the values, and adds those that are absent but not retired.
-    pub(super) async fn with_lost_keys(&mut self, feed: &Feed, mut values: Values) -> Values {
-        let Some(source) = self.settings.certificate.as_ref().filter(|it| !it.trust) else {
+    pub(super) async fn add_lost(
+        &mut self,
+        feed: &Feed,
+        record: &Record,
+        mut values: Values,
+    ) -> Values {
+        let Some(source) = self
+            .context
+            .settings
+            .certificate
+            .as_ref()
+            .filter(|it| !it.trust)
+        else {
             return values;
         };
         let name = source.name.clone();
         let settings = values.plain(&name.key(CertificatePart::Settings).to_string());
         let is_encryption = settings.is_ok_and(|it| it.is_some_and(is_for_encryption));
-        if self.held_keys.is_none() {
-            self.held_keys = self.open_held_keys(&name, &values, is_encryption).await;
+        if self.keys.is_none() {
+            self.keys = self.open(&name, record, &values, is_encryption).await;
         }
-        if let Some(keys) = &mut self.held_keys {
+        if let Some(keys) = &mut self.keys {
             let current = is_encryption.then(|| versions(&name, &values));
             keys.remember(current.unwrap_or_default()).await;
         }
-        self.review_keys(feed).await;
-        values.lost_keys = self.lost_keys();
+        self.review(feed).await;
+        values.lost_keys = self.lost();
         values
     }
 
     /// Returns whether a version has turned out to be retired.
-    pub(super) async fn review_keys(&mut self, feed: &Feed) -> bool {
-        let Some(keys) = &mut self.held_keys else {
+    pub(super) async fn review(&mut self, feed: &Feed) -> bool {
+        let Some(keys) = &mut self.keys else {
             return false;
         };
         let can_ask = !feed.is_offline() && feed.problem().is_none();
         let has_retired = Box::pin(keys.review(can_ask)).await;
-        self.has_retired_key |= has_retired;
+        self.has_retired |= has_retired;
         has_retired
     }
 
-    pub(super) fn lost_keys(&self) -> Vec<HeldKey> {
-        self.held_keys.iter().flat_map(HeldKeys::absent).collect()
+    pub(super) fn lost(&self) -> Vec<HeldKey> {
+        self.keys.iter().flat_map(HeldKeys::absent).collect()
     }
 
     /// `None` unless the set has or had an encryption certificate.
-    async fn open_held_keys(
+    async fn open(
         &self,
         name: &CertificateName,
+        record: &Record,
         values: &Values,
         is_encryption: bool,
     ) -> Option<HeldKeys> {
-        let installed = self.installed_versions(values, is_encryption)?;
+        let installed = self.installed_versions(record, values, is_encryption)?;
         if !is_encryption && installed.as_ref().is_ok_and(Vec::is_empty) {
             return None;
         }
-        let file = format!("{}\0{name}", self.settings.name);
-        let mut keys = self.mirrors.held_keys(&file).await;
+        let file = format!("{}\0{name}", self.context.settings.name);
+        let mut keys = self.context.mirrors.held_keys(&file).await;
         // After an upgrade, or with a new identity or state folder, only the installed files have the versions.
         match installed {
             Ok(installed) if keys.is_new() && !installed.is_empty() => {
@@ -83,9 +120,10 @@ impl Reconciler {
                 keys.remember(held.collect()).await;
             }
             Err(LockedKeystore { path, content }) if keys.is_new() => {
-                let (owner, mode) = (Owner::current(), 0o600);
+                let owner = Owner::current();
+                let mode = 0o600;
                 let original = Original::new(path, Access { owner, mode });
-                if let Err(error) = self.copies.keep(&original, &content, true) {
+                if let Err(error) = self.context.copies.keep(&original, &content, true) {
                     tracing::error!("{error}");
                 }
             }
@@ -97,19 +135,26 @@ impl Reconciler {
     /// `None` while the password of the keystore is missing, so that nothing is installed either.
     fn installed_versions(
         &self,
+        record: &Record,
         values: &Values,
         is_encryption: bool,
     ) -> Option<Result<Vec<KeyedCertificate>, LockedKeystore>> {
-        let folder = install::current_folder(&self.settings)?;
+        let folder = install::current_folder(&self.context.settings)?;
         if let Ok(files) = folder.join("keys").read_dir() {
             let versions = files.flatten().filter_map(|it| read_version(&it.path()));
             return Some(Ok(versions.collect()));
         }
         // The record is lost with the state folder.
-        let recorded = self.record.installed.as_ref();
+        let recorded = record.installed.as_ref();
         let recorded = recorded.and_then(|it| it.certificate.as_ref());
         let was_encryption = recorded.map(|it| !it.decrypts.is_empty());
-        let source = self.settings.certificate.as_ref()?.password.as_ref();
+        let source = self
+            .context
+            .settings
+            .certificate
+            .as_ref()?
+            .password
+            .as_ref();
         let path = folder.join("keystore.p12");
         let (Some(source), Ok(content), None | Some(true)) =
             (source, guarded_fs::read(&path), was_encryption)
@@ -126,8 +171,8 @@ impl Reconciler {
     }
 
     /// Names the copy of a keystore that did not open.
-    pub(super) fn keystore_note(&self) -> Option<String> {
-        (self.held_keys.is_some() && self.copies.conflicts() > 0).then(|| {
+    pub(super) fn note(&self) -> Option<String> {
+        (self.keys.is_some() && self.context.copies.conflicts() > 0).then(|| {
             "a replaced keystore has another password, and may have the last copy of an encryption key; `kvagent copies` on this \
              node restores it, or removes it if no key was lost"
                 .to_owned()

@@ -79,19 +79,30 @@ pub(crate) async fn run_program(
     program::run(exec, context, limit).await
 }
 
-/// Runs the check command on a staged set.
+/// Runs a check command.
 pub(crate) async fn check(check: &CheckSettings, context: &HookContext) -> Result<(), HookError> {
+    program::run(&arguments(check, context), context, check.timeout.get()).await
+}
+
+/// The same without output. A failure comes with what the command has written.
+pub(crate) async fn check_quietly(
+    check: &CheckSettings,
+    context: &HookContext,
+) -> Result<(), (HookError, String)> {
+    program::run_quietly(&arguments(check, context), context, check.timeout.get()).await
+}
+
+fn arguments(check: &CheckSettings, context: &HookContext) -> Vec<String> {
     let folder = context
         .folder
         .as_deref()
         .unwrap_or(std::path::Path::new(""));
     let folder = folder.to_string_lossy();
-    let exec: Vec<String> = check
+    check
         .exec
         .iter()
         .map(|word| word.replace("{folder}", &folder))
-        .collect();
-    program::run(&exec, context, check.timeout.get()).await
+        .collect()
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Asks the service of a set regularly whether it works, for `kvctl fleet` and for rollouts.
+//! Asks a service whether it works.
 
 use std::{error::Error, time::Duration};
 
@@ -10,18 +10,14 @@ use rustls::pki_types::ServerName;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::TcpStream,
-    time::{Instant, timeout},
+    time::timeout,
 };
 
 use super::{
     hook::{self, HookContext, HookError},
     probe,
 };
-use crate::{
-    error::chain,
-    monitor::{ServiceHealth, Sets, Statuses},
-    settings::{DurationSetting, HealthCheck, SetSettings},
-};
+use crate::{error::chain, settings::HealthCheck};
 
 /// Why a check has failed. The message includes its causes.
 #[derive(Debug, thiserror::Error)]
@@ -34,54 +30,6 @@ pub(crate) enum HealthError {
     Unreachable(String, Box<dyn Error + Send + Sync>),
     #[error("{0} did not answer within {1:?}")]
     TimedOut(String, Duration),
-}
-
-/// Checks the service until the task is aborted.
-pub(super) async fn watch(set: &SetSettings, statuses: &Statuses) {
-    let configured = set.health.as_ref();
-    // The settings were validated when they were loaded.
-    let configured = configured.and_then(|settings| Some((settings, settings.check().ok()?)));
-    let Some((settings, check)) = configured else {
-        return std::future::pending().await;
-    };
-    let (name, interval) = (
-        set.name.as_str(),
-        settings.interval.map_or(INTERVAL, DurationSetting::get),
-    );
-    let mut sets = statuses.subscribe();
-    let generation = |sets: &Sets| Some(sets.get(name)?.generation());
-    let Ok(Some(first)) = sets
-        .wait_for(|sets| generation(sets).is_some())
-        .await
-        .map(|sets| generation(&sets))
-    else {
-        return std::future::pending().await;
-    };
-    statuses.publish_health(name, ServiceHealth::Unchecked, &first);
-    let context = HookContext::of_set(&set.name, None, 0);
-    loop {
-        while statuses.is_standby(name) {
-            statuses.standby(name, false).await;
-            tokio::time::sleep(START_TIME).await;
-        }
-        let (began, checked) = (
-            Instant::now(),
-            generation(&sets.borrow()).unwrap_or_default(),
-        );
-        let health = match run(&check, &context, settings.timeout.get()).await {
-            Ok(()) => ServiceHealth::Healthy,
-            Err(error) => ServiceHealth::Unhealthy(error.to_string()),
-        };
-        statuses.publish_health(name, health, &checked);
-        let after_change = async {
-            drop(
-                sets.wait_for(|sets| generation(sets).as_ref() != Some(&checked))
-                    .await,
-            );
-            tokio::time::sleep(START_TIME).await;
-        };
-        drop(tokio::time::timeout_at(began + interval, after_change).await);
-    }
 }
 
 /// Checks once.
@@ -146,10 +94,6 @@ async fn send(
         never = driving => never,
     }
 }
-
-const INTERVAL: Duration = Duration::from_secs(10);
-/// A rollout need not wait for a long interval. A service that has just been restarted would fail an immediate check.
-const START_TIME: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {

@@ -1,28 +1,24 @@
-//! This node as a candidate for a service: keeps a lease, says whether it is ready, and takes over when it is its turn.
+//! This node as a candidate for a service: keeps a lease, and follows the record of the service.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
-use holdfast_client::{
-    Client, LeaseId, Transaction, WatchItem, WatchOptions, WriteError, services::ServiceError,
-};
+use holdfast_client::{Client, LeaseId, WatchItem, WatchOptions, WriteError};
 use holdfast_guard::{BootTime, Deadline, Guarded};
-use holdfast_model::{
-    cluster_version,
-    service::{Event, Release, Service, Step},
-};
+use holdfast_model::{cluster_version, service::Service};
+use holdfast_plan::service::{self, Event};
+use parking_lot::Mutex;
 use tokio::{
     sync::{Notify, watch},
     time::{Instant, sleep, timeout},
 };
 
 use super::{
-    Activity, StopSignal, guard::Plan, launcher::Launcher, memory::Memory, readiness,
-    tenure::Tenure, unit,
+    Activity, StopSignal, guard::Plan, holder::Holder, launcher::Launcher, memory::Memory, unit,
 };
 use crate::{
     error::chain,
-    monitor::Statuses,
+    reconcile::ServiceLink,
     settings::{ServiceSettings, WithoutQuorum},
 };
 
@@ -33,7 +29,7 @@ pub(super) struct Candidate {
     pub(super) settings: ServiceSettings,
     pub(super) launcher: Launcher,
     pub(super) memory: Memory,
-    pub(super) statuses: Statuses,
+    pub(super) link: ServiceLink,
     pub(super) activity: watch::Sender<Activity>,
     pub(super) stop: StopSignal,
 }
@@ -47,18 +43,14 @@ pub(super) struct Session<'a> {
     view: watch::Sender<Option<View>>,
     /// Asks for a new view.
     pub(super) refresh: Notify,
-    /// Why this node could not take over.
-    pub(super) problem: watch::Sender<Option<String>>,
-    /// Whether this node holds the service.
-    pub(super) is_active: watch::Sender<bool>,
+    pub(super) takeover_complaint: Mutex<Complaint>,
 }
 
 /// The service, as a linearizable read has returned it.
 #[derive(Clone)]
 pub(super) struct View {
-    pub(super) service: Service,
-    pub(super) asked_at: Instant,
-    revision: u64,
+    pub(super) service: Arc<Service>,
+    asked_at: Instant,
 }
 
 impl Candidate {
@@ -67,6 +59,7 @@ impl Candidate {
         tokio::select! {
             () = Box::pin(self.run_sessions(adopted)) => {}
             never = self.memory.persist() => match never {},
+            never = self.follow_reports() => match never {},
         }
     }
 
@@ -88,25 +81,64 @@ impl Candidate {
                 deadline: watch::Sender::new(Some(Deadline::default())),
                 view: watch::Sender::new(None),
                 refresh: Notify::new(),
-                problem: watch::Sender::new(Some("its agent is starting".to_owned())),
-                is_active: watch::Sender::new(adopted.is_some()),
+                takeover_complaint: Mutex::default(),
             };
+            self.link.tell(Event::Lease(Some(lease)));
             let background = futures::future::select_all([
                 session.renew().boxed(),
                 session.observe().boxed(),
                 session.inspect().boxed(),
                 session.publish().boxed(),
                 session.track_maintenance().boxed(),
-                session.share_revisions().boxed(),
             ]);
             let is_stopping = tokio::select! {
                 (never, ..) = background => match never {},
-                is_stopping = Box::pin(session.serve(adopted.take())) => is_stopping,
+                is_stopping = Box::pin(Holder::serve(&session, adopted.take())) => is_stopping,
             };
             if is_stopping {
                 return;
             }
             tracing::warn!("the lease of this node has ended");
+        }
+    }
+
+    /// Whether this node holds the service.
+    pub(super) fn is_active(&self) -> bool {
+        self.link.report.borrow().token.is_some()
+    }
+
+    /// Logs and remembers what the planner reports.
+    async fn follow_reports(&self) -> Infallible {
+        let (mut reports, mut before) = (self.link.report.clone(), service::Report::default());
+        loop {
+            let report = reports.borrow_and_update().clone();
+            if report.obstacle != before.obstacle {
+                let problem = report.obstacle.as_ref().map(|it| it.why.as_str());
+                tracing::info!(
+                    problem,
+                    is_ready = problem.is_none(),
+                    "the readiness of this node has changed"
+                );
+            }
+            if let Some(token) = report.token.filter(|_| report.token != before.token) {
+                tracing::info!(token, "this node holds the service");
+                self.memory
+                    .update(|notes| (notes.token, notes.guard) = (token, self.launcher.socket()));
+            }
+            if report.is_healthy && !before.is_healthy {
+                tracing::info!("the service is healthy");
+            }
+            self.memory
+                .update(|notes| notes.start_time = report.start_time.or(notes.start_time));
+            self.activity.send_modify(|activity| match report.token {
+                Some(_) => activity.is_healthy = report.is_healthy,
+                None if before.token.is_some() => *activity = Activity::default(),
+                None => {}
+            });
+            before = report;
+            if reports.changed().await.is_err() {
+                return std::future::pending().await;
+            }
         }
     }
 
@@ -199,150 +231,6 @@ impl Session<'_> {
         }
     }
 
-    /// The last view, however old.
-    pub(super) fn last_known(&self) -> Option<Service> {
-        self.view.borrow().as_ref().map(|view| view.service.clone())
-    }
-
-    /// Takes over and holds the service until the lease ends. Returns `true` if the agent stops instead.
-    async fn serve(&self, mut adopted: Option<(Guarded, Plan)>) -> bool {
-        let (candidate, mut token) = (self.candidate, 0);
-        loop {
-            token = match &adopted {
-                Some((_, plan)) => plan.token,
-                None => tokio::select! {
-                    biased;
-                    () = candidate.stop.given() => break,
-                    () = self.ended() => return false,
-                    token = Box::pin(self.take_over(token)) => token,
-                },
-            };
-            tracing::info!(
-                token,
-                is_adopted = adopted.is_some(),
-                "this node holds the service"
-            );
-            self.set_active(true);
-            candidate
-                .memory
-                .update(|notes| (notes.token, notes.guard) = (token, candidate.launcher.socket()));
-            let agent_ends = async {
-                candidate.stop.given().await;
-                if candidate.is_shutting_down().await {
-                    // The tenure notices it, too, and hands the service over.
-                    std::future::pending().await
-                }
-            };
-            tokio::select! {
-                () = Box::pin(Tenure::hold(self, token, adopted.take())) => self.set_active(false),
-                () = agent_ends => return true,
-            }
-            if candidate.is_shutting_down().await {
-                candidate.stop.given().await;
-            }
-        }
-        // If this fails, the lease expires.
-        let _ = timeout(RETRY_DELAY, candidate.client.revoke_lease(self.lease)).await;
-        true
-    }
-
-    fn set_active(&self, is_active: bool) {
-        let settings = &self.candidate.settings;
-        self.is_active.send_replace(is_active);
-        self.candidate
-            .statuses
-            .publish_use(settings.name.as_str(), &settings.needs, is_active);
-    }
-
-    /// Returns the fencing token when this node has become the holder.
-    async fn take_over(&self, last_token: u64) -> u64 {
-        let (settings, node) = (&self.candidate.settings, &self.candidate.node);
-        let (mut since, mut vacancy, mut complaint) = (Instant::now(), None, Complaint::default());
-        loop {
-            let view = self.until(since, |view| {
-                let service = &view.service;
-                if let Some(holder) = &service.holder {
-                    vacancy = None;
-                    // An attempt whose answer was lost.
-                    return (holder.lease == self.lease).then(|| view.clone());
-                }
-                vacancy.take_if(|(_, _, serial)| *serial != service.state.serial);
-                let (noticed_at, ..) =
-                    vacancy.get_or_insert((Instant::now(), view.revision, service.state.serial));
-                let rank = service
-                    .successors()
-                    .iter()
-                    .position(|other| other == node)?;
-                // Each of the nodes before has this long, even if it is slow.
-                let is_due = noticed_at.elapsed() >= settings.lease.get() / 2 * rank as u32;
-                (is_due && !service.state.is_paused && self.problem.borrow().is_none())
-                    .then(|| view.clone())
-            });
-            let service = view.await.service;
-            if let Some(holder) = &service.holder {
-                if holder.token > last_token {
-                    return holder.token;
-                }
-                // A recovery has brought back a tenure that has ended. Others may have had greater tokens since.
-                let release = Event::Holder(holder.token, Step::Released(Release::Deadline));
-                self.record(&service, &release, &mut complaint).await;
-                since = Instant::now();
-                continue;
-            }
-            match self
-                .try_take_over(
-                    &service,
-                    vacancy.map_or(u64::MAX, |(_, revision, _)| revision),
-                )
-                .await
-            {
-                Ok(Some(token)) => return token,
-                Ok(None) => {}
-                Err(error) => complaint.log("could not take over", chain(&error)),
-            }
-            sleep(TAKEOVER_DELAY).await;
-            since = Instant::now();
-        }
-    }
-
-    async fn try_take_over(
-        &self,
-        service: &Service,
-        revision: u64,
-    ) -> Result<Option<u64>, ServiceError> {
-        let Candidate {
-            client,
-            settings,
-            statuses,
-            node,
-            ..
-        } = self.candidate;
-        let may_start = self.is_renewed() && self.lost_maintenance(service).is_none();
-        let event = Event::TakeOver {
-            node: node.clone(),
-            lease: self.lease,
-        };
-        let (true, Some(change)) = (may_start, service.change(&event)?) else {
-            return Ok(None);
-        };
-        let Some(conditions) = readiness::currency(
-            client,
-            settings,
-            statuses,
-            revision,
-            &self.allowance(Some(service)),
-        )
-        .await?
-        else {
-            return Ok(None);
-        };
-        let transaction = conditions
-            .into_iter()
-            .fold(change.transaction, Transaction::when);
-        let done = client.transact(transaction, change.note).await?;
-        Ok(done.succeeded.then_some(done.revision))
-    }
-
     async fn renew(&self) -> Infallible {
         let Candidate {
             client, settings, ..
@@ -369,7 +257,10 @@ impl Session<'_> {
     /// Reads the service after each change, and regularly, since a watch is slow to notice that its server is gone.
     async fn observe(&self) -> Infallible {
         let Candidate {
-            client, settings, ..
+            client,
+            settings,
+            link,
+            ..
         } = self.candidate;
         let watching = async {
             loop {
@@ -387,11 +278,15 @@ impl Session<'_> {
             loop {
                 let asked_at = Instant::now();
                 match services.get(&settings.name).await {
-                    Ok((service, revision)) => drop(self.view.send_replace(Some(View {
-                        service,
-                        asked_at,
-                        revision,
-                    }))),
+                    Ok((service, revision)) => {
+                        let service = Arc::new(service);
+                        link.tell(Event::Viewed(service::View {
+                            service: Arc::clone(&service),
+                            asked_at: link.time_of(asked_at),
+                            revision,
+                        }));
+                        self.view.send_replace(Some(View { service, asked_at }));
+                    }
                     Err(error) => complaint.log("could not read the service", chain(&error)),
                 }
                 let _ = timeout(POLL_INTERVAL, self.refresh.notified()).await;
@@ -420,5 +315,5 @@ impl Complaint {
 pub(super) const RENEWAL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const TAKEOVER_DELAY: Duration = Duration::from_millis(100);
+
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);

@@ -95,7 +95,7 @@ impl Session<'_> {
     }
 
     /// Writes an event, unless the service has changed since it was read.
-    pub(super) async fn record(&self, service: &Service, event: &Event, complaint: &mut Complaint) {
+    async fn record(&self, service: &Service, event: &Event, complaint: &mut Complaint) {
         if let Ok(Some(change)) = service.change(event)
             && let Err(error) = self
                 .candidate
@@ -111,7 +111,7 @@ impl Session<'_> {
     /// Whether this agent was the holder, and no longer is. The node's name is no proof: another machine may use it by mistake.
     fn has_left(&self, maintenance: &Maintenance) -> bool {
         let notes = self.candidate.memory.notes();
-        !*self.is_active.borrow()
+        !self.candidate.is_active()
             && maintenance.node == self.candidate.node
             && notes.token >= maintenance.token
             && notes.guard == self.candidate.launcher.socket()

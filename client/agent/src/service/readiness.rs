@@ -1,24 +1,12 @@
-//! Whether this node could take over a service.
+//! What this machine and the cluster say about a takeover.
 
-use std::{collections::BTreeMap, path::Path, time::Duration};
+use std::path::Path;
 
 use holdfast_client::{Client, Condition, KeyRange, RangeOptions, ReadError, Relation, Target};
 use rustix::thread::{CapabilitySet, capabilities};
 
 use super::{launcher::Launcher, unit::Unit};
-use crate::{
-    monitor::{SetStatus, Statuses},
-    settings::ServiceSettings,
-};
-
-/// Which files will do while the newest cannot be installed.
-#[derive(Default)]
-pub(super) struct Allowance {
-    /// For each set, the revision that has last worked on a holder.
-    pub(super) worked: BTreeMap<String, u64>,
-    /// Whether the service has last run here, and no other node could start it. Any intact files are then better than no service.
-    pub(super) is_last_resort: bool,
-}
+use crate::{settings::ServiceSettings, values::Extent};
 
 /// For `kvagent check`: what is wrong with this machine.
 pub(crate) async fn check(service: &ServiceSettings, state: &Path) -> Vec<String> {
@@ -80,66 +68,13 @@ pub(super) fn address_problem(service: &ServiceSettings, is_active: bool) -> Opt
         })
 }
 
-/// The first needed set that has neither its newest files nor others that will do.
-pub(super) fn set_problem(
-    service: &ServiceSettings,
-    statuses: &Statuses,
-    allowance: &Allowance,
-) -> Option<String> {
-    let sets = statuses.subscribe().borrow().clone();
-    service.needs.iter().find_map(|name| {
-        let progress = statuses.progress(name);
-        let is_slow = progress
-            .busy_since
-            .is_some_and(|since| since.elapsed() > MAX_BUSY_TIME);
-        let has_worked = |set: &SetStatus| {
-            let worked = allowance.worked.get(name);
-            progress.has_fallback && worked.is_some_and(|worked| set.revision >= *worked)
-        };
-        match sets.get(name) {
-            Some(set)
-                if is_stuck(set)
-                    && !set.is_damaged
-                    && (allowance.is_last_resort || has_worked(set)) =>
-            {
-                None
-            }
-            // The problem may name keys that a reader of the service may not list.
-            Some(set) if set.problem.is_some() => {
-                Some(format!("{name} is not up to date; `kvctl fleet` says why"))
-            }
-            Some(set) if !set.files.is_empty() && progress.extents.is_some() => {
-                is_slow.then(|| format!("a change of {name} is being installed"))
-            }
-            _ => Some(format!("{name} is not installed yet")),
-        }
-    })
-}
-
-/// The conditions under which the needed sets have installed or rejected every change up to `revision`; `None` if they have not.
+/// The conditions under which the keys that were seen have every change up to `revision`; `None` if they have not.
 pub(super) async fn currency(
     client: &Client,
-    service: &ServiceSettings,
-    statuses: &Statuses,
+    mut extents: Vec<Extent>,
     revision: u64,
-    allowance: &Allowance,
 ) -> Result<Option<Vec<Condition>>, ReadError> {
-    let sets = statuses.subscribe().borrow().clone();
-    // A set that receives no values would never catch up.
-    let is_exempt =
-        |set: &SetStatus| is_stuck(set) && (allowance.is_last_resort || set.offered == 0);
-    let extents = service
-        .needs
-        .iter()
-        .filter(|name| !sets.get(*name).is_some_and(is_exempt))
-        .flat_map(|name| statuses.progress(name).extents.unwrap_or_default());
-    let extents: Vec<_> = extents
-        .filter(|extent| extent.revision < revision)
-        .collect();
-    // After the extents were read, so that it includes the result of building from them.
-    if set_problem(service, statuses, allowance).is_some() {
-        return Ok(None);
-    }
+    extents.retain(|extent| extent.revision < revision);
     let checks = extents.into_iter().map(async |extent| {
         let range = KeyRange::prefix(extent.prefix);
         let options = RangeOptions {
@@ -153,10 +88,3 @@ pub(super) async fn currency(
     let conditions: Result<Vec<_>, ReadError> = futures::future::try_join_all(checks).await;
     Ok(conditions?.into_iter().collect())
 }
-
-fn is_stuck(set: &SetStatus) -> bool {
-    set.problem.is_some() && !set.files.is_empty()
-}
-
-/// Shorter installations are not published, since each would be a write. The takeover waits for them.
-const MAX_BUSY_TIME: Duration = Duration::from_secs(1);

@@ -1,9 +1,10 @@
-//! Finds out whether this node is ready for a service, and tells the cluster.
+//! Tells the planner what keeps this machine from running a service, and the cluster whether this node is ready.
 
 use std::{convert::Infallible, time::Duration};
 
 use holdfast_client::{Condition, Operation, Transaction, Value};
-use holdfast_model::service::{Readiness, Service};
+use holdfast_model::service::Readiness;
+use holdfast_plan::service::Event;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
@@ -13,28 +14,16 @@ use super::{
 use crate::{error::chain, settings::WithoutQuorum};
 
 impl Session<'_> {
-    /// Which older files this node may start the service with.
-    pub(super) fn allowance(&self, service: Option<&Service>) -> readiness::Allowance {
-        let node = &self.candidate.node;
-        let allowance = service.map(|service| readiness::Allowance {
-            worked: service.state.worked.clone(),
-            is_last_resort: service.holder.is_none()
-                && service.state.node.as_ref() == Some(node)
-                && service.successors().iter().all(|other| other == node),
-        });
-        allowance.unwrap_or_default()
-    }
-
-    /// Keeps [`Self::problem`] up to date.
+    /// Tells the planner of each change.
     pub(super) async fn inspect(&self) -> Infallible {
         let Candidate {
             settings,
             launcher,
-            statuses,
+            link,
             ..
         } = self.candidate;
-        let (mut setup, mut next_setup) = (None, Instant::now());
-        let mut sets = statuses.subscribe();
+        let (mut setup, mut next_setup, mut told) = (None, Instant::now(), None);
+        let mut reports = link.report.clone();
         loop {
             if Instant::now() >= next_setup {
                 setup = readiness::setup_problems(settings, launcher)
@@ -53,19 +42,16 @@ impl Session<'_> {
             }
             let problem = setup
                 .clone()
-                .or_else(|| readiness::address_problem(settings, *self.is_active.borrow()));
-            let allowance = self.allowance(self.last_known().as_ref());
-            let problem =
-                problem.or_else(|| readiness::set_problem(settings, statuses, &allowance));
-            if self.problem.send_replace(problem.clone()) != problem {
-                tracing::info!(
-                    problem,
-                    is_ready = problem.is_none(),
-                    "the readiness of this node has changed"
-                );
-                self.refresh.notify_one();
+                .or_else(|| readiness::address_problem(settings, self.candidate.is_active()));
+            if told.replace(problem.clone()).as_ref() != Some(&problem) {
+                link.tell(Event::Setup(problem));
             }
-            let _ = timeout(POLL_INTERVAL, sets.changed()).await;
+            match timeout(POLL_INTERVAL, reports.changed()).await {
+                // The readiness is published with the next view.
+                Ok(Ok(())) => self.refresh.notify_one(),
+                Ok(Err(_)) => sleep(POLL_INTERVAL).await,
+                Err(_) => {}
+            }
         }
     }
 
@@ -76,6 +62,7 @@ impl Session<'_> {
             settings,
             node,
             activity,
+            link,
             ..
         } = self.candidate;
         let (agent_key, node_key) = settings
@@ -86,11 +73,13 @@ impl Session<'_> {
         loop {
             let readiness = self.until(Instant::now(), |view| {
                 let activity = activity.borrow().clone();
+                let report = link.report.borrow().clone();
                 let readiness = Readiness {
-                    problem: self.problem.borrow().clone(),
+                    can_stand_in: report.obstacle.as_ref().is_some_and(|it| it.can_stand_in),
+                    problem: report.obstacle.map(|it| it.why),
                     preference: settings.prefer.iter().position(|other| other == node),
                     hook_failure: activity.hook_failure,
-                    refused_set: self.candidate.refused_set(),
+                    refused_set: report.refused_set,
                     can_stop: true,
                     can_disarm: !activity.has_old_guard,
                     continues_without_quorum: settings.without_quorum == WithoutQuorum::Continue,

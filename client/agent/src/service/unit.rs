@@ -12,7 +12,7 @@ use tokio::{process::Command, time::sleep};
 pub(super) struct Unit(pub(super) String);
 
 /// What `systemctl show` says.
-struct Properties(HashMap<String, String>);
+pub(crate) struct Properties(HashMap<String, String>);
 
 /// Why `systemctl` has not succeeded.
 #[derive(Debug, thiserror::Error)]
@@ -110,13 +110,7 @@ impl Unit {
     }
 
     async fn show(&self, properties: &str) -> Result<Properties, SystemctlError> {
-        let text = self.control(&["show", "--property", properties]).await?;
-        let pairs = text.lines().filter_map(|line| line.split_once('='));
-        Ok(Properties(
-            pairs
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .collect(),
-        ))
+        Properties::of(&self.0, properties).await
     }
 
     async fn control(&self, arguments: &[&str]) -> Result<String, SystemctlError> {
@@ -184,12 +178,23 @@ impl Workload for Unit {
 }
 
 impl Properties {
-    fn get(&self, name: &str) -> &str {
+    /// `names` are separated by commas.
+    pub(crate) async fn of(unit: &str, names: &str) -> Result<Self, SystemctlError> {
+        let text = systemctl(&["show", "--property", names, "--", unit]).await?;
+        let pairs = text.lines().filter_map(|line| line.split_once('='));
+        Ok(Self(
+            pairs
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect(),
+        ))
+    }
+
+    pub(crate) fn get(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
     /// In the middle of `systemctl restart`, it has a job.
-    fn is_inactive(&self) -> bool {
+    pub(crate) fn is_inactive(&self) -> bool {
         matches!(self.get("ActiveState"), "inactive" | "failed") && self.get("Job").is_empty()
     }
 }

@@ -37,6 +37,12 @@ pub(crate) enum HealthCheck {
 }
 
 impl HealthSettings {
+    /// The unit, if this is the default check of an app.
+    pub(super) fn unit(&self) -> Option<&str> {
+        let (unit, command) = self.exec.as_ref()?.split_last()?;
+        (command == holdfast_app::IS_ACTIVE).then_some(unit)
+    }
+
     pub(crate) fn check(&self) -> Result<HealthCheck, InvalidField> {
         if let Some(name) = &self.server_name
             && (self.url.is_none() || ServerName::try_from(name.as_str()).is_err())

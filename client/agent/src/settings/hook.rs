@@ -91,14 +91,27 @@ impl HookSettings {
         self.restart.is_some()
     }
 
-    /// The service of Windows that must run for the hook to do anything.
-    #[cfg(windows)]
-    pub(crate) fn service(&self) -> Option<&str> {
-        self.restart.as_deref().or(self.while_running.as_deref())
+    /// Whether it is the default hook of an app, which restarts a unit that cannot reload.
+    pub(crate) fn may_restart(&self) -> bool {
+        self.app_unit().is_some()
+    }
+
+    /// The unit, or the service of Windows, that it is for.
+    pub(crate) fn unit(&self) -> Option<&str> {
+        let named = [&self.reload, &self.restart, &self.while_running];
+        named
+            .into_iter()
+            .find_map(Option::as_deref)
+            .or(self.app_unit())
+    }
+
+    fn app_unit(&self) -> Option<&str> {
+        let (unit, command) = self.exec.as_ref()?.split_last()?;
+        (command == holdfast_app::RELOAD_OR_RESTART).then_some(unit)
     }
 
     /// A hook without an action. The settings cannot contain one.
-    pub(super) fn nothing() -> Self {
+    pub(crate) fn nothing() -> Self {
         Self {
             exec: None,
             signal: None,

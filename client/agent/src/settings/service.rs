@@ -43,7 +43,7 @@ pub(crate) struct ServiceSettings {
     /// The same for moves and restarts, during which the lease is renewed. Default: 30s, and 5s after a failure.
     grace: Option<DurationSetting>,
     /// Time for the service to become healthy. Default: 60s, and less for a restart of a service that starts quickly.
-    start_timeout: Option<DurationSetting>,
+    pub(crate) start_timeout: Option<DurationSetting>,
     /// Restarts on this node before the service moves. Default: 3.
     #[serde(default = "default_restarts")]
     pub(crate) restarts: u32,
@@ -80,16 +80,6 @@ impl ServiceSettings {
             GRACE
         };
         self.grace.map_or(default, DurationSetting::get)
-    }
-
-    /// The time to become healthy. For a restart, `usual` is what the last start took.
-    pub(crate) fn start_timeout(&self, usual: Option<Duration>) -> Duration {
-        let default = usual.map_or(START_TIMEOUT, |usual| {
-            usual
-                .saturating_mul(3)
-                .clamp(MIN_START_TIMEOUT, START_TIMEOUT)
-        });
-        self.start_timeout.map_or(default, DurationSetting::get)
     }
 
     /// When the service must end if no renewal follows the one that was sent at `sent_at`.
@@ -240,8 +230,6 @@ fn default_restarts() -> u32 {
 const GRACE: Duration = Duration::from_secs(30);
 /// A service that hangs ignores SIGTERM, and clients are waiting.
 const GRACE_AFTER_FAILURE: Duration = Duration::from_secs(5);
-const START_TIMEOUT: Duration = Duration::from_secs(60);
-const MIN_START_TIMEOUT: Duration = Duration::from_secs(10);
 /// For an election, or a restart of the agent.
 const MIN_RENEWAL_TIME: Duration = Duration::from_secs(3);
 /// After a renewal. A `stop_timeout` that leaves less is shortened.
@@ -255,25 +243,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_default_times_are_shortened_after_a_failure() {
+    fn only_the_default_grace_is_shortened_after_a_failure() {
         let times = |more: &str| {
             let settings: ServiceSettings =
                 toml::from_str(&format!("name = 'web'\n{more}")).unwrap();
-            let start = |usual: Option<u64>| {
-                settings
-                    .start_timeout(usual.map(Duration::from_secs))
-                    .as_secs()
-            };
-            (
-                [None, Some(1), Some(8), Some(40)].map(start),
-                [false, true].map(|has_failed| settings.grace(has_failed).as_secs()),
-            )
+            [false, true].map(|has_failed| settings.grace(has_failed).as_secs())
         };
-        assert_eq!(times(""), ([60, 10, 24, 60], [30, 5]));
-        assert_eq!(
-            times("start_timeout = '50s'\ngrace = '20s'"),
-            ([50; 4], [20; 2])
-        );
+        assert_eq!(times(""), [30, 5]);
+        assert_eq!(times("grace = '20s'"), [20; 2]);
     }
 
     #[test]

@@ -65,7 +65,7 @@ pub(crate) struct SetSettings {
     /// How to find out whether the service works.
     pub(crate) health: Option<HealthSettings>,
     /// How long the service may be unhealthy after a change, before the last good files return. Default: 60s.
-    pub(crate) start_timeout: Option<DurationSetting>,
+    pub(super) start_timeout: Option<DurationSetting>,
     /// For the set of a [`super::CertificateSettings`]: what its files are made from.
     #[serde(skip)]
     pub(crate) certificate: Option<CertificateSource>,
@@ -139,6 +139,24 @@ impl SetSettings {
                 app.paths.iter().map(on_disk).collect()
             }
         }
+    }
+
+    /// The unit, or the service of Windows, that uses the files.
+    pub(crate) fn unit(&self) -> Option<&str> {
+        let of_app = self.app.as_ref().and_then(|app| app.unit.as_deref());
+        let of_hook = self.hook.as_ref().and_then(HookSettings::unit);
+        let of_health = || self.health.as_ref().filter(|_| self.app.is_some())?.unit();
+        of_app.or(of_hook).or_else(of_health)
+    }
+
+    /// Whether its health check only asks whether that unit is active.
+    pub(crate) fn is_health_of_unit(&self) -> bool {
+        self.health.as_ref().and_then(HealthSettings::unit) == self.unit()
+    }
+
+    pub(crate) fn start_timeout(&self) -> Duration {
+        self.start_timeout
+            .map_or(START_TIMEOUT, DurationSetting::get)
     }
 
     /// Whether local changes of its files are published.
@@ -288,6 +306,7 @@ impl<'de> Deserialize<'de> for SetName {
 /// What the names of certificates' sets begin with.
 const CERTIFICATE: &str = "certificate:";
 const MAX_NAME_BYTES: usize = 64;
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) fn default_keep() -> usize {
     2

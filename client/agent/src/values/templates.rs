@@ -20,12 +20,13 @@ impl Templates {
     }
 
     /// The same on all nodes that have the same text; `None` without templates.
-    pub(crate) fn digest(&self) -> Option<String> {
+    pub(crate) fn digest(&self) -> Option<u64> {
         let mut hasher = blake3::Hasher::new();
         for text in self.0.values() {
             hasher.update(blake3::hash(text.as_bytes()).as_bytes());
         }
-        (!self.is_empty()).then(|| hex::encode(&hasher.finalize().as_bytes()[..DIGEST_BYTES]))
+        let first = hasher.finalize().as_bytes().first_chunk().copied();
+        first.filter(|_| !self.is_empty()).map(u64::from_be_bytes)
     }
 }
 
@@ -49,5 +50,3 @@ impl TemplateReader {
         self.0.lock().clone()
     }
 }
-
-const DIGEST_BYTES: usize = 8;

@@ -11,6 +11,7 @@ use std::{
 use crate::{
     agent::Agent,
     error::CommandError,
+    reconcile::ServiceLink,
     settings::{ServiceSettings, Settings},
 };
 
@@ -34,7 +35,11 @@ impl FromStr for FloatingAddress {
 }
 
 impl Services {
-    pub(crate) async fn start(_: &Agent, _: &mut Settings) -> Result<Self, CommandError> {
+    pub(crate) async fn start(
+        _: &Agent,
+        _: &mut Settings,
+        _: Vec<ServiceLink>,
+    ) -> Result<Self, CommandError> {
         Ok(Self)
     }
 

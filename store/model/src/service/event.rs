@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_proto::{LeaseId, Value, limits};
 
-use super::{Maintenance, Move, Phase, Service, ServiceState, Stage};
+use super::{Maintenance, Move, Phase, Running, Service, ServiceState, Stage};
 use crate::{
     format,
     record::{Violation, require},
@@ -53,7 +53,7 @@ pub enum Event {
 pub enum Step {
     /// The service is healthy. With the time that its last start took, if that is known.
     Running(Option<Duration>),
-    /// It has worked with the files of a set.
+    /// The files of a set are proven.
     Worked {
         /// The name of the set.
         set: String,
@@ -62,6 +62,8 @@ pub enum Step {
         /// The digest of their templates.
         templates: Option<String>,
     },
+    /// It is healthy with these files of a set.
+    Uses(String, Running),
     /// It has failed with this revision of a set, and is healthy with the last good one.
     Rejected(String, u64),
     /// It has failed for this reason, and stays here.
@@ -318,6 +320,7 @@ impl Service {
         if !matches!(
             step,
             Step::Worked { .. }
+                | Step::Uses(..)
                 | Step::Rejected(..)
                 | Step::Stable
                 | Step::Staying
@@ -343,6 +346,10 @@ impl Service {
                 };
                 state.worked.insert(set.clone(), *revision);
                 format!("works on {node} with revision {revision} of {set}")
+            }
+            Step::Uses(set, running) => {
+                state.running.insert(set.clone(), *running);
+                format!("uses revision {} of {set} on {node}", running.revision)
             }
             Step::Rejected(set, revision) => {
                 state.rejected.insert(set.clone(), *revision);

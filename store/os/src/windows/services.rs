@@ -166,24 +166,31 @@ impl Service<'_> {
             started => started?,
         }
         until_settled(&service, deadline)?;
-        if until(&service, Instant::now() + trial, |state| {
-            state == ServiceState::Stopped
-        })
-        .is_err()
-        {
+        self.keeps_running(trial)
+    }
+
+    /// Fails if it stops within this time, with the same errors as [`Self::start`].
+    pub fn keeps_running(self, trial: Duration) -> io::Result<()> {
+        let service = self.open(ServiceAccess::QUERY_STATUS)?;
+        let is_stopped = |state| state == ServiceState::Stopped;
+        if until(&service, Instant::now() + trial, is_stopped).is_err() {
             return Ok(());
         }
+        Err(match self.failure()? {
+            Some(code) => io::Error::other(format!("it has stopped again, with the code {code}")),
+            None => io::Error::new(
+                io::ErrorKind::Interrupted,
+                "it has stopped again, without an error",
+            ),
+        })
+    }
+
+    /// The code with which it has last stopped, unless that was an orderly stop.
+    pub fn failure(self) -> io::Result<Option<u32>> {
+        let status = self.open(ServiceAccess::QUERY_STATUS)?.query_status();
         let (ServiceExitCode::Win32(code) | ServiceExitCode::ServiceSpecific(code)) =
-            service.query_status().map_err(from_manager)?.exit_code;
-        let kind = if code == 0 {
-            io::ErrorKind::Interrupted
-        } else {
-            io::ErrorKind::Other
-        };
-        Err(io::Error::new(
-            kind,
-            format!("it has stopped again, with the code {code}"),
-        ))
+            status.map_err(from_manager)?.exit_code;
+        Ok(Some(code).filter(|code| *code != 0))
     }
 
     fn open(self, rights: ServiceAccess) -> io::Result<Handle> {

@@ -1,6 +1,7 @@
 //! Runs a program and waits for it. After the time limit, it is killed with all its child processes.
 
 use std::{
+    io::Read as _,
     process::{ExitStatus, Stdio},
     time::Duration,
 };
@@ -15,18 +16,56 @@ pub(super) async fn run(
     context: &HookContext,
     limit: Duration,
 ) -> Result<(), HookError> {
-    let [program, arguments @ ..] = exec else {
-        // The settings were validated when they were loaded.
+    let (program, mut command) = command(exec, context);
+    wait(program, spawn(program, &mut command)?, &[], limit)
+        .await
+        .map(drop)
+}
+
+/// Returns the output with an error. The messages of the system are in English.
+pub(super) async fn run_quietly(
+    exec: &[String],
+    context: &HookContext,
+    limit: Duration,
+) -> Result<(), (HookError, String)> {
+    let (program, mut command) = command(exec, context);
+    let failed = |source| {
+        let program = program.to_owned();
+        (HookError::Start { program, source }, String::new())
+    };
+    let (mut reader, writer) = std::io::pipe().map_err(failed)?;
+    command
+        .env("LC_MESSAGES", "C")
+        .stdout(writer.try_clone().map_err(failed)?)
+        .stderr(writer);
+    let group = spawn(program, &mut command);
+    // It has the other ends of the pipe.
+    drop(command);
+    let (sender, output) = tokio::sync::oneshot::channel();
+    // A child of the program may keep the pipe open, so nothing waits for this thread.
+    std::thread::spawn(move || {
+        let mut output = Vec::new();
+        let _ = (&mut reader)
+            .take(MAX_OUTPUT_BYTES)
+            .read_to_end(&mut output);
+        let _ = sender.send(String::from_utf8_lossy(&output).into_owned());
+        std::io::copy(&mut reader, &mut std::io::sink())
+    });
+    let Err(error) = async { wait(program, group?, &[], limit).await }.await else {
         return Ok(());
     };
+    let output = tokio::time::timeout(OUTPUT_DELAY, output).await;
+    Err((error, output.ok().and_then(Result::ok).unwrap_or_default()))
+}
+
+fn command<'a>(exec: &'a [String], context: &HookContext) -> (&'a str, Command) {
+    let (program, arguments) = exec.split_first().expect("the settings were checked");
     let mut command = holdfast_os::command(program, arguments);
     command.envs(context.variables.clone()).stdin(Stdio::null());
     if let Some(folder) = &context.folder {
         command.env("HOLDFAST_FOLDER", folder);
     }
-    wait(program, spawn(program, &mut command)?, &[], limit)
-        .await
-        .map(drop)
+    (program, command)
 }
 
 pub(crate) fn spawn(program: &str, command: &mut Command) -> Result<ProcessGroup, HookError> {
@@ -63,3 +102,6 @@ fn describe(status: ExitStatus) -> String {
         (None, None) => "no status".to_owned(),
     }
 }
+
+const MAX_OUTPUT_BYTES: u64 = 64 * 1024;
+const OUTPUT_DELAY: Duration = Duration::from_secs(1);

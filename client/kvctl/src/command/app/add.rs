@@ -53,6 +53,10 @@ pub(super) struct Add {
     #[arg(long, value_name = "COMMAND")]
     reload: Option<String>,
 
+    /// Restart the service after a change, instead of reloading it
+    #[arg(long, conflicts_with = "reload")]
+    restart: bool,
+
     /// How to find out whether the service works: a URL, tcp://HOST:PORT, or a shell command
     #[arg(long, value_name = "CHECK")]
     health: Option<String>,
@@ -186,6 +190,7 @@ impl Add {
             addresses: self.address.clone(),
             failover: self.failover || !self.address.is_empty(),
             capture: self.capture,
+            restart: self.restart,
         };
         definition
             .check()

@@ -50,7 +50,7 @@ impl Discard {
         prompt::confirm_unless(self.yes, "Discard these changes?")?;
         let app = self.app.connect(session).await?;
         let is_changed = |path: &str, _: &str| changes.contains_key(path);
-        let contents = app.contents(&app.files().await?, is_changed).await?;
+        let contents = app.earlier_contents(&installed, is_changed).await?;
         let content = |digest: &str| Some(&contents.get(digest)?[..]);
         install(
             &scope,

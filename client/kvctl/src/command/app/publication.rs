@@ -1,13 +1,15 @@
 //! New files for all nodes, tried on one of them first.
 
-use std::time::{Duration, Instant};
+use std::{path::Path, time::Duration};
 
-use holdfast_app::{App, Contents, Files, Manifest};
-use holdfast_client::{HistoryOptions, NewRollout, RolloutStep, Standing, Transaction};
+use holdfast_app::{
+    App, Changes, Contents, Definition, Files, Loaded, Manifest, windows_path::shown,
+};
+use holdfast_client::{HistoryOptions, NewRollout, RolloutStep, Transaction};
 use holdfast_model::rollout::record_key;
 use serde_json::json;
 
-use super::{attach::report, diff::headline, status};
+use super::{attach::report, delivery, diff::headline, status::Node};
 use crate::{
     command::config::rollout::pace, convert::duration, error::CommandError, session::Session,
 };
@@ -23,6 +25,10 @@ pub(super) struct Publication {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse_nonzero, default_value = "5s", conflicts_with = "now")]
     wait: Duration,
 
+    /// Restart the service instead of reloading it, also if no file has changed
+    #[arg(long)]
+    restart: bool,
+
     /// Note for the history, not encrypted
     #[arg(long, value_name = "TEXT")]
     note: Option<String>,
@@ -30,6 +36,14 @@ pub(super) struct Publication {
     /// Name the changes without publishing them
     #[arg(long)]
     dry_run: bool,
+}
+
+/// How the files have reached the store.
+enum Stored {
+    /// After a trial on these instances.
+    Tried(Vec<String>),
+    /// At once, with this revision.
+    Untried(u64),
 }
 
 impl Publication {
@@ -43,6 +57,24 @@ impl Publication {
         note: String,
     ) -> Result<(), CommandError> {
         let (name, note) = (app.name(), self.note.clone().unwrap_or(note));
+        let definition = app.definition().await?;
+        if self.restart {
+            if definition.unit.is_none() && definition.exec.is_none() {
+                return Err(CommandError::usage(format!(
+                    "{name} has no unit, so --restart cannot restart it; nothing was published"
+                )));
+            }
+            manifest.request_restart();
+        }
+        // A rollback also repairs a manifest that is lost.
+        if !stored.manifest.entries.is_empty() {
+            for path in manifest.confine(&definition.scope(Path::new("/"))?, &stored.manifest) {
+                let path = shown(&path);
+                session.output.warn(format_args!(
+                    "{path} is no longer part of {name}, so it is left out"
+                ));
+            }
+        }
         let changes = stored.manifest.changes_to(&manifest);
         for (path, change) in &changes {
             session.output.info(headline(
@@ -54,7 +86,7 @@ impl Publication {
                 (entry.captured_by, entry.echoes) = (None, None);
             }
         }
-        let result = json!({ "app": name, "dry_run": self.dry_run, "changed": Vec::from_iter(changes.keys()) });
+        let mut result = json!({ "app": name, "dry_run": self.dry_run, "changed": Vec::from_iter(changes.keys()) });
         if self.dry_run {
             session.output.info("dry run, nothing was published");
             return report(session, result);
@@ -64,41 +96,49 @@ impl Publication {
                 "another change of {name} is being tried; nothing was published. Wait for it, or add --now, which reverts it"
             )));
         }
+        let is_new = !manifest.is_same(&stored.manifest);
+        let obstacle = match self.now || !is_new {
+            true => None,
+            false => delivery::obstacle_to_trial(app).await?,
+        };
         app.upload(&mut manifest, contents).await?;
-        if changes.is_empty() && manifest.contents == stored.manifest.contents {
-            return already_stored(session, app, result).await;
+        if !is_new && manifest.contents == stored.manifest.contents {
+            return already_stored(session, &definition, result);
         }
-        let is_running = |node: &status::Node| node.state != Standing::Stale.as_str();
-        // A service that is down cannot try the files, and may be waiting for them.
-        let service = status::service(app).await?;
-        let is_down = service.is_some_and(|it| it.condition() != "running");
-        let published = if self.now || is_down || !status::nodes(app).await?.iter().any(is_running)
-        {
+        let published = if self.now || !is_new || obstacle.is_some() {
             let switched = app
                 .switch(stored, &manifest, Transaction::new(), note)
                 .await;
-            switched.map(Some).map_err(CommandError::from)
+            switched.map(Stored::Untried).map_err(CommandError::from)
         } else {
             self.roll_out(session, app, stored, &manifest, note)
                 .await
-                .map(|()| None)
+                .map(Stored::Tried)
         };
         // An agent that captures may have been faster with the same files.
-        let is_same =
-            |now: Files| now.written != stored.written && now.manifest.entries == manifest.entries;
+        let is_same = |now: Files| now.written != stored.written && now.manifest.is_same(&manifest);
         if published.is_err() && app.files().await.is_ok_and(is_same) {
             if let Ok(reverted) = record_key(&name.prefix()) {
                 drop(app.client().delete(reverted).await);
             }
-            return already_stored(session, app, result).await;
+            return already_stored(session, &definition, result);
         }
-        let switched = published?;
+        let published = published?;
         if let Err(error) = app.collect(&[&stored.manifest]).await {
             session.output.warn(format_args!(
                 "a later change deletes the replaced contents: {error}"
             ));
         }
-        until_delivered(session, app, switched).await?;
+        let loaded = confirm(session, app, &definition, &published, &changes).await?;
+        if let Some(why) = obstacle {
+            session
+                .output
+                .warn(format_args!("the files had no trial, because {why}"));
+        }
+        if let Some(loaded) = loaded.filter(|it| *it > Loaded::Not || definition.has_service()) {
+            session.output.info(describe(loaded, app, &definition));
+        }
+        result["loaded"] = json!(loaded.map(Loaded::as_str));
         session.output.info(format_args!(
             "published; `kvctl app rollback {name}` undoes it"
         ));
@@ -112,7 +152,7 @@ impl Publication {
         stored: &Files,
         manifest: &Manifest,
         note: String,
-    ) -> Result<(), CommandError> {
+    ) -> Result<Vec<String>, CommandError> {
         let (name, rollouts) = (app.name(), app.client().rollouts());
         let rollout = NewRollout {
             prefix: name.prefix(),
@@ -141,9 +181,14 @@ impl Publication {
         session.output.info("trying the files on one node first");
         let ended = pace::until_ended(session, app.client(), &name.prefix()).await?;
         if ended.state == holdfast_client::RolloutState::Finished {
-            return Ok(());
+            return Ok(ended.instances);
         }
         drop(app.collect(&[manifest]).await);
+        if !delivery::until_recovered(app, &ended.instances).await {
+            session.output.warn(format_args!(
+                "the service does not work yet; see `kvctl app status {name}`"
+            ));
+        }
         let history = app
             .client()
             .history(app.staged_key(), HistoryOptions::default())
@@ -164,65 +209,79 @@ impl Publication {
     }
 }
 
-async fn already_stored(
+fn already_stored(
     session: &Session,
-    app: &App,
+    definition: &Definition,
     result: serde_json::Value,
 ) -> Result<(), CommandError> {
     session
         .output
         .info("the store has these files already; nothing was published");
-    if app.definition().await?.capture {
-        session.output.warn("the agent publishes local changes without a reload on their node; if you have edited files, reload the service there");
+    if definition.capture {
+        session.output.warn("the agent publishes local changes without a reload on their node; if you have edited files, reload the service there, or add --restart");
     }
     report(session, result)
 }
 
-/// Waits briefly for the nodes, and names those that do not use the new files. Fails if one rejects the revision `untried`.
-async fn until_delivered(
+/// Waits for the nodes, and returns what is known about the service. Fails if the stored change cannot be called published.
+async fn confirm(
     session: &Session,
     app: &App,
-    untried: Option<u64>,
-) -> Result<(), CommandError> {
-    let mut deadline = Instant::now() + FIRST_DELIVERY_TIME;
-    let rejects = |node: &&status::Node| untried.is_some() && node.rejected >= untried;
-    let is_late =
-        |node: &status::Node| node.is_busy || (node.rejected.is_some() && !rejects(&node));
-    // Whoever may publish need not be allowed to see the nodes.
-    let mut nodes = status::nodes(app).await.unwrap_or_default();
-    while nodes.iter().any(is_late) && Instant::now() < deadline {
-        if nodes
+    definition: &Definition,
+    stored: &Stored,
+    changes: &Changes,
+) -> Result<Option<Loaded>, CommandError> {
+    let untried = match stored {
+        Stored::Untried(revision) => Some(*revision),
+        Stored::Tried(_) => None,
+    };
+    let nodes = delivery::until_delivered(session, app, untried).await?;
+    let name = app.name();
+    if let Stored::Tried(instances) = stored
+        && !nodes.is_empty()
+        && !nodes
             .iter()
-            .any(|node| !is_late(node) && node.state != Standing::Stale.as_str())
-        {
-            deadline = deadline.min(Instant::now() + DELIVERY_TIME);
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-        nodes = status::nodes(app).await.unwrap_or_default();
-    }
-    for node in nodes
-        .iter()
-        .filter(|it| it.state != Standing::Applied.as_str())
+            .any(|it: &Node| instances.contains(&it.instance) && it.is_active())
     {
-        session.output.warn(format_args!(
-            "{} is {}; see `kvctl app status {}`",
-            node.node,
-            node.state,
-            app.name()
-        ));
+        return Err(CommandError::failed(format!(
+            "the files are stored, but had no trial, because the service has left their node meanwhile. `kvctl app status {name}` \
+             shows whether it works, and `kvctl app rollback {name}` undoes the change"
+        )));
     }
-    match nodes.iter().find(rejects) {
-        Some(node) => Err(CommandError::failed(format!(
-            "the files are published, but {} has rejected them: {}. `kvctl app rollback {}` undoes the change",
-            node.node,
-            node.problems.join("; "),
-            app.name()
-        ))),
-        None => Ok(()),
+    if definition.capture {
+        tokio::time::sleep(CAPTURE_TIME).await;
+        let now = app.files().await?.manifest;
+        let is_replaced = |(path, pushed): &(&String, &Option<_>)| {
+            let entry = now.entries.get(*path);
+            entry != pushed.as_ref() && entry.is_none_or(|it| it.captured_by.is_some())
+        };
+        if let Some((path, _)) = changes.iter().find(is_replaced) {
+            return Err(CommandError::failed(format!(
+                "the service has saved {} again, which has replaced your change. `kvctl app history {name}` shows both revisions. \
+                 Repeat the change with --restart, or make it in the service",
+                shown(path)
+            )));
+        }
+    }
+    Ok(delivery::evidence(&nodes))
+}
+
+fn describe(loaded: Loaded, app: &App, definition: &Definition) -> String {
+    let how = match definition.unit.is_some() || definition.exec.is_some() {
+        true => format!(": `kvctl app push {} --restart`", app.name()),
+        false => String::new(),
+    };
+    match loaded {
+        Loaded::Started => "the service has started with the files".to_owned(),
+        Loaded::Checked => "the files were checked and reloaded".to_owned(),
+        Loaded::Signalled => {
+            format!("the service was only signalled, so a restart may be needed{how}")
+        }
+        Loaded::Not => {
+            format!("the service has not loaded the files, so a restart may be needed{how}")
+        }
     }
 }
 
-const FIRST_DELIVERY_TIME: Duration = Duration::from_secs(30);
-/// For the other nodes, one of which may just have been lost.
-const DELIVERY_TIME: Duration = Duration::from_secs(5);
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// For a save that the service has made when it got the files.
+const CAPTURE_TIME: Duration = Duration::from_secs(1);

@@ -48,7 +48,7 @@ impl Rollback {
         })?;
         let manifest = Manifest {
             entries: earlier.manifest.entries,
-            contents: stored.manifest.contents.clone(),
+            ..stored.manifest.clone()
         };
         let note = format!("rolled back to revision {to}");
         self.publication

@@ -2,12 +2,15 @@
 
 use std::{process::ExitCode, time::Duration};
 
-use holdfast_app::{App, AppName, Definition, NOTE_ITEM, windows_path::shown};
+use holdfast_app::{
+    App, AppName, Definition, LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM,
+    windows_path::shown,
+};
 use holdfast_client::{
     Entry, FleetEntry, HistoryOptions, ReadError, ReportState, Standing, services::ServiceError,
 };
 use holdfast_model::{
-    rollout::{NOT_RUN, SILENT_MS},
+    rollout::{NOT_RUN, SILENT_MS, STANDBY, UNCHECKED},
     service::Service,
 };
 use serde::Serialize;
@@ -48,9 +51,41 @@ pub(crate) struct Node {
     /// The revision that it has rejected.
     #[serde(skip)]
     pub(super) rejected: Option<u64>,
-    /// Whether it is about to install or to load newer files.
+    /// Its name in the fleet.
     #[serde(skip)]
-    pub(super) is_busy: bool,
+    pub(super) instance: String,
+    /// Whether it is about to install newer files.
+    #[serde(skip)]
+    pub(super) is_behind: bool,
+    /// Whether its service has yet to load the files, to pass a check with them, or to have a save published.
+    #[serde(skip)]
+    pub(super) is_loading: bool,
+    /// `None` for an agent of an earlier release.
+    #[serde(skip)]
+    pub(super) loaded: Option<Loaded>,
+    /// Whether no files are proven there, and only a restart can change that.
+    lacks_proof: bool,
+    #[serde(skip)]
+    is_spare: bool,
+    /// Whether its hook or its health check fails.
+    #[serde(skip)]
+    is_failing: bool,
+}
+
+impl Node {
+    pub(super) fn is_silent(&self) -> bool {
+        self.state == Standing::Stale.as_str()
+    }
+
+    /// Whether the service is meant to run there now.
+    pub(super) fn is_active(&self) -> bool {
+        !self.is_silent() && !self.is_spare
+    }
+
+    /// Whether it has the stored files, and its service has no problem with them.
+    pub(super) fn works(&self) -> bool {
+        self.state == Standing::Applied.as_str() && !self.is_loading && !self.is_failing
+    }
 }
 
 pub(super) async fn list(session: &Session) -> Result<(), CommandError> {
@@ -122,6 +157,22 @@ impl Status {
                     escape(node),
                     escape(problem)
                 ))?;
+            }
+            let unproven = Vec::from_iter(
+                nodes
+                    .iter()
+                    .filter(|it| it.lacks_proof)
+                    .map(|it| escape(&it.node)),
+            );
+            if !unproven.is_empty() {
+                let advice = match definition.unit.is_some() || definition.exec.is_some() {
+                    true => format!(
+                        "`kvctl app push {} --restart` starts it with them",
+                        self.name
+                    ),
+                    false => "with --check or --unit, the agent could find that out".to_owned(),
+                };
+                session.output.line(format_args!("notice: no files are proven on {}, because the service has only been signalled; {advice}", unproven.join(", ")))?;
             }
         }
         Ok(if is_well {
@@ -202,7 +253,14 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
         ("unit", text(&definition.unit)),
         ("exec", text(&definition.exec)),
         ("check", text(&definition.check)),
-        ("reload", text(&definition.reload)),
+        (
+            "reload",
+            if definition.restart {
+                "by a restart".to_owned()
+            } else {
+                text(&definition.reload)
+            },
+        ),
         ("health", text(&definition.health)),
         ("dns", definition.dns.join(", ")),
         ("address", definition.addresses.join(", ")),
@@ -237,7 +295,14 @@ pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
             entry.standing()
         };
         let report = entry.report;
-        let awaits_hook = !is_silent && report.items.iter().any(|item| item.result == NOT_RUN);
+        let has = |name: &str| report.items.iter().any(|item| item.name == name);
+        let says = |result: &str| report.items.iter().any(|item| item.result == result);
+        let is_loading = !is_silent && (says(NOT_RUN) || says(UNCHECKED) || has(SAVING_ITEM));
+        let is_spare = says(STANDBY) || holder.is_some_and(|holder| holder.node != node);
+        let lacks_proof = !is_silent && has(UNPROVEN_ITEM);
+        let loaded = report.items.iter().find(|item| item.name == LOADED_ITEM);
+        let loaded = loaded.and_then(|item| Loaded::of(&item.result));
+        let is_failing = report.items.iter().any(|item| item.failed);
         let items = report
             .items
             .into_iter()
@@ -253,7 +318,13 @@ pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
             runs_service: holder.is_some_and(|holder| holder.node == node),
             state: standing.as_str(),
             rejected: (standing == Standing::Rejected).then_some(report.offered),
-            is_busy: awaits_hook || matches!(standing, Standing::Behind | Standing::Pending),
+            is_behind: matches!(standing, Standing::Behind | Standing::Pending),
+            instance: entry.instance,
+            is_loading,
+            loaded,
+            lacks_proof,
+            is_spare,
+            is_failing,
             problems: problems.filter(|problem| !problem.is_empty()).collect(),
             node,
         }

@@ -1,0 +1,98 @@
+//! Looks at the unit of a set, and runs its health check.
+
+use std::time::SystemTime;
+
+use holdfast_app::{AppError, Manifest, scan};
+use holdfast_plan::set::{Event, Observation, Unit};
+use tokio::sync::Mutex;
+
+use super::{
+    Context, blocking,
+    driver::SetMailbox,
+    hook::HookContext,
+    packages::changed_at,
+    service_health,
+    unit::{self, Tracker},
+};
+
+pub(super) struct Observer {
+    context: Context,
+    /// With the last run that was compared with the files.
+    unit: Option<Mutex<(Tracker, Option<u64>)>>,
+}
+
+impl Observer {
+    pub(super) fn new(context: Context, has_unit: bool) -> Self {
+        Self {
+            context,
+            unit: has_unit.then(Mutex::default),
+        }
+    }
+
+    /// `installed_at` is the time of the last installation.
+    pub(super) async fn observe(&self, installed_at: Option<SystemTime>, mailbox: &SetMailbox) {
+        let unit = self.unit(installed_at).await;
+        let health = match &unit {
+            // The state of the unit says the same.
+            Some(_) if self.context.settings.is_health_of_unit() => None,
+            Some(Unit::Running { .. }) | None => self.health().await,
+            Some(_) => None,
+        };
+        let state = unit.clone();
+        mailbox.tell(Event::Observed(Observation { unit, health }));
+        if let Some(state) = state
+            && let Some(shared) = unit::shared(&self.context, &state).await
+        {
+            mailbox.tell(Event::Shared(shared));
+        }
+    }
+
+    async fn unit(&self, installed_at: Option<SystemTime>) -> Option<Unit> {
+        let (tracker, compared) = &mut *self.unit.as_ref()?.lock().await;
+        let (mut unit, started_at) = tracker.observe(self.context.settings.unit()?).await?;
+        if let Unit::Running {
+            run,
+            has_read_files,
+        } = &mut unit
+            && compared.replace(*run) != Some(*run)
+        {
+            let written_at = self.written_at().await.or(installed_at);
+            *has_read_files = written_at.is_some_and(|time| time <= started_at);
+        }
+        Some(unit)
+    }
+
+    /// When a file of an app was last changed. The registry does not tell.
+    async fn written_at(&self) -> Option<SystemTime> {
+        let scope = self
+            .context
+            .settings
+            .app
+            .as_ref()
+            .filter(|_| cfg!(unix))?
+            .scope()
+            .ok()?;
+        let latest = blocking(move || {
+            let paths = scan(&scope, &Manifest::default())?
+                .manifest
+                .entries
+                .into_keys();
+            Ok::<_, AppError>(
+                paths
+                    .filter_map(|path| changed_at(&scope.on_disk(&path)))
+                    .max(),
+            )
+        });
+        Some(latest.await.ok().flatten().unwrap_or_else(SystemTime::now))
+    }
+
+    async fn health(&self) -> Option<Result<(), String>> {
+        let settings = &self.context.settings;
+        let health = settings.health.as_ref()?;
+        // The settings were validated when they were loaded.
+        let check = health.check().ok()?;
+        let context = HookContext::of_set(&settings.name, None, 0);
+        let result = service_health::run(&check, &context, health.timeout.get()).await;
+        Some(result.map_err(|error| error.to_string()))
+    }
+}

@@ -1,0 +1,111 @@
+//! Follows new files to the nodes, and finds out what the service has done with them.
+
+use std::time::{Duration, Instant};
+
+use holdfast_app::{App, Loaded};
+use holdfast_client::Standing;
+
+use super::status::{self, Node};
+use crate::{error::CommandError, session::Session};
+
+/// Whether a node can try files first. Otherwise the reason why not.
+pub(super) async fn obstacle_to_trial(app: &App) -> Result<Option<&'static str>, CommandError> {
+    let deadline = Instant::now() + SETTLE_TIME;
+    while let Some(service) = status::service(app).await? {
+        match service.condition() {
+            "moving" | "starting" if Instant::now() < deadline => {
+                tokio::time::sleep(POLL_INTERVAL).await
+            }
+            condition @ ("moving" | "starting") => {
+                return Err(CommandError::failed(format!(
+                    "the service is still {condition}, so no node can try the files; nothing was published. Wait for it, or add --now"
+                )));
+            }
+            // A service that is down may be waiting for these files.
+            _ if !service.is_running() || service.state.is_stopped => {
+                return Ok(Some("the service does not run"));
+            }
+            _ => break,
+        }
+    }
+    let nodes = status::nodes(app).await?;
+    Ok((!nodes.iter().any(Node::is_active)).then_some("no node reports a running service"))
+}
+
+/// Waits until the nodes have loaded the files, and names those that have not. Fails if one rejects the revision `untried`.
+pub(super) async fn until_delivered(
+    session: &Session,
+    app: &App,
+    untried: Option<u64>,
+) -> Result<Vec<Node>, CommandError> {
+    let began = Instant::now();
+    let mut deadline = Instant::now() + SETTLE_TIME;
+    let rejects = |node: &&Node| untried.is_some() && node.rejected >= untried;
+    let is_late = |node: &Node| node.is_behind || (node.rejected.is_some() && !rejects(&node));
+    // Whoever may publish need not be allowed to see the nodes.
+    let mut nodes = status::nodes(app).await.unwrap_or_default();
+    loop {
+        if nodes.iter().any(|it| !is_late(it) && !it.is_silent()) {
+            deadline = deadline.min(Instant::now() + DELIVERY_TIME);
+        }
+        let awaits_report = nodes.iter().any(is_late) && Instant::now() < deadline;
+        let awaits_service = nodes.iter().any(|it| it.is_loading) && began.elapsed() < LOADING_TIME;
+        if !awaits_report && !awaits_service {
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+        nodes = status::nodes(app).await.unwrap_or_default();
+    }
+    for node in nodes.iter().filter(|it| !it.works()) {
+        let state = match node.state == Standing::Applied.as_str() {
+            true => "not healthy",
+            false => node.state,
+        };
+        let name = app.name();
+        session.output.warn(format_args!(
+            "{} is {state}; see `kvctl app status {name}`",
+            node.node
+        ));
+    }
+    match nodes.iter().find(rejects) {
+        Some(node) => Err(CommandError::failed(format!(
+            "the files are stored, but {} has rejected them: {}. `kvctl app rollback {}` undoes the change",
+            node.node,
+            node.problems.join("; "),
+            app.name()
+        ))),
+        None => Ok(nodes),
+    }
+}
+
+/// After a revert: waits until the service works again on the nodes that have tried the files. Returns whether it does.
+pub(super) async fn until_recovered(app: &App, instances: &[String]) -> bool {
+    let deadline = Instant::now() + LOADING_TIME;
+    while Instant::now() < deadline {
+        let nodes = status::nodes(app).await.unwrap_or_default();
+        let mut tried = nodes.iter().filter(|it| instances.contains(&it.instance));
+        let service = status::service(app).await.ok().flatten();
+        let is_meant_to_run = service.filter(|it| !it.state.is_paused);
+        if tried.all(|it| it.works() || it.is_silent())
+            && is_meant_to_run.is_none_or(|it| it.is_running())
+        {
+            return true;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    false
+}
+
+/// The least that is known on a node where the service works. `None` if there is no such node, or its agent does not say.
+pub(super) fn evidence(nodes: &[Node]) -> Option<Loaded> {
+    let working = nodes.iter().filter(|it| it.is_active() && it.works());
+    working.map(|it| it.loaded).min()?
+}
+
+/// For a service to arrive, and for the first report.
+const SETTLE_TIME: Duration = Duration::from_secs(30);
+/// For the other nodes, one of which may just have been lost.
+const DELIVERY_TIME: Duration = Duration::from_secs(5);
+/// For a start that uses up its time, and another with earlier files.
+const LOADING_TIME: Duration = Duration::from_secs(150);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);

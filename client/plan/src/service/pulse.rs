@@ -1,0 +1,131 @@
+//! The health checks of a service under its guard.
+
+use std::time::Duration;
+
+use super::Facts;
+use crate::{Time, time::Clock};
+
+#[derive(Default)]
+pub(super) struct Pulse {
+    /// The number of the latest check. The results of others no longer count.
+    number: u64,
+    /// When the last check has ended. `None` while one runs.
+    ended_at: Option<Time>,
+    /// The failed checks since the last one that passed, and the last error.
+    failures: u32,
+    why: Option<String>,
+    has_lost_link: bool,
+    has_passed: bool,
+    excuse: Option<Excuse>,
+}
+
+/// The hook of a set may restart the service. That excuses failures until a check passes after the hook.
+struct Excuse {
+    since: Time,
+    /// `None` while the hook runs. Otherwise when it has ended, and the number of the last check before.
+    hook_end: Option<(Time, u64)>,
+}
+
+impl Pulse {
+    /// Forgets all earlier checks.
+    pub(super) fn restart(&mut self) {
+        *self = Self {
+            number: self.number + 1,
+            ended_at: Some(Time::default()),
+            ..Self::default()
+        };
+    }
+
+    /// The number of a check that is due, `pause` after the last.
+    pub(super) fn poll(&mut self, clock: &Clock, pause: Duration) -> Option<u64> {
+        let pause = match self.excuse {
+            _ if self.failures > 0 => pause.min(RETRY_DELAY),
+            Some(_) => pause.min(CONFIRMATION_DELAY),
+            None => pause,
+        };
+        let is_first = !self.has_passed && self.failures == 0;
+        self.ended_at
+            .take_if(|ended_at| is_first || clock.has_reached(*ended_at + pause))?;
+        self.number += 1;
+        Some(self.number)
+    }
+
+    pub(super) fn note(
+        &mut self,
+        now: Time,
+        number: u64,
+        result: Result<(), String>,
+        has_lost_link: bool,
+    ) {
+        if number != self.number {
+            return;
+        }
+        self.ended_at = Some(now);
+        self.has_lost_link = has_lost_link;
+        self.why = result.err();
+        if self.why.is_some() {
+            self.failures += 1;
+            return;
+        }
+        self.failures = 0;
+        self.has_passed = true;
+        match &mut self.excuse {
+            Some(Excuse {
+                hook_end: Some((_, last)),
+                ..
+            }) if number > *last => self.excuse = None,
+            Some(excuse) => excuse.since = now,
+            None => {}
+        }
+    }
+
+    /// Further changes do not excuse a service that has failed since.
+    pub(super) fn note_hooks(&mut self, now: Time, is_running: bool) {
+        match &mut self.excuse {
+            Some(excuse) if is_running => excuse.hook_end = None,
+            Some(excuse) => drop(excuse.hook_end.get_or_insert((now, self.number))),
+            None if is_running && self.failures == 0 => {
+                self.excuse = Some(Excuse {
+                    since: now,
+                    hook_end: None,
+                });
+            }
+            None => {}
+        }
+    }
+
+    pub(super) fn is_passing(&self) -> bool {
+        self.has_passed && self.failures == 0
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.failures >= MAX_FAILURES
+    }
+
+    /// Whether a check has passed since the last hook.
+    pub(super) fn is_confirmed(&self) -> bool {
+        self.is_passing() && self.excuse.is_none()
+    }
+
+    pub(super) fn last_error(&self) -> &str {
+        self.why.as_deref().unwrap_or("it has not started")
+    }
+
+    /// Why a service that was healthy has failed.
+    pub(super) fn failure(&self, clock: &Clock, facts: &Facts) -> Option<&str> {
+        let why = self.why.as_deref().filter(|_| self.is_failing())?;
+        let holds = |excuse: &Excuse| {
+            let restart_timeout = facts.rules.restart_timeout(facts.start_time);
+            let is_late = |(at, _): (Time, u64)| clock.has_reached(at + restart_timeout);
+            let is_used_up = clock.has_reached(excuse.since + facts.rules.start_timeout());
+            !is_used_up && !excuse.hook_end.is_some_and(is_late)
+        };
+        (self.has_lost_link || !self.excuse.as_ref().is_some_and(holds)).then_some(why)
+    }
+}
+
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// A rollout need not wait for a long interval.
+const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
+/// In a row.
+const MAX_FAILURES: u32 = 3;
