@@ -1,0 +1,433 @@
+//! The executor of a set: each task takes some time, and then changes the disk or the store at once.
+
+use std::time::Duration;
+
+use holdfast_plan::set::{
+    Built, Edit, Effect, Event, Files, Inspection, Load, Memory, Offer, Opened, Origin, Outcome,
+    Packages, Publication, Slot, Source, Stored, Task, Unit, Written,
+};
+
+use crate::{
+    cluster,
+    files::{Content, Manifest, PATHS, differences, hash, show},
+    process, properties,
+    setup::Reload,
+    world::{NAMES, Sabotage, World, seconds},
+};
+
+/// What an agent keeps on its disk.
+#[derive(Default)]
+pub(crate) struct Record {
+    memory: Memory,
+    pub(crate) installed: Option<(Files, Manifest)>,
+    pub(crate) shelf: [Option<(Files, Manifest)>; 3],
+    /// The newest files that its cache has.
+    cache: Option<(Files, Manifest)>,
+    /// The paths that were changed since the service last accepted its files.
+    changed: [bool; 3],
+    /// The last request for a restart that the service has followed.
+    restart: u32,
+    aside: Vec<(usize, Option<Content>)>,
+}
+
+impl Record {
+    pub(crate) fn opened(&self) -> Opened {
+        Opened {
+            memory: self.memory.clone(),
+            installed: self.installed.map(|(files, _)| Files {
+                since: files.revision,
+                ..files
+            }),
+            asks_restart: self.manifest().restart != self.restart,
+        }
+    }
+
+    pub(crate) fn manifest(&self) -> Manifest {
+        self.installed
+            .map(|(_, manifest)| manifest)
+            .unwrap_or_default()
+    }
+
+    fn save(&mut self, memory: Memory) {
+        if let Load::Done(evidence) = memory.load {
+            self.restart = self.manifest().restart;
+            if evidence.is_acceptance() {
+                self.changed = [false; 3];
+            }
+        }
+        self.memory = memory;
+    }
+}
+
+pub(crate) fn execute(world: &mut World, node: usize, effect: Effect) {
+    match effect {
+        Effect::Save(_) if world.nodes[node].is_full => {}
+        Effect::Save(memory) => world.nodes[node].record.save(memory),
+        Effect::Run(task) => begin(world, node, task),
+        Effect::Abort => {
+            world.nodes[node].agent.as_mut().unwrap().task = 0;
+            let aborted = Event::Done(Outcome::Aborted);
+            world.after_on(node, seconds(0.001), move |world| {
+                world.tell_set(node, aborted)
+            });
+        }
+        Effect::Observe => world.after_on(node, seconds(0.01), move |world| {
+            let mut observation = process::observe(world, node);
+            if world.sabotage == Some(Sabotage::CountSignalsAsStarts)
+                && let Some(Unit::Running {
+                    run,
+                    has_read_files,
+                }) = &mut observation.unit
+            {
+                *run = hash(world.nodes[node].disk);
+                *has_read_files = true;
+            }
+            world.tell_set(node, Event::Observed(observation));
+        }),
+        Effect::Log(line) => world.note(NAMES[node], line),
+    }
+}
+
+fn begin(world: &mut World, node: usize, task: Task) {
+    let number = world.unique();
+    world.nodes[node].agent.as_mut().unwrap().task = number;
+    let is_running = move |world: &World| {
+        world.nodes[node]
+            .agent
+            .as_ref()
+            .is_some_and(|it| it.task == number)
+    };
+    if task == Task::Stop {
+        return process::stop(world, node, 0, move |world| {
+            if is_running(world) {
+                world.tell_set(node, Event::Done(Outcome::Succeeded));
+            }
+        });
+    }
+    world.after_on(node, duration(world, node, &task), move |world| {
+        if is_running(world) {
+            let outcome = complete(world, node, task);
+            world.tell_set(node, Event::Done(outcome));
+        }
+    });
+}
+
+fn duration(world: &World, node: usize, task: &Task) -> Duration {
+    seconds(match task {
+        Task::Vet(_) | Task::Check { .. } if world.nodes[node].has_slow_check => 25.0,
+        Task::Publish(_) | Task::Identify(_) if world.nodes[node].is_cut_off => 3.0,
+        _ => 0.01,
+    })
+}
+
+fn complete(world: &mut World, node: usize, task: Task) -> Outcome {
+    let machine = &world.nodes[node];
+    let writes = matches!(
+        task,
+        Task::Install { .. } | Task::SetAside(_) | Task::BringBack
+    );
+    if machine.is_full && writes {
+        return Outcome::Failed("the disk is full".to_owned());
+    }
+    let verdict = |is_valid: bool| match is_valid {
+        true => Outcome::Succeeded,
+        false => Outcome::Refused("the check failed".to_owned()),
+    };
+    match task {
+        Task::Build => Outcome::Built(build(world, node)),
+        Task::Inspect => Outcome::Inspected(inspect(world, node)),
+        Task::Vet(source) => verdict(
+            files(world, node, source).is_some_and(|(_, it)| process::is_valid(machine, &it.tree)),
+        ),
+        Task::Check { .. } => verdict(process::is_valid(machine, &machine.disk)),
+        Task::Install {
+            source,
+            replaces_saves,
+        } => install(world, node, source, replaces_saves),
+        Task::Reload => reload(world, node),
+        Task::Reinstall => reinstall(world, node),
+        Task::Start => {
+            process::kill(world, node, 0);
+            process::start(world, node, 0);
+            Outcome::Succeeded
+        }
+        Task::Keep(slot, origin) => keep(world, node, slot, origin),
+        Task::Discard(slot) => {
+            world.nodes[node].record.shelf[slot as usize] = None;
+            report_shelf(world, node);
+            Outcome::Succeeded
+        }
+        Task::Identify(_) | Task::Publish(_) if machine.is_cut_off => {
+            Outcome::Failed("no server answers".to_owned())
+        }
+        Task::Identify(revision) => Outcome::Identified(world.cluster.at(revision).digest()),
+        Task::Publish(publication) => publish(world, node, &publication),
+        Task::SetAside(paths) => set_aside(world, node, &paths),
+        Task::BringBack => bring_back(world, node),
+        Task::Stop | Task::Remove | Task::Probe => unreachable!("{task:?}"),
+    }
+}
+
+fn build(world: &mut World, node: usize) -> Offer {
+    if world.nodes[node].agent.as_ref().unwrap().newest.is_none() {
+        report_shelf(world, node);
+    }
+    let (since, manifest) = world.cluster.newest();
+    let machine = &mut world.nodes[node];
+    if !machine.is_cut_off {
+        let files = describe(&manifest, since, world.cluster.revision);
+        machine.record.cache = Some((files, manifest));
+    }
+    let (files, manifest) = machine.record.cache.unwrap();
+    machine.agent.as_mut().unwrap().newest = Some((files, manifest));
+    let installed = machine.record.manifest();
+    let is_own = |path: usize| manifest.captured_by[path] == Some(node);
+    Offer::Files(Built {
+        files,
+        is_confirmed: !machine.is_cut_off,
+        is_own_save: manifest.restart == installed.restart
+            && differences(installed.tree, manifest.tree).all(is_own),
+        ..Built::default()
+    })
+}
+
+fn inspect(world: &mut World, node: usize) -> Inspection {
+    let machine = &mut world.nodes[node];
+    machine.agent.as_mut().unwrap().inspected = machine.disk;
+    let Some((_, installed)) = machine.record.installed else {
+        return Inspection::default();
+    };
+    let mut paths = differences(installed.tree, machine.disk);
+    if !world.setup.is_app() {
+        let damage = paths
+            .next()
+            .map(|path| format!("{} was edited", PATHS[path]));
+        return Inspection {
+            damage,
+            ..Inspection::default()
+        };
+    }
+    let edit = |path: usize| Edit {
+        path: PATHS[path].to_owned(),
+        version: hash(machine.disk[path]),
+        precedes_packages: machine.written_at[path] <= machine.packaged_at,
+        doubt: None,
+    };
+    Inspection {
+        damage: None,
+        edits: paths.map(edit).collect(),
+        packages: match machine.packaged_at {
+            _ if world.sabotage == Some(Sabotage::HidePackageManager) => Packages::None,
+            end if end > world.now => Packages::Running,
+            end => Packages::Idle(hash(end.0)),
+        },
+    }
+}
+
+fn files(world: &World, node: usize, source: Source) -> Option<(Files, Manifest)> {
+    let machine = &world.nodes[node];
+    match source {
+        Source::Newest => machine.agent.as_ref().unwrap().newest,
+        Source::Kept(slot) => machine.record.shelf[slot as usize],
+    }
+}
+
+fn install(world: &mut World, node: usize, source: Source, replaces_saves: bool) -> Outcome {
+    let Some((files, next)) = files(world, node, source) else {
+        return Outcome::Refused("they are gone".to_owned());
+    };
+    let before = world.nodes[node].record.installed;
+    let disk = world.nodes[node].disk;
+    let base = before.map(|(_, manifest)| manifest);
+    let keeps_edits = world.setup.is_app() && world.sabotage != Some(Sabotage::ReplaceAllFiles);
+    let mut was_in_place = world.setup.is_app();
+    let mut changed = world.nodes[node].record.changed;
+    for path in 0..PATHS.len() {
+        let is_edited = base.is_some_and(|base| base.tree[path] != disk[path]);
+        let is_changed = base.is_none_or(|base| base.tree[path] != next.tree[path]);
+        let is_own = next.captured_by[path] == Some(node) && source == Source::Newest;
+        changed[path] = if is_changed {
+            !is_own
+        } else {
+            changed[path] && !is_edited
+        };
+        was_in_place &= !is_changed || base.is_none() || next.captured_by[path].is_some();
+        if disk[path] == next.tree[path] || (is_edited && keeps_edits && (!is_changed || is_own)) {
+            continue;
+        }
+        let saver = base.and_then(|base| base.captured_by[path]);
+        let is_save = saver.is_some_and(|saver| saver == node || world.setup.has_failover);
+        let is_stored = world
+            .cluster
+            .history
+            .iter()
+            .any(|(_, it)| it.tree[path] == disk[path]);
+        if is_edited || !is_stored || (replaces_saves && is_save) {
+            world.nodes[node].copies.extend(disk[path]);
+        }
+        was_in_place = false;
+        world.write(node, path, next.tree[path]);
+    }
+    world.note(
+        NAMES[node],
+        format!("installs {source:?} {}", show(&next.tree)),
+    );
+    world.oracle.note_activity(world.now);
+    let machine = &mut world.nodes[node];
+    let record = &mut machine.record;
+
+    record.installed = Some((files, next));
+    record.changed = changed;
+    if record.memory.load != Load::Restarting {
+        record.memory.load = Load::Pending;
+    }
+    Outcome::Installed(Written {
+        was_in_place,
+        leaves_edits: machine.disk != next.tree,
+        asks_restart: record.restart != next.restart,
+        echoes: 0,
+    })
+}
+
+fn reload(world: &mut World, node: usize) -> Outcome {
+    let runs = world.nodes[node].processes[0].runs();
+    if world.setup.services == 1 && (world.setup.reload == Reload::Impossible || !runs) {
+        return Outcome::CannotReload;
+    }
+    world.note(NAMES[node], "reloads");
+    (0..world.setup.services).for_each(|service| process::reload(world, node, service));
+    Outcome::Succeeded
+}
+
+fn reinstall(world: &mut World, node: usize) -> Outcome {
+    let installed = world.nodes[node].record.manifest();
+    let changed = world.nodes[node].record.changed;
+    for path in differences(installed.tree, world.nodes[node].disk) {
+        if changed[path] && world.sabotage != Some(Sabotage::SkipReinstallation) {
+            world.note(NAMES[node], format!("installs {} again", PATHS[path]));
+            let machine = &mut world.nodes[node];
+            machine.copies.extend(machine.disk[path]);
+            world.write(node, path, installed.tree[path]);
+        }
+    }
+    Outcome::Succeeded
+}
+
+fn keep(world: &mut World, node: usize, slot: Slot, origin: Origin) -> Outcome {
+    let machine = &world.nodes[node];
+    let kept = match origin {
+        _ if slot != Slot::Proven && world.sabotage == Some(Sabotage::SkipPreviousFiles) => None,
+        Origin::Installed => machine.record.installed,
+        Origin::Slot(other) => machine.record.shelf[other as usize],
+        Origin::History(..) if machine.is_cut_off => None,
+        Origin::History(revision, _) => {
+            let manifest = world.cluster.at(revision);
+            Some((describe(&manifest, revision, revision), manifest))
+        }
+    };
+    let Some((mut files, manifest)) = kept else {
+        return Outcome::Failed("they are not available".to_owned());
+    };
+    let newest = machine.agent.as_ref().unwrap().newest;
+    if let (Origin::Installed, Some((newest, _))) =
+        (origin, newest.filter(|(it, _)| it.digest == files.digest))
+    {
+        files = newest;
+    }
+    if slot == Slot::Proven {
+        world.note(
+            NAMES[node],
+            format!("takes {} as proven", show(&manifest.tree)),
+        );
+        properties::check_proof(world, node, &manifest.tree);
+    }
+    world.nodes[node].record.shelf[slot as usize] = Some((files, manifest));
+    report_shelf(world, node);
+    Outcome::Succeeded
+}
+
+pub(crate) fn report_shelf(world: &mut World, node: usize) {
+    let stored = |slot: Option<(Files, Manifest)>| {
+        slot.map_or(Stored::Empty, |(files, _)| Stored::Files(files))
+    };
+    world.tell_set(
+        node,
+        Event::Shelved(world.nodes[node].record.shelf.map(stored)),
+    );
+}
+
+fn publish(world: &mut World, node: usize, publication: &Publication) -> Outcome {
+    let holder = world
+        .cluster
+        .services
+        .first()
+        .and_then(|it| it.holder.as_ref());
+    if publication.fence.as_ref().map(|(_, token)| *token) != holder.map(|it| it.token) {
+        return Outcome::Failed("another node holds the service".to_owned());
+    }
+    let (written, stored) = world.cluster.newest();
+    let machine = &world.nodes[node];
+    let base = machine.record.manifest();
+    let found = machine.agent.as_ref().unwrap().inspected;
+    let mut next = match publication.instead_of {
+        Some(rejected) if written <= rejected => base,
+        _ => stored,
+    };
+    let mut outcome = Outcome::Succeeded;
+    for path in publication.paths.iter().map(|path| position(path)) {
+        if next.tree[path] == base.tree[path] || next.captured_by[path] == Some(node) {
+            next.tree[path] = found[path];
+            next.captured_by[path] = Some(node);
+            properties::check_capture(world, node, found[path]);
+        } else if next.tree[path] != found[path] {
+            outcome = Outcome::Refused("someone else has changed it".to_owned());
+        }
+    }
+    if next.digest() != stored.digest() {
+        world.note(
+            NAMES[node],
+            format!("captures {}", publication.paths.join(", ")),
+        );
+        world.oracle.note_activity(world.now);
+        cluster::publish(world, next);
+    }
+    outcome
+}
+
+fn set_aside(world: &mut World, node: usize, paths: &[String]) -> Outcome {
+    world.note(NAMES[node], format!("sets aside {}", paths.join(", ")));
+    world.oracle.note_activity(world.now);
+    world.nodes[node].record.aside.clear();
+    for path in paths.iter().map(|path| position(path)) {
+        let machine = &mut world.nodes[node];
+        machine.copies.extend(machine.disk[path]);
+        machine.record.aside.push((path, machine.disk[path]));
+        let installed = machine.record.manifest().tree[path];
+        world.write(node, path, installed);
+    }
+    Outcome::Succeeded
+}
+
+fn bring_back(world: &mut World, node: usize) -> Outcome {
+    world.note(NAMES[node], "brings back its edits");
+    for (path, content) in std::mem::take(&mut world.nodes[node].record.aside) {
+        let machine = &world.nodes[node];
+        if machine.disk[path] == machine.record.manifest().tree[path] {
+            world.write(node, path, content);
+        }
+    }
+    Outcome::Succeeded
+}
+
+fn describe(manifest: &Manifest, since: u64, revision: u64) -> Files {
+    Files {
+        digest: manifest.digest(),
+        since,
+        revision,
+        ..Files::default()
+    }
+}
+
+fn position(path: &str) -> usize {
+    PATHS.iter().position(|it| *it == path).unwrap()
+}
