@@ -4,6 +4,7 @@ mod capture;
 mod changes;
 mod failover;
 mod model;
+mod rules;
 
 use std::{
     fs,
@@ -476,4 +477,29 @@ async fn real_settings_keep_their_owners_and_a_replaced_file_its_acl() {
             .all(|it| access.contains(it)),
         "{access}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_newly_excluded_file_stays_on_nodes_with_the_earlier_definition() {
+    let (_cluster, first, second) = attached(&["--capture"]).await;
+    let narrower = [
+        "/etc/shop",
+        "--capture",
+        "--exclude",
+        "b",
+        "--replace",
+        "--no-attach",
+    ];
+    first.app("add", &narrower).await.success();
+    first.until_status("kvctl app attach shop").await;
+    fs::remove_file(first.path("b")).unwrap();
+    first.until_status("no longer contains /etc/shop/b").await;
+    first.write("a", "2");
+    let pushed = first.app("push", &["--now"]).await;
+    assert!(
+        pushed.stderr.contains("no longer part of shop"),
+        "{pushed:?}"
+    );
+    second.until_file("a", "2").await;
+    assert_eq!(second.read("b"), "1");
 }

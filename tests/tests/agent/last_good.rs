@@ -253,33 +253,6 @@ async fn a_removed_set_leaves_no_last_good_state() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn a_stopped_service_gets_the_newest_files() {
-    let node = Node::start(APP).await;
-    node.agent.write("stopped", "").unwrap();
-    put(&node.client, &[("app/port", "81")]).await;
-    node.until_finding("hook-failed", "attempt 2").await;
-    assert_eq!(node.agent.read("app/current/port"), "81");
-    fs::remove_file(node.agent.join("stopped")).unwrap();
-    until("the hook", || node.agent.read("loaded") == "81").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
-async fn an_unhealthy_service_gets_the_last_good_files_until_they_fail_too() {
-    let health = "start_timeout = '2s'\nhealth = { interval = '200ms', exec = ['sh', '-c', \
-        'cd @DIR@; grep -qx $(cat open || echo 80) loaded'] }";
-    let node = Node::start(&format!("{APP}{health}")).await;
-    put(&node.client, &[("app/port", "81")]).await;
-    node.until_finding("client-rejected", "the service was unhealthy")
-        .await;
-    until("the old port", || node.agent.read("loaded") == "80").await;
-    // The change was only too early.
-    node.agent.write("open", "81").unwrap();
-    until("the new port", || node.agent.read("loaded") == "81").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
 async fn a_destroyed_or_denied_secret_does_not_return() {
     for is_destroyed in [true, false] {
         let mut node = Node::start(APP).await;
@@ -301,14 +274,10 @@ async fn a_destroyed_or_denied_secret_does_not_return() {
             true => format!("secret destroy app/password --revision {first} --yes"),
             false => "role set app --allow read:app/".to_owned(),
         };
-        let files = fs::read_dir(node.agent.join("state/cache/good")).unwrap();
-        let file = files
-            .last()
-            .unwrap()
-            .unwrap()
-            .path()
-            .with_extension("cache");
-        let size = || fs::metadata(&file).unwrap().len();
+        let size = || -> u64 {
+            let files = node.good_files("cache").into_iter();
+            files.flat_map(fs::metadata).map(|it| it.len()).sum()
+        };
         let before = size();
         node.operator.ok(&withdrawal).await;
         node.until_logged("removing a destroyed or denied secret")

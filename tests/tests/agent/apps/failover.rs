@@ -9,9 +9,9 @@ use super::{Machine, attached, cluster};
 use crate::{TIMEOUT, until};
 
 /// It notes the files with which it starts, and saves `b` when it stops.
-const SERVICE: &str = "echo $$ >$ROOT/pid; cat $ROOT/etc/shop/b >$ROOT/started; trap 'printf saved >$ROOT/etc/shop/b; exit' TERM; while :; do sleep 0.1; done";
+pub(super) const SERVICE: &str = "echo $$ >$ROOT/pid; cat $ROOT/etc/shop/b >$ROOT/started; trap 'printf saved >$ROOT/etc/shop/b; exit' TERM; while :; do sleep 0.1; done";
 
-async fn until_running_on(machine: &Machine) {
+pub(super) async fn until_running_on(machine: &Machine) {
     let runs = || async {
         let status = machine.admin.run("service status shop").await.stdout;
         status
@@ -24,7 +24,7 @@ async fn until_running_on(machine: &Machine) {
 }
 
 /// Ends the agent and the service at once.
-async fn lose_power(machine: &mut Machine) {
+pub(super) async fn lose_power(machine: &mut Machine) {
     machine.agent = None;
     let pid = fs::read_to_string(machine.root.join("pid")).unwrap();
     program::run(Command::new("kill").args(["-KILL", pid.trim()])).await;

@@ -3,6 +3,7 @@
 use std::{fs, path::PathBuf, sync::Arc};
 
 use holdfast_tests::harness::{Agent, ports, program, wait};
+use rustix::process::Signal;
 use rustls::{
     ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
@@ -268,7 +269,8 @@ async fn next_agent_completes_an_interrupted_rollback() {
 
     // The first of these steps belongs to the installation of the new certificate.
     for (name, step) in [("second", "link made:2"), ("third", "link moved:2")] {
-        agent.kill();
+        agent.process().signal(Signal::TERM);
+        agent.process().wait(TIMEOUT).unwrap();
         agent.write("stuck", "").unwrap();
         let next = Issued::new(&cluster, name, "90d").await;
         next.store(&cluster).await;

@@ -156,8 +156,10 @@ const A_CHANGE_THAT_ENDS_THE_UNIT_IS_REVERTED: &str = r#"
     kvctl app add job /etc/job --unit job
     echo bad >/etc/job
     fails kvctl app push job
-    eventually grep good /etc/job
-    eventually systemctl is-active job
+    grep good /etc/job
+    systemctl is-active job
+    echo 'good, too' >/etc/job
+    kvctl app push job 2>&1 | grep 'has started with the files'
 "#;
 
 const THE_SERVICE_MAY_CHANGE_ITS_FILES: &str = r#"

@@ -1,0 +1,214 @@
+//! What the six rules do to real files and processes. The planner's simulation tests when they apply.
+
+use std::{fs, path::Path};
+
+use holdfast_tests::{
+    harness::{Process, binaries, program, small_disk::SmallDisk, wait},
+    releases::Release,
+};
+use tokio::process::Command;
+
+use super::{
+    Machine, attached,
+    failover::{SERVICE, lose_power, until_running_on},
+};
+use crate::{TIMEOUT, until};
+
+/// Waits until the status of the service has a line for this machine with these words.
+async fn until_candidate(machine: &Machine, words: &str) {
+    let is_it = |line: &str| line.starts_with(machine.name) && line.contains(words);
+    let has_line = || async {
+        let status = machine.admin.run("service status shop").await.stdout;
+        status.lines().any(is_it).then_some(())
+    };
+    wait::until(words, TIMEOUT, has_line).await.unwrap();
+}
+
+async fn dpkg(machine: &Machine, action: &str, subject: impl AsRef<Path>) {
+    let mut command = Command::new("dpkg");
+    command.arg("--root").arg(&machine.root);
+    command.args([
+        "--force-not-root",
+        "--force-bad-path",
+        "--log=/dev/null",
+        action,
+    ]);
+    program::run(command.arg(subject.as_ref())).await.success();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restart_installs_a_push_again_after_the_service_has_saved_over_it() {
+    let (_cluster, first, _second) =
+        attached(&["--capture", "--failover", "--exec", SERVICE]).await;
+    until_running_on(&first).await;
+    let mut edit = Command::new(binaries::kvctl());
+    edit.env("HOLDFAST_CONTEXT", &first.admin.context)
+        .env("VISUAL", "sed -i s/1/2/");
+    let edited = program::run(edit.args(["app", "edit", "shop", "b", "--restart", "--now"])).await;
+    assert!(
+        edited.stderr.contains("has started with the files"),
+        "{edited:?}"
+    );
+    assert_eq!(fs::read_to_string(first.root.join("started")).unwrap(), "2");
+    assert_eq!(first.kept().await[0].1, "saved");
+    first.admin.ok("service stop shop").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_push_that_the_service_saves_over_is_not_called_published() {
+    let reload = "grep -q 2 $ROOT/etc/shop/b && printf old >$ROOT/etc/shop/b; true";
+    let (_cluster, mut first, second) = attached(&["--capture", "--reload", reload]).await;
+    first.agent = None;
+    first.write("b", "2");
+    first
+        .app("push", &["--now"])
+        .await
+        .fails(1, &["saved /etc/shop/b again", "--restart"]);
+    assert_eq!(second.read("b"), "old");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_spare_with_an_edit_takes_over_only_without_it() {
+    let (_cluster, mut first, second) = attached(&["--failover", "--exec", SERVICE]).await;
+    until_running_on(&first).await;
+    second.write("b", "mine");
+    until_candidate(&second, "unpublished edits").await;
+    first.write("a", "2");
+    let pushed = first.app("push", &["--now"]).await;
+    assert!(pushed.stderr.contains("checked and reloaded"), "{pushed:?}");
+    second.until_file("a", "2").await;
+    assert_eq!(second.read("b"), "mine");
+
+    // It hands the service over, and leaves no other node.
+    first.admin.ok("service stop shop").await;
+    first.agent = None;
+    first
+        .admin
+        .ok("delete holdfast/services/shop/nodes/n1")
+        .await;
+    first.admin.run("service start shop").await;
+    until_running_on(&second).await;
+    assert_eq!(
+        fs::read_to_string(second.root.join("started")).unwrap(),
+        "1"
+    );
+    assert_eq!(second.kept().await[0].1, "mine");
+    first.admin.ok("service stop shop").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_edit_returns_if_the_service_also_fails_without_it() {
+    let service =
+        format!("cat $ROOT/etc/shop/a >>$ROOT/tried; [ -e $ROOT/down ] && exit 1; {SERVICE}");
+    let (_cluster, first, _second) = attached(&["--failover", "--exec", &service]).await;
+    until_running_on(&first).await;
+    first.admin.ok("service stop shop").await;
+    first.write("a", "M");
+    first.write("b", "1");
+    for (file, content) in [("down", ""), ("tried", "")] {
+        fs::write(first.root.join(file), content).unwrap();
+    }
+    first.admin.run("service start shop").await;
+    let tried = || fs::read_to_string(first.root.join("tried")).unwrap();
+    until("three starts", || tried().starts_with("M1M")).await;
+    first.admin.ok("service stop shop").await;
+    first.until_file("a", "M").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs dpkg"]
+async fn what_dpkg_writes_or_deletes_waits_for_a_push() {
+    let (cluster, first, second) = attached(&["--capture"]).await;
+    let source = cluster.folder().join("package");
+    let control =
+        "Package: shop\nVersion: 1\nArchitecture: all\nMaintainer: nobody\nDescription: shop\n";
+    for (file, content) in [
+        ("DEBIAN/control", control),
+        ("DEBIAN/conffiles", "/etc/shop/c\n"),
+        ("etc/shop/c", "packaged"),
+    ] {
+        fs::create_dir_all(source.join(file).parent().unwrap()).unwrap();
+        fs::write(source.join(file), content).unwrap();
+    }
+    program::run(Command::new("dpkg-deb").arg("--build").arg(&source))
+        .await
+        .success();
+    fs::create_dir_all(first.root.join("var/lib/dpkg")).unwrap();
+
+    dpkg(&first, "--install", source.with_extension("deb")).await;
+    first
+        .until_status("a package manager has changed /etc/shop/c")
+        .await;
+    first.write("c", "saved");
+    first.write("a", "2");
+    second.until_file("a", "2").await;
+    assert!(!second.path("c").exists());
+    first.app("push", &["--now"]).await.success();
+    second.until_file("c", "saved").await;
+
+    dpkg(&first, "--purge", "shop").await;
+    first
+        .until_status("a package manager has changed /etc/shop/c")
+        .await;
+    assert_eq!(second.read("c"), "saved");
+    first.app("discard", &["--yes"]).await.success();
+    first.until_status("").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs root"]
+async fn a_spare_whose_full_disk_keeps_it_from_a_change_is_not_ready() {
+    let (_cluster, first, mut second) = attached(&["--failover", "--exec", SERVICE]).await;
+    until_running_on(&first).await;
+    second.agent = None;
+    let disk = SmallDisk::mount_at(second.root.join("etc/shop"), 1);
+    second.start();
+    second.until_file("a", "1").await;
+    until_candidate(&second, "  ready").await;
+    let filler = disk.fill(0).unwrap();
+    // An open file keeps its space, and is no edit.
+    let space = fs::File::open(&filler).unwrap();
+    fs::remove_file(filler).unwrap();
+    first.write("a", "2");
+    first.app("push", &["--now"]).await;
+    until_candidate(&second, "not up to date").await;
+    drop(space);
+    until_candidate(&second, "  ready").await;
+    assert_eq!(second.read("a"), "2");
+    first.admin.ok("service stop shop").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn a_released_agent_shares_a_service_with_this_one() {
+    let (_cluster, first, mut second) =
+        attached(&["--capture", "--failover", "--exec", SERVICE]).await;
+    until_running_on(&first).await;
+    second.agent = None;
+    fs::remove_dir_all(second.root.join("var/lib/kvagent/apps/shop/records")).unwrap();
+    let mut released =
+        std::process::Command::new(Release("98169db8".to_owned()).program("kvagent"));
+    released
+        .args(["run", "--config"])
+        .arg(second.settings())
+        .env("ROOT", &second.root);
+    second.agent = Some(Process::spawn(&mut released, &second.root.join("agent.log")).unwrap());
+
+    first.app("push", &["--restart"]).await.success();
+    first.write("a", "2");
+    second.until_file("a", "2").await;
+    until_candidate(&second, "  ready").await;
+    first.admin.ok("service move shop --to n2").await;
+    second.write("a", "3");
+    first.until_file("a", "3").await;
+
+    // The upgrade leaves the service running.
+    let before = fs::read_to_string(second.root.join("pid")).unwrap();
+    second.start();
+    second.write("a", "4");
+    first.until_file("a", "4").await;
+    assert_eq!(fs::read_to_string(second.root.join("pid")).unwrap(), before);
+    lose_power(&mut second).await;
+    until_running_on(&first).await;
+    first.admin.ok("service stop shop").await;
+}
