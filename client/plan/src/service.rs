@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `readiness` | whether this node could take over |
 //! | `standby` | when it does |
-//! | `tenure`, with `phase`, `pulse` and `preference` | when the holder starts, restarts and gives up the service |
+//! | `tenure`, with `phase`, `pulse`, `failures` and `preference` | when the holder starts, restarts and gives up the service |
 //! | `needs` | what the service and its sets tell each other, and the other nodes |
 //!
 //! Invariants:
@@ -12,6 +12,7 @@
 //! 2. Stopping the service never waits for the cluster.
 
 mod event;
+mod failures;
 mod needs;
 mod phase;
 mod preference;
@@ -109,7 +110,9 @@ impl Candidate {
             }
             (Event::Setup(problem), _) => facts.setup_problem = problem,
             (Event::Shutdown, _) => facts.is_shutting_down = true,
-            (Event::Adopted { token }, role) => *role = Role::Holder(Tenure::adopt(now, token)),
+            (Event::Adopted { token }, role) => {
+                *role = Role::Holder(Tenure::adopt(now, &facts.rules, token))
+            }
             (Event::TookOver(token), Role::Standby(standby)) => standby.note_attempt(now, token),
             (event, Role::Holder(tenure)) => tenure.handle(now, event),
             (_, Role::Standby(_)) => {}
@@ -138,7 +141,7 @@ impl Candidate {
             if claim.was_spare {
                 needs.set_edits_aside();
             }
-            self.role = Role::Holder(Tenure::begin(clock.now, claim.token));
+            self.role = Role::Holder(Tenure::begin(clock.now, &self.facts.rules, claim.token));
         }
         if let Role::Holder(tenure) = &mut self.role {
             tenure.advance(clock, &mut self.facts, needs, &mut effects);

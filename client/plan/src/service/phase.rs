@@ -92,6 +92,7 @@ impl Fault {
             _ => None,
         }
     }
+
     pub(super) fn new(why: String, as_failure: Option<fn(String) -> Failure>) -> Self {
         Self {
             failure: as_failure.map(|it| it(format!("the service failed: {why}"))),

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use holdfast_model::service::{Event as Change, Release, Service, Step};
-use holdfast_proto::Backoff;
 
 use super::{
-    Effect, Event, Facts, Needs, Process, Stop,
+    Effect, Event, Facts, Needs, Process, Rules, Stop,
+    failures::Failures,
     phase::{Fault, Next, Phase, Start, judge, leave},
     preference::Preference,
     pulse::Pulse,
@@ -26,8 +26,7 @@ pub(super) struct Tenure {
     pulse: Pulse,
     /// The files of the last start, by the positions of their sets.
     started_with: Vec<(usize, Option<Digest>)>,
-    /// Since the service was last stable.
-    failures: u32,
+    failures: Failures,
     /// Whether it has been healthy in this tenure.
     has_arrived: bool,
     /// The corrections of each set that it has followed.
@@ -38,7 +37,7 @@ pub(super) struct Tenure {
 }
 
 impl Tenure {
-    pub(super) fn begin(now: Time, token: u64) -> Self {
+    pub(super) fn begin(now: Time, rules: &Rules, token: u64) -> Self {
         Self {
             token,
             since: now,
@@ -46,7 +45,7 @@ impl Tenure {
             process: None,
             pulse: Pulse::default(),
             started_with: Vec::new(),
-            failures: 0,
+            failures: Failures::new(rules.restarts),
             has_arrived: false,
             corrections: Vec::new(),
             preference: Preference::default(),
@@ -54,8 +53,8 @@ impl Tenure {
         }
     }
 
-    pub(super) fn adopt(now: Time, token: u64) -> Self {
-        let mut this = Self::begin(now, token);
+    pub(super) fn adopt(now: Time, rules: &Rules, token: u64) -> Self {
+        let mut this = Self::begin(now, rules, token);
         this.phase = this.starting(now, Start::Adopted);
         this
     }
@@ -196,7 +195,7 @@ impl Tenure {
             Phase::Waiting { why, since, until } => {
                 if facts
                     .view_since(*since)
-                    .is_some_and(|view| self.leaves(facts, &view.service))
+                    .is_some_and(|view| self.failures.send_away(&view.service, self.has_arrived))
                 {
                     return Some(leave(clock, needs, Release::Failure(why.clone())));
                 }
@@ -308,7 +307,7 @@ impl Tenure {
                 .map(Effect::Check),
         );
         if stable_at.is_some_and(|time| clock.has_reached(time)) {
-            self.failures = 0;
+            self.failures.forget();
             // A preferred node that keeps failing would otherwise get the service again and again.
             if facts.rules.move_back.is_none() {
                 effects.push(self.record(Step::Stable));
@@ -365,47 +364,25 @@ impl Tenure {
         }) {
             return Phase::Preparing;
         }
-        let restarts = facts.rules.restarts;
-        let earlier = if is_timeout {
-            self.failures.max(restarts)
-        } else {
-            self.failures
-        };
-        self.failures = earlier.saturating_add(1);
+        self.failures.note(is_timeout);
         // The record was read when the service failed.
         let view = facts
             .view
             .as_ref()
             .filter(|view| clock.now.since(view.asked_at) < facts.rules.lease);
-        if view.is_some_and(|view| self.leaves(facts, &view.service)) {
+        if view.is_some_and(|view| self.failures.send_away(&view.service, self.has_arrived)) {
             return leave(clock, needs, Release::Failure(why));
         }
-        effects.push(self.record(match self.failures > restarts {
+        effects.push(self.record(match self.failures.are_too_many() {
             true => Step::GivingUp(why.clone()),
             false => Step::Failing(why.clone()),
         }));
-        let pause = match self.failures {
-            1 => Duration::ZERO,
-            failures => BACKOFF.pause(failures.saturating_sub(restarts)),
-        };
+
         Phase::Waiting {
             why,
             since: clock.now,
-            until: clock.now + pause,
+            until: clock.now + self.failures.pause(),
         }
-    }
-
-    /// Whether a service that has failed goes to another node. The target of a move gets one attempt.
-    fn leaves(&self, facts: &Facts, service: &Service) -> bool {
-        let origin = service
-            .state
-            .moving
-            .as_ref()
-            .and_then(|it| it.from.as_deref());
-        let returns = origin.is_some() && origin == service.heir() && !self.has_arrived;
-        let mut others = service.candidates().into_iter();
-        let has_other = others.any(|node| !service.state.failed.contains_key(node));
-        !service.state.is_paused && has_other && (self.failures > facts.rules.restarts || returns)
     }
 
     /// Why the guard is to end, whatever the health of the service.
@@ -506,5 +483,3 @@ const MIN_RUNNING_TIME: Duration = Duration::from_secs(1);
 const MIN_START_INTERVAL: Duration = Duration::from_millis(50);
 /// After this time without a failure, earlier ones no longer count.
 const STABLE_TIME: Duration = Duration::from_secs(10 * 60);
-/// Between restarts. It grows when no other node can take over.
-const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
