@@ -21,7 +21,7 @@ use std::{
     thread,
 };
 
-use self::world::{Sabotage, Violation, World};
+use self::world::{Sabotage, World};
 
 #[test]
 fn the_properties_hold_in_every_history() {
@@ -36,36 +36,34 @@ fn the_properties_hold_in_every_history() {
         Some(_) => 200_000,
         None => 2_000,
     };
-    if let Some(violation) = search(histories, None) {
+    if let Some(violation) = search(histories) {
         panic!("{violation}");
     }
 }
 
 #[test]
 fn each_rule_is_missed_when_it_is_broken() {
-    for (sabotage, property) in [
-        (Sabotage::CountSignalsAsStarts, "proof"),
-        (Sabotage::SkipPreviousFiles, "one step"),
-        (Sabotage::SkipReinstallation, "push"),
-        (Sabotage::ReplaceAllFiles, "edits stay"),
-        (Sabotage::HidePackageManager, "packages"),
-        (Sabotage::ClaimReadiness, "ready"),
+    for sabotage in [
+        Sabotage::FeignCheck,
+        Sabotage::SkipPreviousFiles,
+        Sabotage::SkipReinstallation,
+        Sabotage::ReplaceAllFiles,
+        Sabotage::HidePackageManager,
+        Sabotage::ClaimReadiness,
     ] {
-        let mut violations =
-            (0..2_000).filter_map(|seed| World::new(seed, Some(sabotage)).run().err());
-        let violation = violations.find(|violation| violation.property == property);
+        let violation = (0..2_000).find_map(|seed| World::new(seed, Some(sabotage)).run().err());
         let violation = violation.unwrap_or_else(|| panic!("no history notices {sabotage:?}"));
         println!("{sabotage:?}: {violation}");
     }
 }
 
 /// A violation in one of so many histories.
-fn search(histories: u64, sabotage: Option<Sabotage>) -> Option<Violation> {
+fn search(histories: u64) -> Option<String> {
     let next = AtomicU64::new(0);
     let work = || {
         let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
         let mut seeds = seeds.take_while(|seed| *seed < histories);
-        let found = seeds.find_map(|seed| World::new(seed, sabotage).run().err());
+        let found = seeds.find_map(|seed| World::new(seed, None).run().err());
         next.store(histories, Ordering::Relaxed);
         found
     };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_plan::set::{
     Built, Edit, Effect, Event, Files, Inspection, Load, Memory, Offer, Opened, Origin, Outcome,
-    Packages, Publication, Slot, Source, Stored, Task, Unit, Written,
+    Packages, Publication, Slot, Source, Stored, Task, Written,
 };
 
 use crate::{
@@ -72,16 +72,7 @@ pub(crate) fn execute(world: &mut World, node: usize, effect: Effect) {
             });
         }
         Effect::Observe => world.after_on(node, seconds(0.01), move |world| {
-            let mut observation = process::observe(world, node);
-            if world.sabotage == Some(Sabotage::CountSignalsAsStarts)
-                && let Some(Unit::Running {
-                    run,
-                    has_read_files,
-                }) = &mut observation.unit
-            {
-                *run = hash(world.nodes[node].disk);
-                *has_read_files = true;
-            }
+            let observation = process::observe(world, node);
             world.tell_set(node, Event::Observed(observation));
         }),
         Effect::Log(line) => world.note(NAMES[node], line),
@@ -136,6 +127,7 @@ fn complete(world: &mut World, node: usize, task: Task) -> Outcome {
     match task {
         Task::Build => Outcome::Built(build(world, node)),
         Task::Inspect => Outcome::Inspected(inspect(world, node)),
+        Task::Vet(_) | Task::Check { .. } if !world.setup.has_check => Outcome::Succeeded,
         Task::Vet(source) => verdict(
             files(world, node, source).is_some_and(|(_, it)| process::is_valid(machine, &it.tree)),
         ),

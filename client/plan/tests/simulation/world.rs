@@ -44,12 +44,27 @@ type Happening = Box<dyn FnOnce(&mut World)>;
 /// An executor that breaks one of the six rules behind the planner's back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Sabotage {
-    CountSignalsAsStarts,
+    /// A service without a check gets one that always passes, so that a mere signal proves files.
+    FeignCheck,
     SkipPreviousFiles,
     SkipReinstallation,
     ReplaceAllFiles,
     HidePackageManager,
     ClaimReadiness,
+}
+
+impl Sabotage {
+    /// The property that stands for the broken rule.
+    fn property(self) -> &'static str {
+        match self {
+            Self::FeignCheck => "proof",
+            Self::SkipPreviousFiles => "one step",
+            Self::SkipReinstallation => "push",
+            Self::ReplaceAllFiles => "edits stay",
+            Self::HidePackageManager => "packages",
+            Self::ClaimReadiness => "ready",
+        }
+    }
 }
 
 #[derive(Default)]
@@ -94,11 +109,6 @@ pub(crate) struct Agent {
     pub(crate) inspected: Tree,
 }
 
-pub(crate) struct Violation {
-    pub(crate) property: &'static str,
-    text: String,
-}
-
 impl World {
     pub(crate) fn new(seed: u64, sabotage: Option<Sabotage>) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
@@ -137,7 +147,7 @@ impl World {
         }
     }
 
-    pub(crate) fn run(mut self) -> Result<(), Violation> {
+    pub(crate) fn run(mut self) -> Result<(), String> {
         (0..3).for_each(|node| self.boot(node));
         let end = actions::plan(&mut self);
         properties::watch(&mut self);
@@ -149,6 +159,7 @@ impl World {
             happen(&mut self);
             if self.serial > MAX_STEPS {
                 self.violate("calm", "the agents act without a pause".to_owned());
+                break;
             }
         }
         if self.violation.is_none() {
@@ -161,9 +172,9 @@ impl World {
         let seed = self.seed;
         let setup = self.setup;
         let history = recent.join("\n");
-        let text =
-            format!("HOLDFAST_SEED={seed} violates \"{property}\": {why}\n{setup:?}\n{history}");
-        Err(Violation { property, text })
+        Err(format!(
+            "HOLDFAST_SEED={seed} violates \"{property}\": {why}\n{setup:?}\n{history}"
+        ))
     }
 
     /// A number that nothing else in this history has.
@@ -208,8 +219,11 @@ impl World {
         self.history.push(line);
     }
 
+    /// A sabotage must be noticed by its own property, so the history goes on after others.
     pub(crate) fn violate(&mut self, property: &'static str, why: String) {
-        self.violation.get_or_insert((property, why));
+        if self.sabotage.is_none_or(|it| it.property() == property) {
+            self.violation.get_or_insert((property, why));
+        }
     }
 
     pub(crate) fn write(&mut self, node: usize, path: usize, content: Option<Content>) {
@@ -233,8 +247,10 @@ impl World {
         if self.nodes[node].is_off || self.nodes[node].agent.is_some() {
             return;
         }
+        let mut setup = self.setup.clone();
+        setup.has_check |= self.sabotage == Some(Sabotage::FeignCheck);
         self.nodes[node].agent = Some(Agent {
-            planner: self.setup.planner(node),
+            planner: setup.planner(node),
             id: self.unique(),
             wake_at: None,
             inbox: VecDeque::new(),
@@ -345,12 +361,6 @@ impl Node {
 
     pub(crate) fn report(&self) -> Option<set::Report> {
         Some(self.agent.as_ref()?.planner.set(0))
-    }
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }
 
