@@ -86,7 +86,7 @@ pub(super) async fn until_recovered(app: &App, instances: &[String]) -> bool {
         let mut tried = nodes.iter().filter(|it| instances.contains(&it.instance));
         let service = status::service(app).await.ok().flatten();
         let is_meant_to_run = service.filter(|it| !it.state.is_paused);
-        if tried.all(|it| it.works() || it.is_silent())
+        if tried.all(|it| it.serves() || it.is_silent())
             && is_meant_to_run.is_none_or(|it| it.is_running())
         {
             return true;

@@ -107,19 +107,26 @@ impl Publication {
         }
         let published = if self.now || !is_new || obstacle.is_some() {
             let switched = app
-                .switch(stored, &manifest, Transaction::new(), note)
+                .switch(stored, &manifest, Transaction::new(), note.clone())
                 .await;
             switched.map(Stored::Untried).map_err(CommandError::from)
         } else {
-            self.roll_out(session, app, stored, &manifest, note)
+            self.roll_out(session, app, stored, &manifest, note.clone())
                 .await
                 .map(Stored::Tried)
         };
         // An agent that captures may have been faster with the same files.
-        let is_same = |now: Files| now.written != stored.written && now.manifest.is_same(&manifest);
-        if published.is_err() && app.files().await.is_ok_and(is_same) {
+        if published.is_err()
+            && let Ok(now) = app.files().await
+            && now.written != stored.written
+            && now.manifest.entries == manifest.entries
+        {
             if let Ok(reverted) = record_key(&name.prefix()) {
                 drop(app.client().delete(reverted).await);
+            }
+            if !now.manifest.is_same(&manifest) && self.restart {
+                let same = now.manifest.clone();
+                return Box::pin(self.publish(session, app, &now, same, contents, note)).await;
             }
             return already_stored(session, &definition, result);
         }
@@ -262,6 +269,12 @@ async fn confirm(
                 shown(path)
             )));
         }
+    }
+    let is_earlier = |it: &&Node| it.is_active() && it.loaded.is_none() && definition.has_service();
+    for node in nodes.iter().filter(is_earlier) {
+        session.output.warn(format_args!(
+            "{} has an agent of an earlier release, which only reloads the service; it may need a restart by hand", node.node
+        ));
     }
     Ok(delivery::evidence(&nodes))
 }

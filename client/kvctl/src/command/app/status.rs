@@ -57,6 +57,9 @@ pub(crate) struct Node {
     /// Whether it is about to install newer files.
     #[serde(skip)]
     pub(super) is_behind: bool,
+    /// Whether it has installed or rejected the stored files.
+    #[serde(skip)]
+    is_current: bool,
     /// Whether its service has yet to load the files, to pass a check with them, or to have a save published.
     #[serde(skip)]
     pub(super) is_loading: bool,
@@ -84,7 +87,12 @@ impl Node {
 
     /// Whether it has the stored files, and its service has no problem with them.
     pub(super) fn works(&self) -> bool {
-        self.state == Standing::Applied.as_str() && !self.is_loading && !self.is_failing
+        self.state == Standing::Applied.as_str() && self.serves()
+    }
+
+    /// Whether its service has no problem with the stored files, or with those that it uses in their place.
+    pub(super) fn serves(&self) -> bool {
+        self.is_current && !self.is_loading && !self.is_failing
     }
 }
 
@@ -319,6 +327,7 @@ pub(crate) async fn nodes(app: &App) -> Result<Vec<Node>, CommandError> {
             state: standing.as_str(),
             rejected: (standing == Standing::Rejected).then_some(report.offered),
             is_behind: matches!(standing, Standing::Behind | Standing::Pending),
+            is_current: report.revision.max(report.offered) >= entry.newest,
             instance: entry.instance,
             is_loading,
             loaded,
