@@ -52,7 +52,7 @@ pub use self::{
     report::{Progress, Report, StepBack},
     rules::{Hook, Kind, Rules, UnitKind},
     shelf::{Slot, Stored},
-    task::{Effect, Event, Opened, Origin, Outcome, Source, Task, Written},
+    task::{Effect, Event, Opened, Origin, Outcome, Purpose, Source, Task, Written},
     trial::Evidence,
     turns::{Peer, Turns},
     usage::Shared,

@@ -31,6 +31,8 @@ pub(crate) struct Written {
     pub(crate) changes: Changes,
     /// The paths whose edits it has left in place.
     pub(crate) edits: BTreeSet<String>,
+    /// The edits that it has replaced.
+    pub(crate) replaced: Changes,
 }
 
 /// The digests of installed contents that an installation replaces, and that no rollback could bring back.
@@ -152,10 +154,11 @@ impl AppFiles {
     ) -> Result<Written, AppError> {
         let base = installed.and_then(|it| it.manifest.as_ref());
         let present = scan(scope, base.unwrap_or(&self.manifest))?.manifest;
-        let target = match installed.zip(base) {
-            Some((installed, base)) => {
-                let changes = local_changes(scope, installed, &present);
-                let mut merged = self.manifest.merge(base, &changes, Some(node)).manifest;
+        let mut local =
+            installed.map_or_else(Changes::new, |it| local_changes(scope, it, &present));
+        let target = match base {
+            Some(base) => {
+                let mut merged = self.manifest.merge(base, &local, Some(node)).manifest;
                 // Such a file may be a key in use. As a local change, it is published again.
                 for (path, entry) in &present.entries {
                     let is_captured = base
@@ -203,7 +206,12 @@ impl AppFiles {
             },
         )?;
         let edits = self.manifest.changes_to(&target).into_keys().collect();
-        Ok(Written { changes, edits })
+        local.retain(|path, _| changes.contains_key(path));
+        Ok(Written {
+            changes,
+            edits,
+            replaced: local,
+        })
     }
 
     /// Gives these paths their installed state, and keeps a copy of each file that it replaces. Returns the edits that it has undone.
@@ -243,13 +251,14 @@ impl AppFiles {
     }
 }
 
-/// Puts back edits that were undone, from their copies. A path that was edited again stays as it is.
+/// Puts back edits that were undone, from their copies, and returns their paths. A path stays as it is if it was edited again, or
+/// if someone has removed its copy.
 pub(crate) fn restore_edits(
     scope: &Scope,
     installed: &Manifest,
     mut edits: Changes,
     copies: &Copies,
-) -> Result<(), AppError> {
+) -> Result<BTreeSet<String>, AppError> {
     let present = scan(scope, installed)?.manifest;
     edits.retain(|path, _| present.entries.get(path) == installed.entries.get(path));
     let mut used = Vec::new();
@@ -273,6 +282,10 @@ pub(crate) fn restore_edits(
             .find(|(_, kind, _)| kind.digest() == Some(wanted))?;
         Some(&content.expose()[..])
     };
+    edits.retain(|_, edit| match edit.as_ref().map(|it| &it.kind) {
+        Some(Kind::File(digest, _)) => content(digest).is_some(),
+        _ => true,
+    });
     // The store has what these replace.
     install(scope, &edits, Owners::by_name(), content, |_, _, _, _| {
         Ok(())
@@ -281,7 +294,7 @@ pub(crate) fn restore_edits(
         // A copy that stays is reported, and does no harm.
         let _ = copies.remove(id);
     }
-    Ok(())
+    Ok(edits.into_keys().collect())
 }
 
 /// What was changed on the disk since the installation.

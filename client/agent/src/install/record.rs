@@ -48,12 +48,18 @@ pub(crate) struct Record {
     /// For an app: the paths that were changed since the service last accepted its files, with what they were before.
     #[serde(default, skip_serializing_if = "Changes::is_empty")]
     pub(crate) changed: Changes,
+    /// For an app: the same for the paths that this node has captured. The service may not know those that a person has edited.
+    #[serde(default, skip_serializing_if = "Changes::is_empty")]
+    captured: Changes,
     /// For an app: the last [request for a restart](Manifest::restart) that the service has followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restart: Option<String>,
     /// For an app: the edits that were last set aside.
     #[serde(default, skip_serializing_if = "Changes::is_empty")]
     pub(crate) aside: Changes,
+    /// For an app: the edits that a change has last replaced, with the digest of the files to which they belong.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) replaced: Option<(String, Changes)>,
     /// What was running when the unit was last stopped, and depends on it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) dependents: Vec<String>,
@@ -222,12 +228,26 @@ impl Record {
         let empty = Manifest::default();
         let base = base.unwrap_or(&empty);
         for (path, entry) in base.changes_to(next) {
+            let earlier = base.entries.get(&path).cloned();
+            self.aside.remove(&path);
             if is_no_push && entry.is_some_and(|it| it.captured_by.as_deref() == Some(node)) {
                 self.changed.remove(&path);
+                self.captured.entry(path).or_insert(earlier);
             } else {
-                let earlier = base.entries.get(&path).cloned();
                 self.changed.entry(path).or_insert(earlier);
             }
+        }
+        // Whoever asks for a restart wants the service to start with the stored files.
+        if next.restart != self.restart {
+            self.changed.append(&mut self.captured);
+        }
+    }
+
+    /// A change has replaced the files with this digest, and these edits of them.
+    pub(crate) fn note_replaced(&mut self, digest: String, edits: Changes) {
+        self.replaced.take_if(|(earlier, _)| *earlier == digest);
+        if !edits.is_empty() {
+            self.replaced = Some((digest, edits));
         }
     }
 
@@ -236,6 +256,7 @@ impl Record {
         self.restart = self.manifest().and_then(|it| it.restart.clone());
         if has_accepted_them {
             self.changed.clear();
+            self.captured.clear();
         }
     }
 

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, stream};
-use holdfast_app::{App, AppError, Entry, Kind, Manifest, Scope};
-use holdfast_plan::set::{Outcome, Written};
+use holdfast_app::{App, AppError, Changes, Entry, Kind, Manifest, Scope};
+use holdfast_plan::set::{Outcome, Purpose, Written};
 
 use super::{Context, blocking, journal::Journal, source::Built};
 use crate::install::{
@@ -12,12 +12,11 @@ use crate::install::{
     app::{self, AppFiles, Lost},
 };
 
-/// `replaces_saves`: what the service has saved becomes a copy, although the store has it.
 pub(super) async fn install(
     context: &Context,
     journal: &mut Journal,
     built: &Arc<Built>,
-    replaces_saves: bool,
+    purpose: Purpose,
     is_offline: bool,
 ) -> Result<Written, Outcome> {
     let scope = scope(context)?;
@@ -25,7 +24,8 @@ pub(super) async fn install(
     let before = journal.record.installed.clone();
     let base = before.as_ref().and_then(|it| it.manifest.clone());
     let mut lost = lost_contents(context, base.as_ref(), &files, is_offline).await;
-    if replaces_saves {
+    // What the service has saved becomes a copy, although the store has it.
+    if purpose == Purpose::Return {
         lost.certainly.extend(saves(context, base.as_ref()));
     }
     // The files that a service finds at first, and those that it has saved itself, can be on the disk already.
@@ -45,15 +45,25 @@ pub(super) async fn install(
         .begin(&built.desired, None)
         .await
         .map_err(Outcome::Failed)?;
+    let earlier_digest = before.as_ref().map(|it| it.digest.clone());
     let own = context.clone();
     let written =
         blocking(move || files.install(&scope, before.as_ref(), node(&own), &lost, &own.copies))
             .await;
     crate::fault::crash_at("installed");
-    let written = written.map_err(|why| {
+    let mut written = written.map_err(|why| {
         journal.resolve_pending_installation();
         Outcome::Interrupted(why)
     })?;
+    match purpose {
+        Purpose::Change => journal
+            .record
+            .note_replaced(earlier_digest.unwrap_or_default(), written.replaced),
+        Purpose::Retry => {}
+        Purpose::Return | Purpose::Follow => written
+            .edits
+            .extend(restore_replaced(context, journal, built).await),
+    }
     // An edit is no part of a change that a restart would write again.
     journal
         .record
@@ -71,6 +81,25 @@ pub(super) async fn install(
         asks_restart: journal.record.asks_restart(),
         echoes: echoes.min().filter(|_| was_whole).unwrap_or(0),
     })
+}
+
+/// The files as they were just before a change include the edits that it has replaced. Returns their paths.
+async fn restore_replaced(
+    context: &Context,
+    journal: &mut Journal,
+    kept: &Built,
+) -> BTreeSet<String> {
+    let replaced = journal
+        .record
+        .replaced
+        .take_if(|(digest, _)| *digest == kept.desired.digest);
+    let (Some((_, edits)), Some(files)) = (replaced, &kept.desired.app) else {
+        return BTreeSet::new();
+    };
+    // After a failure, they are still reported as copies.
+    restore(context, files.manifest.clone(), edits)
+        .await
+        .unwrap_or_default()
 }
 
 /// Whether the files differ from the installed ones only by what this node has published.
@@ -161,20 +190,22 @@ pub(super) async fn bring_back(
     context: &Context,
     journal: &mut Journal,
 ) -> Result<Outcome, Outcome> {
+    let aside = std::mem::take(&mut journal.record.aside);
+    let installed = journal.record.installed.as_ref();
+    let base = installed.and_then(|it| it.manifest.clone());
+    restore(context, base.unwrap_or_default(), aside).await?;
+    Ok(Outcome::Succeeded)
+}
+
+async fn restore(
+    context: &Context,
+    base: Manifest,
+    edits: Changes,
+) -> Result<BTreeSet<String>, Outcome> {
     let scope = scope(context)?;
     let copies = context.copies.clone();
-    let aside = std::mem::take(&mut journal.record.aside);
-    let base = journal
-        .record
-        .installed
-        .as_ref()
-        .and_then(|it| it.manifest.clone());
-    let restored =
-        blocking(move || app::restore_edits(&scope, &base.unwrap_or_default(), aside, &copies))
-            .await;
-    restored
-        .map(|()| Outcome::Succeeded)
-        .map_err(|why| failure(context, why))
+    let restored = blocking(move || app::restore_edits(&scope, &base, edits, &copies)).await;
+    restored.map_err(|why| failure(context, why))
 }
 
 fn failure(context: &Context, why: String) -> Outcome {

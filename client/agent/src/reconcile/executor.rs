@@ -4,7 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use holdfast_client::ReadError;
-use holdfast_plan::set::{self, Event, Inspection, Memory, Origin, Outcome, Slot, Task};
+use holdfast_plan::set::{self, Event, Inspection, Memory, Origin, Outcome, Purpose, Slot, Task};
 use tokio::{
     sync::mpsc,
     time::{MissedTickBehavior, interval, sleep},
@@ -131,10 +131,7 @@ impl Executor {
             Task::Build => Box::pin(self.build(abort)).await,
             Task::Inspect => Ok(Outcome::Inspected(self.inspect().await)),
             Task::Vet(source) => Box::pin(self.vet(source, abort)).await,
-            Task::Install {
-                source,
-                replaces_saves,
-            } => Box::pin(self.install(source, replaces_saves)).await,
+            Task::Install(source, purpose) => Box::pin(self.install(source, purpose)).await,
             Task::Remove => self.remove().await,
             Task::Reinstall => Box::pin(self.reinstall()).await,
             Task::Keep(slot, origin) => Box::pin(self.keep(slot, origin)).await,
@@ -253,11 +250,7 @@ impl Executor {
         Ok(Outcome::Succeeded)
     }
 
-    async fn install(
-        &mut self,
-        source: set::Source,
-        replaces_saves: bool,
-    ) -> Result<Outcome, Outcome> {
+    async fn install(&mut self, source: set::Source, purpose: Purpose) -> Result<Outcome, Outcome> {
         let mut built = self.files(source).await?;
         let written = match &mut self.local {
             Some(_) => {
@@ -274,7 +267,7 @@ impl Executor {
                     &self.context,
                     &mut self.journal,
                     &built,
-                    replaces_saves,
+                    purpose,
                     is_offline,
                 )
                 .await?

@@ -3,7 +3,8 @@
 //! The order is: learn the state, install, load, publish, and then keep the shelf in order.
 
 use super::{
-    Activity, Digest, Doubt, Effect, Publication, Role, Set, Source, Task, UnitKind, Wanted,
+    Activity, Digest, Doubt, Effect, Publication, Purpose, Role, Set, Source, Task, UnitKind,
+    Wanted,
 };
 use crate::{Time, time::Clock};
 
@@ -231,10 +232,13 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
         set.uptake.note_change();
     }
     set.agenda.vetted = None;
-    let task = Task::Install {
-        source: wanted.source,
-        replaces_saves: wanted.source != Source::Newest && !set.is_spare(),
+    let purpose = match wanted.source {
+        Source::Newest if set.versions.fallback.has_tried(wanted.files.digest) => Purpose::Retry,
+        Source::Newest => Purpose::Change,
+        Source::Kept(_) if set.is_spare() => Purpose::Follow,
+        Source::Kept(_) => Purpose::Return,
     };
+    let task = Task::Install(wanted.source, purpose);
     Some((Job::Install(wanted, is_save), task))
 }
 

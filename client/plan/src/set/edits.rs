@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 use holdfast_model::service::ServiceName;
 use serde::{Deserialize, Serialize};
 
-use super::{Outcome, Task};
+use super::{Outcome, Source, Task};
 use crate::{Time, time::Clock};
 
 /// The result of [`Task::Inspect`].
@@ -70,6 +70,8 @@ pub struct Publication {
 pub struct EditMemory {
     /// The edits that a package manager has made.
     pub packaged: BTreeSet<String>,
+    /// Those before earlier changes, which may return if the set goes back.
+    pub packaged_before: BTreeSet<String>,
     /// The last run of the package manager whose edits are known.
     pub package_run: Option<u64>,
     /// Whether the edits were made while another node ran the service, so that they are no saves.
@@ -197,6 +199,15 @@ impl Edits {
         }
         self.are_unlisted = leaves_edits;
         self.outdate(now);
+    }
+
+    /// A change may have replaced edits, and going back may have restored them.
+    pub(super) fn note_change(&mut self, source: Source) {
+        let memory = &mut self.memory;
+        match source {
+            Source::Newest => memory.packaged_before.extend(memory.packaged.clone()),
+            Source::Kept(_) => memory.packaged.append(&mut memory.packaged_before),
+        }
     }
 
     /// Edits were set aside or brought back.

@@ -29,12 +29,7 @@ pub enum Task {
     /// Runs the check on files that are not installed yet.
     Vet(Source),
     /// Writes the files that differ from the installed ones. Ends with [`Outcome::Installed`].
-    Install {
-        /// Which files.
-        source: Source,
-        /// Whether it replaces saves that the service has made since, which must become copies.
-        replaces_saves: bool,
-    },
+    Install(Source, Purpose),
     /// Deletes the installed files.
     Remove,
     /// Runs the check of an app on the files as they are.
@@ -73,6 +68,19 @@ pub enum Source {
     Newest,
     /// Those on the shelf.
     Kept(Slot),
+}
+
+/// Why files are installed. That decides what happens to the local changes of an app that are in their way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// They are new. The edits that they replace return if the set goes back.
+    Change,
+    /// They have failed before. The edits that they replace have had their chance, and stay copies.
+    Retry,
+    /// The service goes back to them. What it has saved since becomes a copy.
+    Return,
+    /// A spare goes back to them.
+    Follow,
 }
 
 /// Files that can be kept.

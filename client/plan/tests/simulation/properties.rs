@@ -214,8 +214,12 @@ pub(crate) fn follow_push(world: &mut World, path: usize, pushed: Tree) {
             let expected = if is_good {
                 pushed[path]
             } else {
-                before.stored[path]
+                before.disks[node][path]
             };
+            // A service that has never seen the bad file has not seen the edit either.
+            let is_untouched = process.loaded[path] == before.stored[path]
+                && [expected, pushed[path]].contains(&disk[path]);
+            let has_gone_back = process.loaded[path] == expected || is_untouched;
             let others = differences(before.disks[node], disk).any(|other| other != path);
             let was_edited = before.disks[node] != before.stored;
             // A save at the stop replaces an edit that the service has not loaded.
@@ -227,10 +231,7 @@ pub(crate) fn follow_push(world: &mut World, path: usize, pushed: Tree) {
                 && (process.loaded[path], disk[path]) != (expected, expected)
             {
                 world.violate("push", format!("{name} does not use the pushed file"));
-            } else if process.runs()
-                && !is_good
-                && (process.loaded[path] != expected || (others && !was_edited))
-            {
+            } else if process.runs() && !is_good && (!has_gone_back || (others && !was_edited)) {
                 world.violate(
                     "one step",
                     format!("{name} does not use the files from before the push"),

@@ -3,13 +3,13 @@
 use std::time::Duration;
 
 use holdfast_plan::set::{
-    Built, Edit, Effect, Event, Files, Inspection, Load, Memory, Offer, Opened, Origin, Outcome,
-    Packages, Publication, Slot, Source, Stored, Task, Written,
+    Built, Digest, Edit, Effect, Event, Files, Inspection, Load, Memory, Offer, Opened, Origin,
+    Outcome, Packages, Publication, Purpose, Slot, Source, Stored, Task, Written,
 };
 
 use crate::{
     cluster,
-    files::{Content, Manifest, PATHS, differences, hash, show},
+    files::{Content, Manifest, PATHS, Tree, differences, hash, show},
     process, properties,
     setup::Reload,
     world::{NAMES, Sabotage, World, seconds},
@@ -27,8 +27,12 @@ pub(crate) struct Record {
     changed: [bool; 3],
     /// The last request for a restart that the service has followed.
     restart: u32,
-    aside: Vec<(usize, Option<Content>)>,
+    aside: Edits,
+    /// What a change has last replaced, with the files before that change.
+    replaced: Option<(Digest, Edits)>,
 }
+
+type Edits = Vec<(usize, Option<Content>)>;
 
 impl Record {
     pub(crate) fn opened(&self) -> Opened {
@@ -115,7 +119,7 @@ fn complete(world: &mut World, node: usize, task: Task) -> Outcome {
     let machine = &world.nodes[node];
     let writes = matches!(
         task,
-        Task::Install { .. } | Task::SetAside(_) | Task::BringBack
+        Task::Install(..) | Task::SetAside(_) | Task::BringBack
     );
     if machine.is_full && writes {
         return Outcome::Failed("the disk is full".to_owned());
@@ -132,10 +136,7 @@ fn complete(world: &mut World, node: usize, task: Task) -> Outcome {
             files(world, node, source).is_some_and(|(_, it)| process::is_valid(machine, &it.tree)),
         ),
         Task::Check { .. } => verdict(process::is_valid(machine, &machine.disk)),
-        Task::Install {
-            source,
-            replaces_saves,
-        } => install(world, node, source, replaces_saves),
+        Task::Install(source, purpose) => install(world, node, source, purpose),
         Task::Reload => reload(world, node),
         Task::Reinstall => reinstall(world, node),
         Task::Start => {
@@ -224,7 +225,7 @@ fn files(world: &World, node: usize, source: Source) -> Option<(Files, Manifest)
     }
 }
 
-fn install(world: &mut World, node: usize, source: Source, replaces_saves: bool) -> Outcome {
+fn install(world: &mut World, node: usize, source: Source, purpose: Purpose) -> Outcome {
     let Some((files, next)) = files(world, node, source) else {
         return Outcome::Refused("they are gone".to_owned());
     };
@@ -234,6 +235,7 @@ fn install(world: &mut World, node: usize, source: Source, replaces_saves: bool)
     let keeps_edits = world.setup.is_app() && world.sabotage != Some(Sabotage::ReplaceAllFiles);
     let mut was_in_place = world.setup.is_app();
     let mut changed = world.nodes[node].record.changed;
+    let mut replaced = Edits::new();
     for path in 0..PATHS.len() {
         let is_edited = base.is_some_and(|base| base.tree[path] != disk[path]);
         let is_changed = base.is_none_or(|base| base.tree[path] != next.tree[path]);
@@ -243,6 +245,10 @@ fn install(world: &mut World, node: usize, source: Source, replaces_saves: bool)
         } else {
             changed[path] && !is_edited
         };
+        world.nodes[node]
+            .record
+            .aside
+            .retain(|(other, _)| *other != path || !is_changed);
         was_in_place &= !is_changed || base.is_none() || next.captured_by[path].is_some();
         if disk[path] == next.tree[path] || (is_edited && keeps_edits && (!is_changed || is_own)) {
             continue;
@@ -254,11 +260,22 @@ fn install(world: &mut World, node: usize, source: Source, replaces_saves: bool)
             .history
             .iter()
             .any(|(_, it)| it.tree[path] == disk[path]);
-        if is_edited || !is_stored || (replaces_saves && is_save) {
+        if is_edited || !is_stored || (purpose == Purpose::Return && is_save) {
             world.nodes[node].copies.extend(disk[path]);
         }
+        replaced.extend(is_edited.then_some((path, disk[path])));
         was_in_place = false;
         world.write(node, path, next.tree[path]);
+    }
+    let earlier = &mut world.nodes[node].record.replaced;
+    if purpose == Purpose::Change {
+        earlier.take_if(|(digest, _)| base.is_some_and(|base| base.digest() == *digest));
+        if world.setup.is_app() && !replaced.is_empty() {
+            *earlier = base.map(|base| (base.digest(), replaced));
+        }
+    } else if let Some((_, edits)) = earlier.take_if(|(digest, _)| *digest == next.digest()) {
+        restore(world, node, &next.tree, edits);
+        differences(next.tree, world.nodes[node].disk).for_each(|path| changed[path] = false);
     }
     world.note(
         NAMES[node],
@@ -402,13 +419,18 @@ fn set_aside(world: &mut World, node: usize, paths: &[String]) -> Outcome {
 
 fn bring_back(world: &mut World, node: usize) -> Outcome {
     world.note(NAMES[node], "brings back its edits");
-    for (path, content) in std::mem::take(&mut world.nodes[node].record.aside) {
-        let machine = &world.nodes[node];
-        if machine.disk[path] == machine.record.manifest().tree[path] {
+    let record = &mut world.nodes[node].record;
+    let (installed, edits) = (record.manifest().tree, std::mem::take(&mut record.aside));
+    restore(world, node, &installed, edits);
+    Outcome::Succeeded
+}
+
+fn restore(world: &mut World, node: usize, installed: &Tree, edits: Edits) {
+    for (path, content) in edits {
+        if world.nodes[node].disk[path] == installed[path] {
             world.write(node, path, content);
         }
     }
-    Outcome::Succeeded
 }
 
 fn describe(manifest: &Manifest, since: u64, revision: u64) -> Files {

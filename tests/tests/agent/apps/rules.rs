@@ -38,8 +38,7 @@ async fn dpkg(machine: &Machine, action: &str, subject: impl AsRef<Path>) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_installs_a_push_again_after_the_service_has_saved_over_it() {
-    let (_cluster, first, _second) =
-        attached(&["--capture", "--failover", "--exec", SERVICE]).await;
+    let (_cluster, first, second) = attached(&["--capture", "--failover", "--exec", SERVICE]).await;
     until_running_on(&first).await;
     let mut edit = Command::new(binaries::kvctl());
     edit.env("HOLDFAST_CONTEXT", &first.admin.context)
@@ -51,6 +50,20 @@ async fn a_restart_installs_a_push_again_after_the_service_has_saved_over_it() {
     );
     assert_eq!(fs::read_to_string(first.root.join("started")).unwrap(), "2");
     assert_eq!(first.kept().await[0].1, "saved");
+
+    // An edit that the agent has captured before the push, and one that it captures meanwhile.
+    for (content, is_captured) in [("3", true), ("4", false)] {
+        first.write("b", content);
+        if is_captured {
+            second.until_file("b", content).await;
+        }
+        first.app("push", &["--restart", "--now"]).await.success();
+        assert_eq!(
+            fs::read_to_string(first.root.join("started")).unwrap(),
+            content
+        );
+        second.until_file("b", content).await;
+    }
     first.admin.ok("service stop shop").await;
 }
 
@@ -65,6 +78,18 @@ async fn a_push_that_the_service_saves_over_is_not_called_published() {
         .await
         .fails(1, &["saved /etc/shop/b again", "--restart"]);
     assert_eq!(second.read("b"), "old");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reverted_push_returns_when_the_service_works_with_earlier_files_than_the_stored() {
+    let (_cluster, first, _second) = attached(&[]).await;
+    first.write("a", "bad");
+    first.app("push", &["--now"]).await.fails(1, &["rejected"]);
+    first.until_file("a", "1").await;
+    first.write("a", "bad again");
+    let pushed = first.app("push", &["--force"]).await;
+    assert!(!pushed.stderr.contains("does not work yet"), "{pushed:?}");
+    pushed.fails(1, &["the change was reverted"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -118,7 +143,8 @@ async fn an_edit_returns_if_the_service_also_fails_without_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: needs dpkg"]
 async fn what_dpkg_writes_or_deletes_waits_for_a_push() {
-    let (cluster, first, second) = attached(&["--capture"]).await;
+    let reload = "[ ! -e $ROOT/needs ] || cmp $ROOT/needs $ROOT/etc/shop/c";
+    let (cluster, first, second) = attached(&["--capture", "--reload", reload]).await;
     let source = cluster.folder().join("package");
     let control =
         "Package: shop\nVersion: 1\nArchitecture: all\nMaintainer: nobody\nDescription: shop\n";
@@ -143,8 +169,19 @@ async fn what_dpkg_writes_or_deletes_waits_for_a_push() {
     first.write("a", "2");
     second.until_file("a", "2").await;
     assert!(!second.path("c").exists());
-    first.app("push", &["--now"]).await.success();
+
+    // Going back restores what a change has replaced, and it still waits.
+    fs::write(first.root.join("needs"), "saved").unwrap();
+    second.write("c", "other");
+    first.until_status("the hook failed").await;
+    first
+        .until_status("a package manager has changed /etc/shop/c")
+        .await;
+    assert_eq!([first.read("c"), second.read("c")], ["saved", "other"]);
+
+    first.app("push", &["--now", "--force"]).await.success();
     second.until_file("c", "saved").await;
+    fs::remove_file(first.root.join("needs")).unwrap();
 
     dpkg(&first, "--purge", "shop").await;
     first
@@ -199,6 +236,13 @@ async fn a_released_agent_shares_a_service_with_this_one() {
     second.until_file("a", "2").await;
     until_candidate(&second, "  ready").await;
     first.admin.ok("service move shop --to n2").await;
+    let pushed = first.app("push", &["--restart", "--now"]).await;
+    assert!(
+        pushed
+            .stderr
+            .contains("n2 has an agent of an earlier release"),
+        "{pushed:?}"
+    );
     second.write("a", "3");
     first.until_file("a", "3").await;
 
