@@ -254,7 +254,8 @@ impl Set {
             return;
         };
         let rounds = self.versions.fallback.rounds(installed);
-        let is_judged = !self.uptake.loading.is_pending() && self.is_observable();
+        let moves_edits = self.edits.has_order() || self.agenda.moves_edits();
+        let is_judged = !self.uptake.loading.is_pending() && !moves_edits && self.is_observable();
         if let Some(failure) = self
             .uptake
             .monitor
@@ -299,6 +300,7 @@ impl Set {
             && self.uptake.note_proof(installed)
         {
             self.versions.shelf.previous = None;
+            self.edits.memory.packaged_before.clear();
         }
     }
 

@@ -370,8 +370,12 @@ impl Executor {
             .ok_or(Outcome::Failed(String::new()))
     }
 
-    /// Follows what the cluster withdraws, and what a person does with the copies.
+    /// Follows what the cluster withdraws, and what a person does with the copies. Repeats a save that has failed.
     async fn maintain(&mut self) {
+        if self.journal.problem.is_some() {
+            self.journal.try_save().await;
+            self.describe(None);
+        }
         if self.source.review_keys().await {
             self.mailbox.tell(Event::Changed);
         }

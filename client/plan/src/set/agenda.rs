@@ -49,6 +49,13 @@ impl Agenda {
         !matches!(self.job, Some(Job::Install(..)))
     }
 
+    pub(super) fn moves_edits(&self) -> bool {
+        matches!(
+            self.job,
+            Some(Job::Edit(Task::SetAside(_) | Task::BringBack))
+        )
+    }
+
     pub(super) fn has_inspected(&self) -> bool {
         self.inspected_at.is_some()
     }
@@ -203,6 +210,9 @@ fn follow(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
 
 /// Brings the disk to the state that the service should find.
 fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
+    if set.edits.awaits_listing() {
+        return Some(inspect(set, clock, false));
+    }
     if let Some(task) = set.edits.take_set_aside() {
         return Some((Job::Edit(task.clone()), task));
     }
@@ -232,10 +242,13 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
         set.uptake.note_change();
     }
     set.agenda.vetted = None;
+    set.edits.expect_installation(wanted.source);
+    // A holder whose agent has just started again looks like a spare.
+    let runs_elsewhere = set.usage.is_held_elsewhere || set.usage.activity.is_none();
     let purpose = match wanted.source {
         Source::Newest if set.versions.fallback.has_tried(wanted.files.digest) => Purpose::Retry,
         Source::Newest => Purpose::Change,
-        Source::Kept(_) if set.is_spare() => Purpose::Follow,
+        Source::Kept(_) if set.is_spare() && runs_elsewhere => Purpose::Follow,
         Source::Kept(_) => Purpose::Return,
     };
     let task = Task::Install(wanted.source, purpose);
@@ -266,6 +279,10 @@ fn is_worth_a_return(set: &Set) -> bool {
 }
 
 fn load(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
+    // The files may have been edited during their check, and the service would then load others than it seems.
+    if set.uptake.loading.is_checked() && set.edits.is_inspection_due(clock) {
+        return Some(inspect(set, clock, false));
+    }
     // A restart that was interrupted must end even if the files are damaged.
     let can_load = set.versions.damage.is_none() && !set.versions.is_stepping();
     let is_stopped =

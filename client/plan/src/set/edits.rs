@@ -70,7 +70,7 @@ pub struct Publication {
 pub struct EditMemory {
     /// The edits that a package manager has made.
     pub packaged: BTreeSet<String>,
-    /// Those before earlier changes, which may return if the set goes back.
+    /// Those before the changes that are not proven. They may return if the set goes back.
     pub packaged_before: BTreeSet<String>,
     /// The last run of the package manager whose edits are known.
     pub package_run: Option<u64>,
@@ -201,12 +201,12 @@ impl Edits {
         self.outdate(now);
     }
 
-    /// A change may have replaced edits, and going back may have restored them.
-    pub(super) fn note_change(&mut self, source: Source) {
+    /// A change may replace edits, and going back may restore them.
+    pub(super) fn expect_installation(&mut self, source: Source) {
         let memory = &mut self.memory;
         match source {
             Source::Newest => memory.packaged_before.extend(memory.packaged.clone()),
-            Source::Kept(_) => memory.packaged.append(&mut memory.packaged_before),
+            Source::Kept(_) => memory.packaged.extend(memory.packaged_before.clone()),
         }
     }
 
@@ -299,9 +299,13 @@ impl Edits {
         self.order.is_some()
     }
 
+    /// Whether edits are to be set aside that only an inspection can name.
+    pub(super) fn awaits_listing(&self) -> bool {
+        self.order == Some(Order::SetAside) && self.are_unlisted
+    }
+
     pub(super) fn take_set_aside(&mut self) -> Option<Task> {
-        self.order
-            .take_if(|order| *order == Order::SetAside && !self.are_unlisted)?;
+        self.order.take_if(|order| *order == Order::SetAside)?;
         Some(Task::SetAside(self.paths(|_| true)))
     }
 

@@ -144,7 +144,7 @@ impl Fallback {
         self.rounds.fail(now, ROUND_BACKOFF);
     }
 
-    /// The newest files work.
+    /// The newest files work, or others have replaced them.
     pub(super) fn forget(&mut self) {
         *self = Self::default();
     }

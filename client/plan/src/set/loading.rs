@@ -105,6 +105,11 @@ impl Loading {
         !matches!(self.stage, Stage::Waiting(_) | Stage::Done(_))
     }
 
+    /// Whether the check is done, and the hook is next.
+    pub(super) fn is_checked(&self) -> bool {
+        self.stage == Stage::Hook
+    }
+
     pub(super) fn is_hook_due(&self) -> bool {
         self.is_pending() && !matches!(self.stage, Stage::Starting | Stage::Probe(_))
     }

@@ -90,11 +90,10 @@ fn installed(set: &mut Set, now: Time, wanted: Wanted, is_save: bool, mut writte
         set.edits.note_installed(now, written.leaves_edits);
         set.agenda.repeat_spare_check(now);
     }
-    if !is_save {
-        set.edits.note_change(wanted.source);
-    }
+
     if !is_save && wanted.source == Source::Newest && !set.versions.fallback.has_tried(digest) {
         set.edits.leave_aside();
+        set.versions.fallback.forget();
     }
     // Only the first files, and those that were captured, can be in use already.
     written.was_in_place &=

@@ -6,7 +6,7 @@
 //!
 //! Such a *round* ends at the first files that work. If none do, the change was not the cause.
 
-use super::{Failure, Set};
+use super::{Doubt, Failure, Set};
 use crate::{Time, time::Clock};
 
 /// A service cannot tell which of its sets has made it fail, so all suspects go back together. Returns whether there is
@@ -84,10 +84,12 @@ fn step_back(set: &mut Set, now: Time, failure: &Failure) -> bool {
     true
 }
 
-/// Edits stay unless going back has failed with them, or a service with failover cannot start.
+/// Edits stay unless going back has failed with them, or a service with failover cannot start. The store may have gone back, too,
+/// which looks like a change with no step behind it.
 fn try_without_edits(set: &mut Set, failure: &Failure) -> bool {
     let cannot_start = matches!(failure, Failure::Start(_)) && set.usage.activity.is_some();
-    (set.versions.rejection().is_some() || cannot_start) && set.edits.set_aside()
+    let has_gone_back = set.versions.rejection().is_some() || set.uptake.doubt() == Doubt::OnTrial;
+    (has_gone_back || cannot_start) && set.edits.set_aside()
 }
 
 /// `goes_on`: the round continues without the edits.

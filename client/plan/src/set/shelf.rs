@@ -56,18 +56,11 @@ impl Shelf {
         }
     }
 
+    /// The executor does not know which later revisions give the same files, also when it copies them to another slot.
     pub(super) fn update(&mut self, slots: [Stored; 3]) {
-        for (known, new) in self.slots.iter_mut().zip(slots) {
-            match (known, new) {
-                // The executor does not know which other revisions give the same files.
-                (Stored::Files(known), Stored::Files(new))
-                    if (known.digest, known.templates) == (new.digest, new.templates) =>
-                {
-                    if new.revision > known.revision {
-                        known.extend(&new, None);
-                    }
-                }
-                (known, new) => *known = new,
+        for known in std::mem::replace(&mut self.slots, slots) {
+            if let Stored::Files(known) = known {
+                self.extend(&known, None);
             }
         }
     }

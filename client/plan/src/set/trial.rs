@@ -103,6 +103,11 @@ impl Trial {
         })
     }
 
+    /// Whether the service has read edits instead of some of the files.
+    pub(super) fn has_edits(&self) -> bool {
+        self.loaded.is_none()
+    }
+
     pub(super) fn note_health(&mut self, now: Time, is_healthy: bool) {
         self.has_had_effect |= is_healthy;
         self.healthy_since = is_healthy.then(|| self.healthy_since.unwrap_or(now));

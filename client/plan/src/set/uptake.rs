@@ -101,7 +101,7 @@ impl Uptake {
         let trial = self
             .trial
             .as_ref()
-            .filter(|it| it.digest == digest && is_known);
+            .filter(|it| it.digest == digest && is_known && !it.has_edits());
         let known = match trial.and_then(Trial::known) {
             _ if written.asks_restart => None,
             None if written.was_in_place => Some(Evidence::InPlace),

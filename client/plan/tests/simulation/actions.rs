@@ -19,13 +19,14 @@ type Action = fn(&mut World, usize);
 
 /// Plans a few actions, with pauses from a moment to more than a trial. Returns when the history ends.
 pub(crate) fn plan(world: &mut World) -> Time {
-    let people: [Action; 12] = [
+    let people: [Action; 13] = [
         good_push,
         push_beside_an_edit,
         bad_push,
         bad_push,
         bad_push,
         two_pushes,
+        revert_beside_a_broken_edit,
         rollback,
         save,
         save,
@@ -111,6 +112,17 @@ fn two_pushes(world: &mut World, node: usize) {
     good_push(world, node);
 }
 
+/// As after a trial that has failed.
+fn revert_beside_a_broken_edit(world: &mut World, node: usize) {
+    if world.oracle.before_push.take().is_some() {
+        properties::follow_revert(world, node);
+    }
+    write_edit(world, node, Flaw::Typo);
+    push_one(world, Flaw::Typo);
+    let delay = seconds(world.random.random_range(0.0..3.0));
+    world.after(delay, move |world| rollback(world, node));
+}
+
 /// A good push corrects a flawed file, if there is one.
 fn push_one(world: &mut World, flaw: Flaw) {
     let (_, mut manifest) = world.cluster.newest();
@@ -152,7 +164,7 @@ fn push(world: &mut World, what: &str, mut manifest: Manifest) {
     for path in differences(stored.tree, manifest.tree) {
         manifest.captured_by[path] = None;
         world.oracle.note_overwritten(stored.tree[path]);
-        world.oracle.note_push(manifest.tree[path]);
+        world.oracle.note_decision(manifest.tree[path]);
     }
     cluster::publish(world, manifest);
 }
@@ -207,8 +219,11 @@ fn push_or_discard(world: &mut World, _: usize) {
     }
     world.note("person", format!("discards the edits of {}", NAMES[node]));
     for path in differences(installed.tree, disk) {
-        world.oracle.note_overwritten(disk[path]);
+        world.oracle.note_decision(disk[path]);
         world.write(node, path, installed.tree[path]);
+    }
+    if !world.setup.has_failover && !world.nodes[node].processes[0].runs() {
+        process::start(world, node, 0);
     }
 }
 
@@ -306,7 +321,10 @@ fn partition(world: &mut World, node: usize) {
 fn fill_disk(world: &mut World, node: usize) {
     world.note(NAMES[node], "has a full disk");
     world.nodes[node].is_full = true;
-    until_repair(world, move |world| world.nodes[node].is_full = false);
+    until_repair(world, move |world| {
+        world.nodes[node].is_full = false;
+        tasks::save(world, node);
+    });
 }
 
 fn slow_check(world: &mut World, node: usize) {

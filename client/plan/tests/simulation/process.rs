@@ -225,7 +225,9 @@ fn save_all(world: &mut World, node: usize, loaded: Tree) {
                 NAMES[node],
                 format!("the stop writes {:?}", loaded[path].unwrap()),
             );
-            world.oracle.note_overwritten(world.nodes[node].disk[path]);
+            world
+                .oracle
+                .note_save_at_stop(loaded[path], world.nodes[node].disk[path]);
             world.write(node, path, loaded[path]);
         }
     }

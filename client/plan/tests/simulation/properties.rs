@@ -70,12 +70,20 @@ impl Oracle {
         self.saves.push(content);
     }
 
+    /// What a service writes from its memory is its own, unless it replaces a file of the package manager.
+    pub(crate) fn note_save_at_stop(&mut self, content: Option<Content>, earlier: Option<Content>) {
+        self.note_overwritten(earlier);
+        if earlier.is_some_and(|it| !self.packaged.contains(&it)) {
+            self.packaged.retain(|it| Some(*it) != content);
+        }
+    }
+
     pub(crate) fn note_overwritten(&mut self, content: Option<Content>) {
         self.saves.retain(|save| Some(*save) != content);
     }
 
-    /// The history of the store has a pushed content.
-    pub(crate) fn note_push(&mut self, content: Option<Content>) {
+    /// A person has pushed or discarded it.
+    pub(crate) fn note_decision(&mut self, content: Option<Content>) {
         self.note_overwritten(content);
         self.packaged.retain(|it| Some(*it) != content);
     }
@@ -118,7 +126,7 @@ pub(crate) fn check_end(world: &mut World) {
     let nodes = &world.nodes;
     let can_rest = |node: &Node| can_run(world, node) || node.package == Package::Purged;
     let is_hopeless = match world.setup.has_failover {
-        true => !nodes.iter().any(|node| can_run(world, node)),
+        true => !(0..3).any(|node| can_run(world, &nodes[node]) && !is_barred(world, node)),
         false => !nodes.iter().all(can_rest),
     };
 
@@ -246,6 +254,23 @@ pub(crate) fn follow_push(world: &mut World, path: usize, pushed: Tree) {
     });
 }
 
+/// Rule 4: no edit keeps a service down that a change has ended.
+pub(crate) fn follow_revert(world: &mut World, node: usize) {
+    let pushed_at = world.now;
+    world.after(seconds(190.0), move |world| {
+        let is_back = match world.setup.has_failover {
+            true => answers(world, 0),
+            false => world.nodes[node].processes[0].answers(),
+        };
+        if world.oracle.disturbed_at == pushed_at && !is_back {
+            world.violate(
+                "back",
+                format!("the edit on {} keeps the service down", NAMES[node]),
+            );
+        }
+    });
+}
+
 fn check_return(world: &mut World, node: usize, service: usize) {
     let machine = &world.nodes[node];
     let is_down = match world.setup.has_failover {
@@ -327,6 +352,12 @@ fn check_readiness(world: &mut World, node: usize) {
             format!("{} is ready with {}", NAMES[node], show(&machine.disk)),
         );
     }
+}
+
+/// Whether a service has failed on this node, and left it.
+fn is_barred(world: &World, node: usize) -> bool {
+    let mut services = world.cluster.services.iter();
+    services.any(|it| it.state.failed.contains_key(NAMES[node]) && it.active() != Some(NAMES[node]))
 }
 
 fn answers(world: &World, service: usize) -> bool {

@@ -65,8 +65,10 @@ impl Record {
 
 pub(crate) fn execute(world: &mut World, node: usize, effect: Effect) {
     match effect {
-        Effect::Save(_) if world.nodes[node].is_full => {}
-        Effect::Save(memory) => world.nodes[node].record.save(memory),
+        Effect::Save(memory) => {
+            world.nodes[node].agent.as_mut().unwrap().unsaved = Some(memory);
+            save(world, node);
+        }
         Effect::Run(task) => begin(world, node, task),
         Effect::Abort => {
             world.nodes[node].agent.as_mut().unwrap().task = 0;
@@ -80,6 +82,15 @@ pub(crate) fn execute(world: &mut World, node: usize, effect: Effect) {
             world.tell_set(node, Event::Observed(observation));
         }),
         Effect::Log(line) => world.note(NAMES[node], line),
+    }
+}
+
+/// Writes the memory of an agent, unless its disk is full.
+pub(crate) fn save(world: &mut World, node: usize) {
+    let machine = &mut world.nodes[node];
+    let agent = machine.agent.as_mut().filter(|_| !machine.is_full);
+    if let Some(memory) = agent.and_then(|it| it.unsaved.take()) {
+        machine.record.save(memory);
     }
 }
 
@@ -273,7 +284,9 @@ fn install(world: &mut World, node: usize, source: Source, purpose: Purpose) -> 
         if world.setup.is_app() && !replaced.is_empty() {
             *earlier = base.map(|base| (base.digest(), replaced));
         }
-    } else if let Some((_, edits)) = earlier.take_if(|(digest, _)| *digest == next.digest()) {
+    } else if purpose != Purpose::Retry
+        && let Some((_, edits)) = earlier.take_if(|(digest, _)| *digest == next.digest())
+    {
         restore(world, node, &next.tree, edits);
         differences(next.tree, world.nodes[node].disk).for_each(|path| changed[path] = false);
     }

@@ -97,6 +97,8 @@ pub(crate) enum Package {
 
 /// What ends with the process of an agent.
 pub(crate) struct Agent {
+    /// What a full disk has kept it from saving.
+    pub(crate) unsaved: Option<set::Memory>,
     pub(crate) planner: Planner,
     /// Differs for each process.
     id: u64,
@@ -253,6 +255,7 @@ impl World {
             planner: setup.planner(node),
             id: self.unique(),
             wake_at: None,
+            unsaved: None,
             inbox: VecDeque::new(),
             task: 0,
             newest: None,
