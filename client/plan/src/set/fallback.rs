@@ -103,7 +103,9 @@ impl Fallback {
 
     /// Puts the files of `instead` in the place of `failed`, or of an earlier step.
     pub(super) fn reject(&mut self, now: Time, failed: &Files, step: Step, why: String) {
-        if self.rejection.is_none() {
+        if let Some(rejection) = &mut self.rejection {
+            rejection.is_confirmed = false;
+        } else {
             self.focus(failed.digest);
             self.attempts.fail(now, ATTEMPT_BACKOFF);
         }

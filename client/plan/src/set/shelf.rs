@@ -141,6 +141,11 @@ impl Shelf {
         })
     }
 
+    /// Whether the last copy has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        self.retry.failures > 0
+    }
+
     pub(super) fn note_success(&mut self) {
         self.retry.failures = 0;
     }

@@ -305,7 +305,11 @@ impl Versions {
         if shared.proven == 0 || self.shelf.proven().is_some_and(is_known) {
             return None;
         }
-        let is_it = |it: &Files| it.are_of(shared.proven) && it.templates == shared.templates;
+        // This node may have missed a change and its undoing, so the history knows better about the revisions in between.
+        let is_sure = |it: &Files| it.since == shared.proven || self.shelf.has_failed();
+        let is_it = |it: &Files| {
+            it.are_of(shared.proven) && is_sure(it) && it.templates == shared.templates
+        };
         let origin = match self.shelf.find(is_it) {
             Some(slot) => Origin::Slot(slot),
             None => Origin::History(shared.proven, shared.templates),

@@ -124,7 +124,9 @@ pub(crate) fn check_end(world: &mut World) {
         }
     }
     let nodes = &world.nodes;
-    let can_rest = |node: &Node| can_run(world, node) || node.package == Package::Purged;
+    let can_rest = |node: &Node| {
+        can_run(world, node) || (node.package == Package::Purged && !node.processes[0].runs())
+    };
     let is_hopeless = match world.setup.has_failover {
         true => !(0..3).any(|node| can_run(world, &nodes[node]) && !is_barred(world, node)),
         false => !nodes.iter().all(can_rest),

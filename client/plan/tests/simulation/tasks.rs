@@ -247,12 +247,15 @@ fn install(world: &mut World, node: usize, source: Source, purpose: Purpose) -> 
     let mut was_in_place = world.setup.is_app();
     let mut changed = world.nodes[node].record.changed;
     let mut replaced = Edits::new();
+    let is_push = base.is_some_and(|base| {
+        differences(base.tree, next.tree).any(|path| next.captured_by[path].is_none())
+    });
     for path in 0..PATHS.len() {
         let is_edited = base.is_some_and(|base| base.tree[path] != disk[path]);
         let is_changed = base.is_none_or(|base| base.tree[path] != next.tree[path]);
         let is_own = next.captured_by[path] == Some(node) && source == Source::Newest;
         changed[path] = if is_changed {
-            !is_own
+            !is_own || is_push
         } else {
             changed[path] && !is_edited
         };
