@@ -69,7 +69,7 @@ pub(super) async fn until_served(
     loop {
         let remaining = deadline.saturating_duration_since(Instant::now());
         let attempt = timeout(
-            remaining.min(HANDSHAKE_TIMEOUT),
+            remaining.clamp(MIN_HANDSHAKE_TIME, HANDSHAKE_TIMEOUT),
             served_certificate(probe, installed),
         );
         let result = attempt.await.unwrap_or_else(|_| Err(TIMED_OUT.to_owned()));
@@ -270,6 +270,8 @@ impl ServerCertVerifier for RecordingVerifier {
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Limit of one handshake, so that a service that restarts is asked again.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The last attempt gives the verdict, so it must not fail for lack of time.
+const MIN_HANDSHAKE_TIME: Duration = Duration::from_secs(1);
 const TIMED_OUT: &str = "it did not answer in time";
 
 #[cfg(test)]
