@@ -234,7 +234,9 @@ impl Record {
                 self.changed.remove(&path);
                 self.captured.entry(path).or_insert(earlier);
             } else {
-                self.changed.entry(path).or_insert(earlier);
+                // The first files have nothing before them, but a service that was running has them.
+                let known = self.changed.entry(path).or_default();
+                *known = known.take().or(earlier);
             }
         }
         // Whoever asks for a restart wants the service to start with the stored files.
