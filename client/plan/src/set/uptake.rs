@@ -198,6 +198,8 @@ impl Uptake {
             Some(Task::Start) => self.note_start(clock.now, rules, subject),
             _ => self.note_progress(clock.now, rules, usage, subject),
         }
+        // The load may have ended without a task. First files are then proven at once, and need no other slot.
+        self.review(clock, rules, usage);
         task
     }
 
