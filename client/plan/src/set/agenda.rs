@@ -238,21 +238,28 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
             return shelve(task);
         }
     }
+    let purpose = purpose(set, &wanted);
     if is_other && !is_save {
         set.uptake.note_change();
     }
     set.agenda.vetted = None;
-    set.edits.expect_installation(wanted.source);
+    set.edits.expect_installation(purpose);
+    let task = Task::Install(wanted.source, purpose);
+    Some((Job::Install(wanted, is_save), task))
+}
+
+fn purpose(set: &Set, wanted: &Wanted) -> Purpose {
+    let digest = wanted.files.digest;
     // A holder whose agent has just started again looks like a spare.
     let runs_elsewhere = set.usage.is_held_elsewhere || set.usage.activity.is_none();
-    let purpose = match wanted.source {
-        Source::Newest if set.versions.fallback.has_tried(wanted.files.digest) => Purpose::Retry,
+    let is_revert = set.versions.shelf.is_first_step(digest) && !is_worth_a_return(set);
+    match wanted.source {
+        Source::Newest if set.versions.fallback.has_tried(digest) => Purpose::Retry,
+        Source::Newest if is_revert => Purpose::Follow,
         Source::Newest => Purpose::Change,
         Source::Kept(_) if set.is_spare() && runs_elsewhere => Purpose::Follow,
         Source::Kept(_) => Purpose::Return,
-    };
-    let task = Task::Install(wanted.source, purpose);
-    Some((Job::Install(wanted, is_save), task))
+    }
 }
 
 /// A stopped service does not wait for the check of files that were installed before: its start tells more.

@@ -9,7 +9,7 @@ use std::{collections::BTreeSet, time::Duration};
 use holdfast_model::service::ServiceName;
 use serde::{Deserialize, Serialize};
 
-use super::{Outcome, Source, Task};
+use super::{Outcome, Purpose, Task};
 use crate::{Time, time::Clock};
 
 /// The result of [`Task::Inspect`].
@@ -202,11 +202,11 @@ impl Edits {
     }
 
     /// A change may replace edits, and going back may restore them.
-    pub(super) fn expect_installation(&mut self, source: Source) {
+    pub(super) fn expect_installation(&mut self, purpose: Purpose) {
         let memory = &mut self.memory;
-        match source {
-            Source::Newest => memory.packaged_before.extend(memory.packaged.clone()),
-            Source::Kept(_) => memory.packaged.extend(memory.packaged_before.clone()),
+        memory.packaged_before.extend(memory.packaged.clone());
+        if matches!(purpose, Purpose::Return | Purpose::Follow) {
+            memory.packaged.extend(memory.packaged_before.clone());
         }
     }
 

@@ -86,6 +86,12 @@ impl Shelf {
         self.get(Slot::Proven)
     }
 
+    /// Whether these are the files from just before the last change.
+    pub(super) fn is_first_step(&self, digest: Digest) -> bool {
+        let files = self.get(self.previous.unwrap_or(Slot::Proven));
+        files.is_some_and(|files| files.digest == digest)
+    }
+
     pub(super) fn slot_of(&self, digest: Digest) -> Option<Slot> {
         self.find(|files| files.digest == digest)
     }

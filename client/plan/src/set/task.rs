@@ -79,7 +79,7 @@ pub enum Purpose {
     Retry,
     /// The service goes back to them. What it has saved since becomes a copy.
     Return,
-    /// A spare goes back to them.
+    /// A spare follows the holder back to them, or a node follows the store back from a trial or a failure.
     Follow,
 }
 

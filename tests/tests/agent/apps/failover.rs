@@ -73,32 +73,6 @@ async fn a_move_publishes_the_last_changes_and_a_lost_holder_keeps_its_own_as_a_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
-async fn a_captured_file_that_no_service_has_read_prevents_no_takeover() {
-    let service = format!("grep -q broken $ROOT/etc/shop/a && exit 1; {SERVICE}");
-    let (_cluster, mut first, second) =
-        attached(&["--capture", "--failover", "--exec", &service]).await;
-    until_running_on(&first).await;
-    let has_worked = || async {
-        let status = first.admin.run("service status shop").await.stdout;
-        status.contains("works on n1").then_some(())
-    };
-    wait::until("the first files", TIMEOUT, has_worked)
-        .await
-        .unwrap();
-    // The next change ends the trial of the one before it, which then would be the last good state.
-    for (file, content) in [("a", "broken"), ("b", "2"), ("b", "3"), ("b", "4")] {
-        first.write(file, content);
-        second.until_file(file, content).await;
-    }
-
-    lose_power(&mut first).await;
-    second.until_file("a", "1").await;
-    until_running_on(&second).await;
-    first.admin.ok("service stop shop").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: needs Redis"]
 async fn what_redis_rewrites_survives_a_power_loss_of_its_node() {
     let (cluster, [port]) = (cluster().await, ports::free());

@@ -93,6 +93,23 @@ async fn a_reverted_push_returns_when_the_service_works_with_earlier_files_than_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reverted_trial_restores_the_edits_that_it_has_replaced() {
+    let (_cluster, first, _second) = attached(&[]).await;
+    first.write("b", "mine");
+    first.until_status("/etc/shop/b").await;
+    let mut edit = Command::new(binaries::kvctl());
+    edit.env("HOLDFAST_CONTEXT", &first.admin.context)
+        .env("VISUAL", "sed -i s/1/2/");
+    edit.args(["app", "edit", "shop", "b", "--wait", "60s"]);
+    let revert = async {
+        first.until_file("b", "2").await;
+        first.admin.ok("rollout revert holdfast/apps/shop/").await;
+    };
+    tokio::join!(program::run(&mut edit), revert);
+    first.until_file("b", "mine").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_spare_with_an_edit_takes_over_only_without_it() {
     let (_cluster, mut first, second) = attached(&["--failover", "--exec", SERVICE]).await;
     until_running_on(&first).await;
