@@ -5,6 +5,7 @@ use holdfast_client::{
     Key, Operation as Step, Secret, Transaction, Value, limits, secret::SecretType,
 };
 use holdfast_formats::key_part;
+use holdfast_model::cluster_version::SECRET_TYPES;
 use holdfast_proto::{Backoff, v1};
 use serde_json::{Map, Value as Json};
 
@@ -108,12 +109,7 @@ pub(super) async fn apply(
         let plan = Plan::of(call, &folder, change).await?;
         let is_needless = plan.steps.is_empty() && plan.secrets.is_empty();
         let types = folder::note_of_types(plan.json_fields, plan.similar_texts);
-        let note = call.note() + &types;
-        if note.len() > limits::NOTE_BYTES {
-            return Err(Failure::invalid(
-                "too many fields are no strings, and too many strings look like them; write all as strings, or in several patches",
-            ));
-        }
+        let note = note_with_types(call, &types).await?;
         // Only a conflict makes it worth looking at the keys of deeper paths.
         let mirrored = (attempt > 0)
             .then(|| api.gateway.mirrored(&call.prefix))
@@ -139,6 +135,20 @@ pub(super) async fn apply(
     Err(Failure::unavailable(
         "other clients kept changing keys below this path; nothing was written, try again",
     ))
+}
+
+/// The types are left out if they do not fit, and the cluster stores them with the secrets.
+async fn note_with_types(call: &Call<'_>, types: &str) -> Result<String, Failure> {
+    let note = call.note() + types;
+    if note.len() <= limits::NOTE_BYTES {
+        return Ok(note);
+    }
+    match call.api.client.cluster().info().await?.version >= SECRET_TYPES {
+        true => Ok(call.note()),
+        false => Err(Failure::invalid(
+            "too many fields are no strings, and too many strings look like them; update every node, or write all as strings",
+        )),
+    }
 }
 
 impl Plan {

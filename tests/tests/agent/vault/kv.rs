@@ -372,6 +372,14 @@ async fn many_numbers_and_texts_that_look_like_them_keep_their_types() {
             .await;
         assert_eq!(caller.fields("billing/typed").await, data);
     }
+    // The names of neither group fit into a note.
+    let values = [json!(true), json!("7")].into_iter().cycle();
+    let names = (0..70).map(|number| format!("spring.datasource.setting-{number}"));
+    let data: Json = names.zip(values).collect();
+    caller
+        .ok("PUT secret/data/billing/mixed", json!({ "data": data }))
+        .await;
+    assert_eq!(caller.fields("billing/mixed").await, data);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
