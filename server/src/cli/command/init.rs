@@ -10,6 +10,7 @@ use clap::Args;
 use holdfast_client::{Client, Context, Role};
 use holdfast_kernel::dir::NodeDir;
 use holdfast_proto::NodeName;
+use holdfast_seal::Protector;
 
 use super::{
     Addresses, NewDir, address, print_next_steps,
@@ -119,6 +120,11 @@ impl InitArguments {
             self.cluster,
             self.dir.path.display()
         );
+        if options.key_protector == Protector::File {
+            anstream::println!(
+                "Whoever gets a voter's disk can read every secret; --key-protector or an encrypted disk prevents that."
+            );
+        }
         Ok(dir)
     }
 }

@@ -6,6 +6,7 @@ mod failover;
 mod guides;
 mod lifecycle;
 mod machine;
+mod tpm;
 
 use std::{
     path::{Path, PathBuf},
