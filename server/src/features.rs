@@ -1,6 +1,7 @@
 //! The features of a node. Each has one folder or file with its API, rules, tasks, findings and state.
 
 pub(crate) mod alerts;
+pub(crate) mod apps;
 pub mod backup;
 pub(crate) mod certificates;
 pub(crate) mod changes;
@@ -10,7 +11,7 @@ mod lost_keys;
 pub(crate) mod recovery;
 mod services;
 mod syslog;
-mod transit;
+pub(crate) mod transit;
 
 use std::sync::Arc;
 
@@ -24,6 +25,7 @@ pub(crate) fn all(dir: &Arc<NodeDir>, audit: &audit::Settings) -> Vec<Box<dyn Fe
         Box::new(changes::Changes::default()),
         Box::new(certificates::Certificates),
         Box::new(services::Services),
+        Box::new(apps::Apps),
         Box::new(transit::Transit),
         Box::new(lost_keys::LostKeys),
         Box::new(alerts::Alerts::default()),

@@ -16,6 +16,7 @@
 mod access;
 pub(crate) mod app;
 mod copies;
+mod copy_key;
 mod desired;
 mod diff;
 mod drift;
@@ -35,10 +36,10 @@ use holdfast_os::{Access, Directory, Owner};
 
 pub(crate) use self::{
     copies::{Copies, CopyError, Original},
-    desired::{BuildError, DesiredSet},
+    desired::{BuildError, DesiredSet, SecretVersions},
     diff::diff,
     drift::find_drift,
-    foreign::keep_foreign_files,
+    foreign::{ForeignError, keep_foreign_files},
     record::{HookRun, Installed, Recipe, Record, RecordError, RecordFile, now_ms},
 };
 use self::{desired::DesiredFile, diff::FileOnDisk, record::InstalledFile};
@@ -130,6 +131,43 @@ pub(crate) fn remove(settings: &SetSettings) -> Result<bool, InstallError> {
     }
 }
 
+/// The names of the versions in a set's folder, oldest first.
+pub(crate) fn version_names(folder: &Path) -> Result<Vec<String>, InstallError> {
+    let names = Directory::open(folder)?.names()?.into_iter();
+    let mut names = Vec::from_iter(
+        names.filter_map(|name| Some((versions::serial_of(&name)?, name.into_string().ok()?))),
+    );
+    names.sort();
+    Ok(names.into_iter().map(|(_, name)| name).collect())
+}
+
+/// Deletes these versions, except the one in use.
+pub(crate) fn remove_versions(folder: &Path, names: &[String]) -> Result<(), InstallError> {
+    let (root, current) = (Directory::open(folder)?, versions::current(folder)?);
+    for name in names
+        .iter()
+        .filter(|it| current.as_deref() != Some(Path::new(it)))
+    {
+        versions::delete(&root, name.as_ref())?;
+    }
+    root.sync()
+}
+
+/// Deletes the folder `watched` in the folder of a set, and keeps copies of what others have written there.
+pub(crate) fn remove_watched(
+    folder: &Path,
+    installed: Option<&Installed>,
+    copies: &Copies,
+) -> Result<(), ForeignError> {
+    let watched = match Directory::open(&folder.join(watched::WATCHED)) {
+        Err(error) if error.is_not_found() => return Ok(()),
+        watched => watched?,
+    };
+    foreign::keep_foreign_files_in(&watched, installed, copies)?;
+    drop(watched);
+    Ok(Directory::open(folder)?.remove_all(watched::WATCHED)?)
+}
+
 /// Whether there are versions of the set on the disk.
 pub(crate) fn has_versions(settings: &SetSettings) -> bool {
     match settings.target() {
@@ -141,11 +179,8 @@ pub(crate) fn has_versions(settings: &SetSettings) -> bool {
 /// The folders of all versions.
 #[cfg(windows)]
 pub(crate) fn version_folders(folder: &Path) -> Result<Vec<PathBuf>, InstallError> {
-    let names = Directory::open(folder)?.names()?.into_iter();
-    Ok(names
-        .filter(|name| versions::serial_of(name).is_some())
-        .map(|name| folder.join(name))
-        .collect())
+    let names = version_names(folder)?.into_iter();
+    Ok(names.map(|name| folder.join(name)).collect())
 }
 
 /// Whether the link `current` leads to this version. Single files have no link and always count as in use; an

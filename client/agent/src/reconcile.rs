@@ -6,6 +6,7 @@
 //! | `executor` | runs the tasks of one set, one after the other |
 //! | `source`, `held_keys`, `shelf` | build the newest files, and keep earlier ones |
 //! | `journal`, `installation`, `app`, `edits`, `capture` | write the record and the files, and publish edits |
+//! | `leftovers` | removes older files with secrets |
 //! | `commands`, `hook`, `probe`, `unit` | check, reload, stop and start |
 //! | `observer`, `service_health`, `packages` | look at the service and the machine |
 //! | `status` | describe a set for people and for other nodes |
@@ -21,6 +22,7 @@ mod held_keys;
 pub(crate) mod hook;
 mod installation;
 mod journal;
+mod leftovers;
 mod observer;
 pub(crate) mod packages;
 mod probe;

@@ -117,12 +117,13 @@ impl Values {
         }
     }
 
-    /// The revision at which a secret was written, or 0 if it does not exist.
-    pub(crate) fn secret_revision(&self, key: &str) -> u64 {
-        match self.keys.get(key) {
-            Some(Item::Revealed(secret)) => secret.entry().modified.get(),
-            _ => 0,
-        }
+    /// The key from which this node has a secret, which may be an override, and the revision that wrote it.
+    pub(crate) fn secret_version(&self, key: &str) -> Option<(String, u64)> {
+        let Some(Item::Revealed(secret)) = self.keys.get(key) else {
+            return None;
+        };
+        let entry = secret.entry();
+        Some((entry.key.as_str()?.to_owned(), entry.modified.get()))
     }
 
     /// The keys with a prefix, which is removed from their names.

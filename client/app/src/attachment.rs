@@ -192,10 +192,10 @@ impl Attachment {
             }],
         });
         let mut needs = vec![name.to_string()];
-        if !definition.dns.is_empty() {
+        if let Some(certificate) = definition.certificate_name(name) {
             let folder = self.certificate_folder();
-            settings["certificate"] = json!([{ "name": name, "folder": folder.to_str(), "owner": user, "store": cfg!(windows).then_some(true), "hook": hook }]);
-            needs.push(format!("certificate:{name}"));
+            settings["certificate"] = json!([{ "name": certificate.as_str(), "folder": folder.to_str(), "owner": user, "store": cfg!(windows).then_some(true), "hook": hook }]);
+            needs.push(format!("certificate:{certificate}"));
         }
         if definition.failover {
             let addresses = Some(&definition.addresses).filter(|all| !all.is_empty());

@@ -1,6 +1,7 @@
 //! Why an operation on an app has failed.
 
 use holdfast_client::{ReadError, WriteError};
+use holdfast_model::record::Violation;
 use holdfast_os::DirectoryError;
 
 /// No message contains the content of a file.
@@ -21,6 +22,12 @@ pub enum AppError {
     /// The store cannot be written.
     #[error(transparent)]
     Write(#[from] WriteError),
+}
+
+impl From<Violation> for AppError {
+    fn from(violation: Violation) -> Self {
+        Self::Invalid(violation.0)
+    }
 }
 
 pub(crate) fn require(holds: bool, why: impl FnOnce() -> String) -> Result<(), AppError> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::{Secret, limits};
+use holdfast_model::app::{MANIFEST_FORMAT, digest};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -80,7 +81,7 @@ impl Manifest {
             || "the list of the app's files is damaged; use `kvctl app rollback`".to_owned();
         let head = serde_json::from_slice::<Stored<serde::de::IgnoredAny>>(secret.expose());
         let format = head.map_err(|_| AppError::Invalid(damaged()))?.format;
-        require(format == FORMAT, || {
+        require(format == MANIFEST_FORMAT, || {
             format!(
                 "the list of the app's files has the newer format {format}; update this program"
             )
@@ -108,7 +109,7 @@ impl Manifest {
     pub fn to_secret(&self) -> Result<Secret, AppError> {
         self.check_limits()?;
         let stored = Stored {
-            format: FORMAT,
+            format: MANIFEST_FORMAT,
             manifest: self,
         };
         let json = serde_json::to_vec(&stored).expect("it has only text and numbers");
@@ -271,11 +272,6 @@ impl Kind {
     }
 }
 
-/// Identifies a content. A password could be guessed from it, so it is never stored unencrypted in the cluster.
-pub fn digest(content: &[u8]) -> String {
-    blake3::hash(content).to_hex()[..DIGEST_DIGITS].to_owned()
-}
-
 pub(crate) fn check_limits(entries: usize, bytes: u64) -> Result<(), AppError> {
     require(entries <= MAX_ENTRIES && bytes <= MAX_BYTES, || {
         format!(
@@ -285,8 +281,6 @@ pub(crate) fn check_limits(entries: usize, bytes: u64) -> Result<(), AppError> {
     })
 }
 
-const FORMAT: u32 = 1;
-const DIGEST_DIGITS: usize = 32;
 const MAX_ENTRIES: usize = 2_500;
 const MAX_BYTES: u64 = 32 << 20;
 

@@ -6,6 +6,7 @@ use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use holdfast_os::{Directory, DirectoryError, Owner, windows_names::folded};
 
 use crate::{
+    Definition,
     error::{AppError, require},
     places,
     windows_path::{self, is_registry, is_windows, shown, unescape},
@@ -85,6 +86,11 @@ impl Scope {
             paths: paths.to_vec(),
             excluded: excluded.build().map_err(invalid)?,
         })
+    }
+
+    /// The paths of an app below `root`.
+    pub fn of(definition: &Definition, root: &Path) -> Result<Self, AppError> {
+        Self::new(root, &definition.paths, &definition.exclude)
     }
 
     /// One path that the caller has chosen, with all its names.

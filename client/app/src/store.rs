@@ -1,14 +1,17 @@
 //! Reads and writes an app in the cluster.
 
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
 use holdfast_client::{
-    Client, Condition, Entry, HistoryOptions, Key, KeyRange, Operation, RangeOptions, ReadError,
-    Reason, RevealOptions, Revision, Secret, Transaction, limits,
+    Capability, Client, Condition, Entry, HistoryOptions, Key, KeyRange, Operation, RangeOptions,
+    ReadError, Reason, RevealOptions, Revision, Secret, Transaction, limits,
 };
-use holdfast_model::rollout::staged_key;
+use holdfast_model::app::may_be_overwritten;
 
-use crate::{AppError, AppName, Contents, Definition, Manifest, digest, error::require};
+use crate::{AppError, AppName, Contents, Definition, Manifest, Scope, digest, error::require};
 
 /// One app in a cluster.
 #[derive(Clone)]
@@ -42,9 +45,21 @@ impl App {
         }
     }
 
-    /// The names of all apps.
+    /// The names of the apps that the caller may list.
     pub async fn names(client: &Client) -> Result<Vec<AppName>, ReadError> {
-        let keys = list(client, AppName::FOLDER.into()).await?;
+        let all = KeyRange::prefix(AppName::FOLDER);
+        let mut ranges = client
+            .access()
+            .allowed(Capability::List, all.clone())
+            .await?;
+        if ranges.is_empty() {
+            // For the denial, which names the missing rule.
+            ranges.push(all);
+        }
+        let mut keys = Vec::new();
+        for range in ranges {
+            keys.extend(list(client, range).await?);
+        }
         Ok(keys
             .iter()
             .filter_map(|it| AppName::of_definition(&it.key))
@@ -64,7 +79,11 @@ impl App {
     /// Fails if the app does not exist.
     pub async fn definition(&self) -> Result<Definition, AppError> {
         match self.client.get(self.name.definition_key()).await? {
-            Some(found) => Definition::read(found.value()),
+            Some(found) => {
+                let definition = Definition::read(found.value())?;
+                Scope::of(&definition, Path::new("/"))?;
+                Ok(definition)
+            }
             None => Err(AppError::Invalid(format!(
                 "there is no app {}; `kvctl app list` shows all, and `kvctl app add` creates one",
                 self.name
@@ -74,27 +93,50 @@ impl App {
 
     /// The current files.
     pub async fn files(&self) -> Result<Files, AppError> {
-        let key = self.name.manifest_key();
+        let mut files = self.files_without_manifest().await?;
+        files.manifest = self.manifest_of(&files).await?;
+        Ok(files)
+    }
+
+    /// The same, for a change that replaces them all. A manifest that cannot be read counts as empty.
+    pub async fn files_to_replace(&self) -> Result<Files, AppError> {
+        let mut files = self.files_without_manifest().await?;
+        match self.manifest_of(&files).await {
+            Err(AppError::Invalid(_))
+            | Err(AppError::Read(ReadError::Refused {
+                reason: Reason::NotPossible | Reason::Destroyed,
+                ..
+            })) => {}
+            manifest => files.manifest = manifest?,
+        }
+        Ok(files)
+    }
+
+    async fn files_without_manifest(&self) -> Result<Files, AppError> {
+        let (key, staged) = (self.name.manifest_key(), self.name.staged_key());
         // The manifest, and that of a rollout.
         let range = KeyRange::prefix(key.to_bytes());
         let page = self.client.range_all(range, keys_only()).await?;
-        let staged = self.staged_key();
-        let mut files = Files {
+        let manifest = page.entries.iter().find(|entry| entry.key == key);
+        Ok(Files {
+            manifest: Manifest::default(),
+            written: manifest.map_or(0, |entry| entry.modified.get()),
             revision: page.revision,
             is_rolling_out: page.entries.iter().any(|entry| entry.key == staged),
-            ..Files::default()
-        };
-        if let Some(entry) = page.entries.iter().find(|entry| entry.key == key) {
-            files.written = entry.modified.get();
-            files.manifest = Manifest::read(&self.reveal(key, files.written).await?)?;
+        })
+    }
+
+    async fn manifest_of(&self, files: &Files) -> Result<Manifest, AppError> {
+        match files.written {
+            0 => Ok(Manifest::default()),
+            written => Manifest::read(&self.reveal(self.name.manifest_key(), written).await?),
         }
-        Ok(files)
     }
 
     /// The files at an earlier revision. If it began a rollout, they are the new ones.
     pub async fn files_at(&self, revision: Revision) -> Result<Files, AppError> {
         let revision = revision.get();
-        let secret = match self.reveal(self.staged_key(), revision).await {
+        let secret = match self.reveal(self.name.staged_key(), revision).await {
             Err(ReadError::Refused {
                 reason: Reason::KeyMissing,
                 ..
@@ -152,7 +194,9 @@ impl App {
                 None => Vec::new().into(),
             };
             require(digest(content.expose()) == wanted, || {
-                format!("the stored content of {path} is damaged; use `kvctl app rollback`")
+                format!(
+                    "the stored content of {path} is damaged; use `kvctl app push --force` on a node that has it"
+                )
             })?;
             contents.insert(wanted.to_owned(), content.expose().clone().into());
         }
@@ -162,14 +206,21 @@ impl App {
     /// Stores the contents that a manifest still lacks, and gives it their names. Nothing uses them yet.
     pub async fn upload(
         &self,
+        replaced: &Files,
         manifest: &mut Manifest,
         contents: &Contents,
     ) -> Result<(), AppError> {
         manifest.check_limits()?;
-        let stored = list(&self.client, self.content_range()).await?;
-        let stored: BTreeSet<_> = stored.into_iter().map(|entry| entry.key).collect();
+        let stored = list(&self.client, self.name.content_range()).await?;
+        let stored = BTreeMap::from_iter(stored.iter().map(|entry| (&entry.key, entry)));
         let (mut names, mut new) = (std::mem::take(&mut manifest.contents), Vec::new());
-        names.retain(|_, name| stored.contains(&self.name.content_key(name)));
+        names.retain(|digest, name| {
+            stored.get(&self.name.content_key(name)).is_some_and(|it| {
+                let is_suspect =
+                    may_be_overwritten(it.version, it.modified.get(), replaced.written);
+                !is_suspect || !contents.contains_key(digest)
+            })
+        });
         let mut needed = BTreeSet::new();
         for (path, digest, _) in manifest.files().filter(|(.., size)| *size > 0) {
             if needed.insert(digest.to_owned()) && !names.contains_key(digest) {
@@ -241,7 +292,7 @@ impl App {
             keys_of(&current.manifest),
             Vec::from_iter(ended.iter().map(|it| keys_of(it))),
         );
-        let mut stored = list(&self.client, self.content_range()).await?;
+        let mut stored = list(&self.client, self.name.content_range()).await?;
         let newest_ms = stored
             .iter()
             .map(|entry| entry.at.as_millis())
@@ -259,7 +310,7 @@ impl App {
                     &self.name.manifest_key(),
                     current.written,
                 ))
-                .when(Condition::absent(&self.staged_key()));
+                .when(Condition::absent(&self.name.staged_key()));
             let deletions = batch.iter().map(|entry| Operation::delete(&entry.key));
             self.client
                 .transact(deletions.fold(unchanged, Transaction::then), "")
@@ -304,16 +355,6 @@ impl App {
             .reveal_with(key, options)
             .await?
             .secret)
-    }
-
-    /// The key of the manifest that a rollout introduces.
-    pub fn staged_key(&self) -> Key {
-        Key::new(staged_key(&self.name.manifest_key().to_string()))
-            .expect("the name of an app is short")
-    }
-
-    fn content_range(&self) -> KeyRange {
-        KeyRange::prefix(self.name.content_key("").to_bytes())
     }
 }
 

@@ -13,6 +13,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+pub(crate) use holdfast_model::app::is_windows_path as is_windows;
 use holdfast_os::windows_names::{folded, is_forbidden, is_storable};
 
 use crate::{
@@ -93,15 +94,6 @@ pub(crate) fn on_machine(path: &str) -> PathBuf {
         Vec::from_iter(rest.split('/').map(name)).join(r"\")
     )
     .into()
-}
-
-/// Whether a stored path begins with a drive or with the registry.
-pub(crate) fn is_windows(path: &str) -> bool {
-    is_registry(path)
-        || matches!(
-            path.as_bytes(),
-            [b'/', b'A'..=b'Z', b':'] | [b'/', b'A'..=b'Z', b':', b'/', ..]
-        )
 }
 
 pub(crate) fn is_registry(path: &str) -> bool {

@@ -120,6 +120,8 @@ impl TransitClient {
     }
 
     /// Destroys a version that is not active. What it has encrypted can never be decrypted again.
+    ///
+    /// Refused while a [holder](Self::holders) may still encrypt with it.
     pub async fn retire(
         &self,
         name: &TransitName,
@@ -145,13 +147,15 @@ impl TransitClient {
                 key.active
             )));
         }
-        self.destroy_version(name, version, note).await
+        self.destroy_version(name, version, note, v1::Intent::Ordinary)
+            .await
     }
 
-    /// Destroys all versions, and removes the key.
+    /// Destroys all versions, and removes the key. A later key of this name continues with the next number.
     pub async fn destroy(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
         for version in self.get(name).await?.versions.into_keys() {
-            self.destroy_version(name, version, note).await?;
+            self.destroy_version(name, version, note, v1::Intent::Deliberate)
+                .await?;
         }
         self.0.delete(name.active_key()).await?;
         Ok(())
@@ -262,6 +266,7 @@ impl TransitClient {
         name: &TransitName,
         version: u32,
         note: &str,
+        intent: v1::Intent,
     ) -> Result<(), TransitError> {
         let options = DestroyOptions {
             note: note.to_owned(),
@@ -269,7 +274,7 @@ impl TransitClient {
         };
         self.0
             .secrets()
-            .destroy(name.version_key(version), options)
+            .destroy_with(name.version_key(version), options, intent)
             .await?;
         Ok(())
     }

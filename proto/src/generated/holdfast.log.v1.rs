@@ -23,7 +23,7 @@ pub struct Command {
     pub guard: ::core::option::Option<Guard>,
     #[prost(
         oneof = "command::Body",
-        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 50, 51, 52, 53, 54, 55, 56, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
+        tags = "10, 11, 12, 13, 14, 20, 21, 22, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 40, 41, 50, 51, 52, 53, 54, 55, 56, 57, 60, 61, 62, 63, 64, 65, 66, 70, 90, 91"
     )]
     pub body: ::core::option::Option<command::Body>,
 }
@@ -88,6 +88,9 @@ pub mod command {
         IdentityChange(super::IdentityChange),
         #[prost(message, tag = "56")]
         RoleChange(super::RoleChange),
+        /// refused if the role exists. Requires cluster version 4
+        #[prost(message, tag = "57")]
+        RoleCreate(super::super::super::v1::AccessRole),
         #[prost(message, tag = "60")]
         NodeKeySet(super::NodeKeySet),
         #[prost(message, tag = "61")]

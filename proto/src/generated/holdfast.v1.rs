@@ -228,6 +228,38 @@ impl Consistency {
         }
     }
 }
+/// Whether the caller accepts that a request loses data or access that is still in use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Intent {
+    /// clients of earlier releases: the node allows what their deliberate commands send
+    Unspecified = 0,
+    /// the node refuses such a request
+    Ordinary = 1,
+    Deliberate = 2,
+}
+impl Intent {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "INTENT_UNSPECIFIED",
+            Self::Ordinary => "INTENT_ORDINARY",
+            Self::Deliberate => "INTENT_DELIBERATE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "INTENT_UNSPECIFIED" => Some(Self::Unspecified),
+            "INTENT_ORDINARY" => Some(Self::Ordinary),
+            "INTENT_DELIBERATE" => Some(Self::Deliberate),
+            _ => None,
+        }
+    }
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RangeRequest {
     #[prost(message, optional, tag = "1")]
@@ -4377,6 +4409,9 @@ pub struct RetireAuthorityRequest {
     /// generation of the new CA; the previous one is retired
     #[prost(uint64, tag = "2")]
     pub generation: u64,
+    /// for clients that have no certificate of the new CA yet
+    #[prost(enumeration = "Intent", tag = "3")]
+    pub intent: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetireAuthorityResponse {
@@ -6444,6 +6479,9 @@ pub struct SecretDestroyRequest {
     pub revision: u64,
     #[prost(string, tag = "4")]
     pub note: ::prost::alloc::string::String,
+    /// for a version of a named key, or a private key of a certificate, that is in use
+    #[prost(enumeration = "Intent", tag = "5")]
+    pub intent: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretDestroyResponse {
@@ -7268,6 +7306,9 @@ pub struct CertificateIssueRequest {
     /// extended key usages; none: as before
     #[prost(string, repeated, tag = "11")]
     pub usages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// refuse if the certificate exists
+    #[prost(bool, tag = "12")]
+    pub only_new: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CertificateRenewRequest {
@@ -8873,6 +8914,9 @@ pub struct RoleSetRequest {
     pub request: ::core::option::Option<RequestId>,
     #[prost(message, optional, tag = "2")]
     pub role: ::core::option::Option<AccessRole>,
+    /// refuse if the role exists
+    #[prost(bool, tag = "3")]
+    pub only_new: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RoleSetResponse {

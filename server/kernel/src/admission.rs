@@ -101,7 +101,7 @@ impl Write {
             (Actor::Client(caller), Change::Transact(transaction)) => {
                 caller.permit(state).transaction(state, transaction)
             }
-            (Actor::Client(caller), Change::Destroy(key, _)) => {
+            (Actor::Client(caller), Change::Destroy(key, ..)) => {
                 caller.permit(state).destroy(key.as_bytes())
             }
             (Actor::CertificateOwner(caller, name), _) => {
@@ -138,6 +138,10 @@ impl Write {
 
     /// Whether a rule may depend on the result of this write.
     fn needs_review(&self, context: &NodeContext) -> bool {
+        if let Change::Destroy(key, ..) = &self.change {
+            let is_client = matches!(self.actor, Actor::Client(_));
+            return is_client && Record::possible_at(key.as_bytes()).is_some();
+        }
         let steps = self.change.steps();
         let may_change_record = |step: &Step<'_>| match step {
             Step::Put(put) => Record::possible_at(&put.key).is_some(),

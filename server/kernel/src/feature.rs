@@ -11,7 +11,7 @@ use tonic::service::RoutesBuilder;
 use crate::{
     admission::{
         Failure, Step,
-        review::{Objection, Review},
+        review::{Destruction, Objection, Review},
     },
     context::{NodeContext, findings::Finding},
     health::{Survey, expiry::Expiring},
@@ -35,6 +35,15 @@ pub trait Feature: Any + Send + Sync {
 
     /// Refuses a write that breaks one of its rules.
     fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Refuses to destroy a part of its records that is still needed.
+    fn review_destruction(
+        &self,
+        review: &mut Review<'_>,
+        destruction: &Destruction<'_>,
+    ) -> Result<(), Failure> {
         Ok(())
     }
 

@@ -25,13 +25,18 @@ use holdfast_kernel::{
     context::{NodeContext, deadline},
     status::invalid,
 };
-use holdfast_model::{cluster_version::ROLE_CHANGES, schema::ConfigSchema};
+use holdfast_model::{
+    cluster_version::{ROLE_CHANGES, ROLE_CREATIONS},
+    schema::ConfigSchema,
+};
 use holdfast_proto::{
     Key, KeyRange,
     log::v1::{self as log, identity_change::Change},
     v1::{self, access_server::Access},
 };
 use tonic::{Request, Response, Status};
+
+use crate::features::apps;
 
 use crate::features::changes::schemas;
 
@@ -119,6 +124,9 @@ impl Access for AccessService {
         let role = request.role.unwrap_or_default();
         let role = Role::try_from(role).map_err(invalid)?;
         check_identity_rules(&role)?;
+        self.context
+            .read(|state| apps::check_role(state, &role))
+            .map_err(invalid)?;
         let mut rules = role.rules().iter();
         if rules.any(|rule| rule.capabilities().contains(Capability::Create) || rule.has_identity())
         {
@@ -126,7 +134,12 @@ impl Access for AccessService {
             cluster_version::require(&self.context, cluster_version::MACHINES, what, deadline)
                 .await?;
         }
-        let body = Body::RoleSet(role.to_wire());
+        // Until all nodes are updated, only the client's own check keeps it from replacing a role.
+        let can_create = cluster_version::require(&self.context, ROLE_CREATIONS, "this", deadline);
+        let body = match request.only_new && can_create.await.is_ok() {
+            true => Body::RoleCreate(role.to_wire()),
+            false => Body::RoleSet(role.to_wire()),
+        };
         let header = self
             .change(&caller, request.request, body, deadline)
             .await?;

@@ -30,7 +30,10 @@ use holdfast_proto::{
 use holdfast_seal::{SecretBytes, envelope};
 use tonic::{Request, Response, Status};
 
-use crate::{api::kv, features::certificates::copies};
+use crate::{
+    api::kv,
+    features::{certificates::copies, transit},
+};
 
 /// Implements `holdfast.v1.Secrets`.
 pub(crate) struct SecretsService {
@@ -214,6 +217,7 @@ impl Secrets for SecretsService {
         let deadline = deadline::of(request.metadata());
         let caller = Caller::of(&request);
         let request = request.into_inner();
+        let intent = request.intent();
         let key = convert::key(request.key)?;
         let owner = certificate::of_part(&key).filter(|_| certificate::is_private_key(&key));
         let owner = owner.map(|(name, _)| name);
@@ -222,9 +226,17 @@ impl Secrets for SecretsService {
             note: request.note,
             ..Write::new(
                 Actor::Client(caller),
-                Change::Destroy(key, request.revision),
+                Change::Destroy(key.clone(), request.revision, intent),
             )
         };
+        // The steps before the destruction must not take place if a rule refuses it.
+        self.context.barrier(deadline).await?;
+        self.context.admit(&write, deadline).await?;
+        match self.context.rehearse(&write).await {
+            Ok(()) => transit::note_destruction(&self.context, &key, deadline).await?,
+            Err(Failure::Refused(_)) => {}
+            Err(failure) => return Err(failure.into()),
+        }
         // First, so that a repeated request completes an interrupted one.
         let staged = staged::destroy_copies(&self.context, &write, deadline).await?;
         let reply = self.context.write(write, deadline).await;

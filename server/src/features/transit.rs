@@ -1,6 +1,8 @@
 //! The server's part of [named encryption keys](holdfast_model::transit): no write loses a version, and the leader activates
 //! new ones.
 
+mod retirement;
+
 use std::{
     collections::BTreeSet,
     sync::Arc,
@@ -11,7 +13,7 @@ use holdfast_core::State;
 use holdfast_kernel::{
     admission::{
         Actor, Failure, Write, records,
-        review::{Review, broken},
+        review::{Destruction, Review, broken},
     },
     context::{
         NodeContext,
@@ -31,6 +33,7 @@ use holdfast_model::{
 use holdfast_proto::{KeyRange, Timestamp, ValueKind};
 use tokio_util::task::TaskTracker;
 
+pub(crate) use self::retirement::note_destruction;
 use crate::features::certificates::activation;
 
 /// Named keys.
@@ -45,6 +48,14 @@ impl Feature for Transit {
         self::review(review)
     }
 
+    fn review_destruction(
+        &self,
+        review: &mut Review<'_>,
+        destruction: &Destruction<'_>,
+    ) -> Result<(), Failure> {
+        retirement::review_destruction(review, destruction)
+    }
+
     fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {
         findings(survey.state, survey.now)
     }
@@ -54,6 +65,10 @@ fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     let mut names = BTreeSet::new();
     for key in review.records(Record::Transit) {
         if KeyId::of_record(key).is_some() {
+            continue;
+        }
+        if let Some((name, version)) = TransitName::of_retired_key(key) {
+            retirement::check_record(review, &name, version)?;
             continue;
         }
         let part = TransitName::of_key(key);
@@ -68,7 +83,12 @@ fn review(review: &mut Review<'_>) -> Result<(), Failure> {
             })
             .map_err(broken(key))?;
         }
-        let Some((name, _)) = part else { continue };
+        let Some((name, version)) = part else {
+            continue;
+        };
+        if let Some(version) = version {
+            retirement::check_number(review, &name, version)?;
+        }
         // The leader activates a new version, which its author could not do with `create` alone.
         if let (Actor::Client(caller), Some(_)) = (review.actor, review.after.get(key.as_bytes())) {
             caller

@@ -220,6 +220,17 @@ impl Access {
         self.change(now, |access| access.insert_role(role))
     }
 
+    /// Creates a role, unless it exists.
+    pub(crate) fn create_role(&mut self, role: Role, now: Timestamp) -> Result<(), Refusal> {
+        let name = role.name();
+        if self.roles.contains_key(name) {
+            let message =
+                format!("the role {name} exists; nothing was changed, use `kvctl role change`");
+            return Err(Refusal::new(Reason::Invalid, message));
+        }
+        self.set_role(role, now)
+    }
+
     /// Removes and adds rules of an existing role.
     pub(crate) fn change_role(
         &mut self,

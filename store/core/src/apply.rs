@@ -285,6 +285,10 @@ fn perform(
             state.access.set_role(role, now)?;
             Ok(ReplyBody::Done)
         }
+        Body::RoleCreate(role) => {
+            state.access.create_role(role, now)?;
+            Ok(ReplyBody::Done)
+        }
         Body::RoleChange(change) => {
             state.access.change_role(change, now)?;
             Ok(ReplyBody::Done)

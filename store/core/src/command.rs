@@ -137,6 +137,8 @@ pub enum Body {
     },
     /// Creates or replaces a role.
     RoleSet(AccessRole),
+    /// Creates a role, unless it exists.
+    RoleCreate(AccessRole),
     /// Removes and adds rules of a role.
     RoleChange(RoleChange),
     /// Removes a role that is not granted to anyone.

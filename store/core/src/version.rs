@@ -15,7 +15,8 @@ use crate::{
 /// | 1 | [`Body::AuthorityWanted`](crate::Body::AuthorityWanted) without a member |
 /// | 2 | the stored version, [guards](crate::Guard), compaction only for etcd clients, rollouts of proposals, options of certificates, standbys, recoveries, enrolment, certificates of identities, `create` and `{identity}` in rules, higher limits for identities and reports, the deletion of a key whose current secret is destroyed |
 /// | 3 | the reserve of a full store, limits for the keys of one command or lease, maintenance of services, corrections of the cluster's time, types of secrets, secrets in proposals and rollouts, skips of the versions of folders, sign-ins, waiting and replaced machines |
-pub const COMMANDS_VERSION: u32 = 3;
+/// | 4 | the creation of a role that must be new |
+pub const COMMANDS_VERSION: u32 = 4;
 
 impl State {
     /// The [`COMMANDS_VERSION`] that every member has, and that a node needs to join.

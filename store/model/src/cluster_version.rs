@@ -40,3 +40,5 @@ pub const NODE_ROOTS: u32 = 3;
 pub const ADMISSIONS: u32 = 3;
 /// Records of what machines say about their secrets in escrow. Older nodes would let anyone write or roll back one.
 pub const ESCROW_RECORDS: u32 = 3;
+/// Commands that create a role unless it exists. All nodes then also enforce the rules of apps and of destructions.
+pub const ROLE_CREATIONS: u32 = 4;

@@ -11,6 +11,7 @@
 //! | [`certificate`] | `certificates/NAME/PART` |
 //! | [`escrow`] | `escrow/MACHINE/NAME/ID`, which are ordinary secrets, and their markers |
 //! | [`service`] | `holdfast/services/NAME/PART` |
+//! | [`app`] | `holdfast/apps/NAME/PART` |
 //! | [`transit`] | `holdfast/transit/NAME/PART` |
 //! | [`lost_key`] | `lost/ID` below a named key or a certificate |
 //! | [`record`] | tells records from a user's own keys. Alerts and all later kinds are below `holdfast/` |
@@ -26,6 +27,7 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+pub mod app;
 pub mod audit;
 pub mod certificate;
 pub mod cluster_version;

@@ -31,6 +31,8 @@ pub enum Record {
     Transit,
     /// What a machine has said about its [secrets in escrow](crate::escrow).
     Escrow,
+    /// A part of an [app](crate::app).
+    App,
 }
 
 /// A key with its value, as a client or a node has it.
@@ -55,10 +57,11 @@ pub struct Violation(pub String);
 
 impl Record {
     /// The folders that contain records. Staged values are beside the keys that they replace.
-    pub const FOLDERS: [(Self, &str); 8] = [
+    pub const FOLDERS: [(Self, &str); 9] = [
         (Self::Certificate, CertificateName::PREFIX),
         (Self::Proposal, ProposedChange::PREFIX),
         (Self::Alert, ALERTS),
+        (Self::App, crate::app::AppName::FOLDER),
         (Self::Service, crate::service::FOLDER),
         (Self::Transit, crate::transit::FOLDER),
         (Self::Escrow, crate::escrow::RECORDS),
@@ -79,7 +82,12 @@ impl Record {
     pub fn of(key: &Key, value_of: impl Fn(&Key) -> Option<Value>) -> Option<Self> {
         let kind = Self::possible_at(key.as_bytes())?;
         let is_record = match kind {
-            Self::Staged | Self::Alert | Self::Service | Self::Transit | Self::Escrow => true,
+            Self::Staged
+            | Self::Alert
+            | Self::Service
+            | Self::Transit
+            | Self::Escrow
+            | Self::App => true,
             Self::Schema => resembles::<ConfigSchema>(value_of(key)),
             Self::Rollout => resembles::<Rollout>(value_of(key)),
             Self::Proposal if proposal::unstaged(key.as_bytes()).is_some() => true,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `versions/N` | a secret of [`KEY_BYTES`] random bytes, written once |
 //! | `active` | the version that encrypts, and whether the key is derived; version 1 if it is missing |
+//! | `retired/N` | the digest of a destroyed version. Only that same version may have the number again |
 //! | `lost/…` | see [`lost_key`](crate::lost_key) |
 //!
 //! As with encryption certificates, a new version becomes active when all who decrypt have reported that they have it, and only
@@ -49,6 +50,8 @@ pub struct KeyVersions {
     pub is_derived: bool,
     /// The highest number of a version that clients have reported as lost, or 0.
     highest_lost: u32,
+    /// The same for destroyed versions.
+    highest_retired: u32,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -82,6 +85,20 @@ impl TransitName {
     /// The key `active`.
     pub fn active_key(&self) -> Key {
         Key::new(format!("{}active", self.prefix())).expect("names are short")
+    }
+
+    /// The key that stays when a version is destroyed.
+    pub fn retired_key(&self, version: u32) -> Key {
+        Key::new(format!("{}retired/{version}", self.prefix())).expect("names are short")
+    }
+
+    /// The name and the version in a [`Self::retired_key`].
+    pub fn of_retired_key(key: &Key) -> Option<(Self, u32)> {
+        let (name, version) = key
+            .as_str()?
+            .strip_prefix(FOLDER)?
+            .split_once("/retired/")?;
+        Some((name.parse().ok()?, parse_version(version)?))
     }
 
     /// The name in a key of the store, and its version; `None` for `active`.
@@ -122,6 +139,7 @@ impl KeyVersions {
             activated: 0,
             is_derived: false,
             highest_lost: 0,
+            highest_retired: 0,
         };
         for stored in keys {
             match TransitName::of_key(stored.key) {
@@ -137,6 +155,9 @@ impl KeyVersions {
                 None => {
                     if let Some(KeyId::Named(_, number, _)) = KeyId::of_record(stored.key) {
                         this.highest_lost = this.highest_lost.max(number);
+                    }
+                    if let Some((_, number)) = TransitName::of_retired_key(stored.key) {
+                        this.highest_retired = this.highest_retired.max(number);
                     }
                 }
             }
@@ -167,15 +188,16 @@ impl KeyVersions {
         let next = self
             .latest()
             .checked_add(if is_recovered { LOSS_GAP } else { 1 })?;
-        Some(next.max(self.highest_lost.checked_add(1)?))
+        Some(next.max(self.highest_lost.max(self.highest_retired).checked_add(1)?))
     }
 
-    /// The number with which a key begins. It is above the lost versions of an earlier key of this name.
+    /// The number with which a key begins. It is above the lost and destroyed versions of an earlier key of this name.
     pub fn first_version(&self) -> u32 {
-        match self.highest_lost {
+        let above_lost = match self.highest_lost {
             0 => 1,
             lost => lost.saturating_add(LOSS_GAP),
-        }
+        };
+        above_lost.max(self.highest_retired.saturating_add(1))
     }
 
     /// The version that waits to become active, with its revision and time.

@@ -2,7 +2,10 @@
 
 use std::fs;
 
-use holdfast_tests::harness::{Agent, binaries, program};
+use holdfast_tests::{
+    harness::{Agent, binaries, program},
+    operator::Operator,
+};
 use tokio::process::Command;
 
 use super::{one_node, put, until};
@@ -55,6 +58,9 @@ async fn content_that_the_agent_has_not_written_is_kept_encrypted() {
     put(&client, &[("app/a", "2")]).await;
     until("the change", || are_installed("a=2")).await;
 
+    // As after a new enrolment.
+    let other = Operator::of(&cluster).create("identity issue other").await;
+    agent.set(&other.context, SETS).unwrap();
     let listed = copies(&agent, &[]).await.success();
     let ids: Vec<_> = listed.lines().skip(1).map(|line| &line[..16]).collect();
     assert_eq!(ids.len(), 2, "{listed}");

@@ -1,6 +1,6 @@
 //! A change that does not work never replaces the files that did.
 
-use std::{fs, path::PathBuf};
+use std::{collections::BTreeSet, fs, path::PathBuf};
 
 use holdfast_client::Client;
 use holdfast_tests::{
@@ -306,6 +306,43 @@ async fn a_destroyed_or_denied_secret_does_not_return() {
             .unwrap();
         assert_eq!(node.agent.read("app/current/password"), "");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_destroyed_secret_leaves_the_older_folders() {
+    let node = Node::start(APP).await;
+    let first = node
+        .client
+        .get("app/password")
+        .await
+        .unwrap()
+        .unwrap()
+        .entry
+        .modified;
+    for password in ["second", "third"] {
+        node.client
+            .secrets()
+            .put("app/password", password)
+            .await
+            .unwrap();
+        until(password, || {
+            node.agent.read("app/current/password") == password
+        })
+        .await;
+    }
+    let passwords = || {
+        let folders = fs::read_dir(node.agent.join("app")).unwrap().flatten();
+        BTreeSet::from_iter(folders.flat_map(|it| fs::read_to_string(it.path().join("password"))))
+    };
+    assert!(passwords().contains("first"));
+    node.operator
+        .ok(&format!(
+            "secret destroy app/password --revision {first} --yes"
+        ))
+        .await;
+    until("the removal", || passwords().iter().eq(["second", "third"])).await;
+    node.operator.ok("secret destroy app/password --yes").await;
+    until("the next removal", || passwords().iter().eq(["third"])).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -69,7 +69,7 @@ async fn assert_notices_changes(client: &Client, agent: &Agent, program: impl Fn
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_copy_is_restored_and_left_alone_without_its_setting() {
+async fn the_copy_is_restored_and_ends_with_its_setting() {
     let (cluster, client, mut agent) = start().await;
     agent.write(FILES[0], "edited").unwrap();
     agent.write("folder/watched/other", "").unwrap();
@@ -85,6 +85,11 @@ async fn the_copy_is_restored_and_left_alone_without_its_setting() {
         )
         .unwrap();
     agent.start().unwrap();
+    until("the removal", || !agent.join("folder/watched").exists()).await;
+
+    // A folder of this name is now someone else's.
+    agent.write(FILES[0], "mine").unwrap();
+    agent.start().unwrap();
     put(&client, &[("app/value", "second")]).await;
     until("the change", || {
         agent
@@ -92,7 +97,7 @@ async fn the_copy_is_restored_and_left_alone_without_its_setting() {
             .contains("second")
     })
     .await;
-    assert!(agent.read(FILES[0]).contains("first"));
+    assert_eq!(agent.read(FILES[0]), "mine");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

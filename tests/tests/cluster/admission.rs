@@ -1,6 +1,9 @@
 //! No command, through whichever API, breaks a record or exceeds the rights of its author.
 
+mod apps;
 mod bulk;
+mod calls;
+mod keys;
 mod model;
 mod proposals;
 mod races;

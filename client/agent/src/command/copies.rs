@@ -98,7 +98,7 @@ fn list<'a>(all: impl Iterator<Item = (&'a String, &'a Copies, String)>) {
         Err(error) => (
             0,
             format!(
-                "{id:25}  cannot be opened: {error}; it needs the agent's private key of that time"
+                "{id:25}  cannot be opened: {error}; it needs its file in copy-keys, or the private key of an agent of an earlier release"
             ),
         ),
     };

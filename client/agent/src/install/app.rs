@@ -76,7 +76,7 @@ impl AppFiles {
             };
             let key = key.filter(is_intact).ok_or_else(|| {
                 AppError::Invalid(format!(
-                    "the store lacks the content of {path}; use `kvctl app rollback {name}`"
+                    "the store lacks the content of {path}; use `kvctl app push {name} --force --now` on a node that has it"
                 ))
             })?;
             contents.insert(wanted.to_owned(), (key, Arc::clone(values)));

@@ -13,12 +13,14 @@ use holdfast_os::{Access, AccountId, Owner, modes, replace_file};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use super::{desired::digest, now_ms};
+use super::{copy_key::CopyKey, desired::digest, now_ms};
 
 /// The copies of one set.
 #[derive(Clone)]
 pub(crate) struct Copies {
+    /// Its private key opens the copies of earlier releases.
     client: Client,
+    key: CopyKey,
     folder: PathBuf,
 }
 
@@ -48,6 +50,7 @@ impl Copies {
     pub(crate) fn of_set(client: &Client, state: &Path, set: &str) -> Self {
         Self {
             client: client.clone(),
+            key: CopyKey::of_set(state, set),
             folder: state.join("copies").join(set),
         }
     }
@@ -86,7 +89,7 @@ impl Copies {
                     })
             };
             let id = self.ids().into_iter().find(is_same).unwrap_or_else(new_id);
-            let sealed = self.client.seal_local_data(&plaintext)?;
+            let sealed = self.key.seal(&plaintext)?;
             replace_file(guarded_fs::entry(self.folder.join(&id))?, &sealed, 0o600)?;
             tracing::warn!(path = %original.path.display(), id, "kept a copy of a file that is replaced; see `kvagent copies`");
             self.prune(of_path)
@@ -146,12 +149,36 @@ impl Copies {
     }
 
     pub(crate) fn read(&self, id: &str) -> io::Result<(Original, Secret)> {
+        let sealed = guarded_fs::read(self.folder.join(id))?;
         let plaintext = self
-            .client
-            .open_local_data(&guarded_fs::read(self.folder.join(id))?)?;
+            .key
+            .open(&sealed)
+            .or_else(|_| self.client.open_local_data(&sealed))?;
         let mut parts = plaintext.expose().splitn(2, |byte| *byte == b'\n');
         let original = serde_json::from_slice(parts.next().unwrap_or_default())?;
         Ok((original, parts.next().unwrap_or_default().to_vec().into()))
+    }
+
+    /// Encrypts the copies of earlier releases with their own key, while the agent still has the identity that opens them.
+    pub(crate) fn migrate(&self) -> io::Result<()> {
+        for id in self.ids() {
+            let path = self.folder.join(id);
+            let Ok(plaintext) = self.client.open_local_data(&guarded_fs::read(&path)?) else {
+                continue;
+            };
+            // The time tells which copies are pruned.
+            let modified = fs::metadata(&path)?.modified()?;
+            replace_file(
+                guarded_fs::entry(&path)?,
+                &self.key.seal(plaintext.expose())?,
+                0o600,
+            )?;
+            fs::File::options()
+                .write(true)
+                .open(guarded_fs::entry(&path)?)?
+                .set_modified(modified)?;
+        }
+        Ok(())
     }
 
     pub(crate) fn remove(&self, id: &str) -> io::Result<()> {

@@ -1,6 +1,6 @@
 //! Builds the contents of a set and checks them against the guard.
 
-use std::{path::PathBuf, sync::Arc, time::SystemTime};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::SystemTime};
 
 use holdfast_os::{Access, Owner, UnknownOwner};
 use zeroize::Zeroizing;
@@ -31,7 +31,12 @@ pub(crate) struct DesiredSet {
     pub(crate) held_back: Vec<String>,
     /// What an operator should know about the files, which are installed nevertheless.
     pub(crate) warnings: Vec<String>,
+    /// Those that the files contain.
+    pub(crate) secrets: SecretVersions,
 }
+
+/// The revisions of secrets by their keys.
+pub(crate) type SecretVersions = BTreeMap<String, u64>;
 
 /// A file of the set.
 pub(crate) struct DesiredFile {
@@ -115,6 +120,7 @@ impl DesiredSet {
             .zip(source)
             .map_or_else(Vec::new, |(content, source)| content.further_files(source));
         let mut files = Vec::new();
+        let mut secrets = SecretVersions::new();
         let (mut held_back, mut warnings) = (Vec::new(), Vec::new());
         for file in wanted.iter().chain(&further) {
             let render =
@@ -138,6 +144,12 @@ impl DesiredSet {
             if content.bytes.is_empty() && !settings.guard.allow_empty {
                 return Err(BuildError::EmptyFile(file.path.clone()));
             }
+            secrets.extend(
+                content
+                    .secrets
+                    .iter()
+                    .filter_map(|key| values.secret_version(key)),
+            );
             let has_secrets = !content.secrets.is_empty();
             let redacted = match has_secrets {
                 true => Some(match render(SecretMode::Redact) {
@@ -185,6 +197,7 @@ impl DesiredSet {
                 .chain(shortcoming)
                 .collect(),
             warnings,
+            secrets,
             digest: digest_of_all(&files),
             files,
             revision: values.revision,
@@ -218,6 +231,7 @@ impl DesiredSet {
             app: Some(app),
             held_back: Vec::new(),
             warnings: Vec::new(),
+            secrets: SecretVersions::new(),
         }
     }
 }
@@ -300,7 +314,12 @@ fn redacted_digest(redacted: &str, content: &Content, values: &Values) -> String
     let mut hasher = blake3::Hasher::new();
     hasher.update(redacted.as_bytes());
     for key in &content.secrets {
-        hasher.update(&values.secret_revision(key).to_le_bytes());
+        hasher.update(
+            &values
+                .secret_version(key)
+                .map_or(0, |(_, revision)| revision)
+                .to_le_bytes(),
+        );
     }
     hasher.finalize().to_hex().to_string()
 }

@@ -66,6 +66,17 @@ pub(crate) fn keep_foreign_files(
     Ok(())
 }
 
+/// The same before a whole folder is deleted.
+pub(super) fn keep_foreign_files_in(
+    folder: &Directory,
+    installed: Option<&Installed>,
+    copies: &Copies,
+) -> Result<(), ForeignError> {
+    let written = installed.iter().flat_map(|it| &it.files);
+    let own = written.map(|file| file.digest.as_str()).collect();
+    Search { own, copies }.in_folder(folder, folder.path())
+}
+
 impl Search<'_> {
     fn in_folder(&self, folder: &Directory, shown: &Path) -> Result<(), ForeignError> {
         for name in folder.names()? {

@@ -4,6 +4,7 @@
 //! ensures that only one agent manages a set.
 
 use std::{
+    collections::BTreeMap,
     fs::{File, TryLockError},
     io,
     path::{Path, PathBuf},
@@ -15,7 +16,7 @@ use holdfast_os::{AccountId, Replacement, modes, write_options};
 use holdfast_plan::set::{Digest, Memory, Rejection, Slot};
 use serde::{Deserialize, Serialize};
 
-use super::DesiredSet;
+use super::{DesiredSet, SecretVersions};
 use crate::{
     certificate::CertificateSummary,
     settings::{Layout, SetName},
@@ -60,6 +61,12 @@ pub(crate) struct Record {
     /// For an app: the edits that a change has last replaced, with the digest of the files to which they belong.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replaced: Option<(String, Changes)>,
+    /// The secrets in the versions of the set's folder, by the names of the versions.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) secrets: BTreeMap<String, SecretVersions>,
+    /// The folder in which the agent keeps the copy `watched`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) watched_in: Option<PathBuf>,
     /// What was running when the unit was last stopped, and depends on it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) dependents: Vec<String>,
@@ -250,6 +257,14 @@ impl Record {
         self.replaced.take_if(|(earlier, _)| *earlier == digest);
         if !edits.is_empty() {
             self.replaced = Some((digest, edits));
+        }
+    }
+
+    /// The version with this name has these files.
+    pub(crate) fn note_secrets(&mut self, version: Option<&str>, files: &DesiredSet) {
+        if let Some(version) = version.filter(|_| !files.secrets.is_empty()) {
+            self.secrets
+                .insert(version.to_owned(), files.secrets.clone());
         }
     }
 

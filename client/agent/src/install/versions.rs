@@ -267,15 +267,19 @@ fn delete_old_versions(
         .filter(|name| serial_of(name).is_some() && *name != OsStr::new(current))
         .collect();
     older.sort_unstable_by_key(|name| std::cmp::Reverse((Some(*name) == previous, *name)));
-    for name in older.into_iter().skip(keep) {
-        // Renamed first, so that a folder with the name of a version is always complete.
-        let mut deleted = std::ffi::OsString::from(DELETED);
-        deleted.push(name);
-        root.rename(name, &deleted)?;
-        crate::fault::crash_at("old version renamed");
-        root.remove_all(&deleted)?;
-    }
-    Ok(())
+    older
+        .into_iter()
+        .skip(keep)
+        .try_for_each(|name| delete(root, name))
+}
+
+/// Renames a version first, so that a folder with the name of a version is always complete.
+pub(super) fn delete(root: &Directory, name: &OsStr) -> Result<(), InstallError> {
+    let mut deleted = std::ffi::OsString::from(DELETED);
+    deleted.push(name);
+    root.rename(name, &deleted)?;
+    crate::fault::crash_at("old version renamed");
+    root.remove_all(&deleted)
 }
 
 /// The serial number in the name of a version; `None` if the name has another form.

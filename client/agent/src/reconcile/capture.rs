@@ -103,7 +103,7 @@ async fn attempt(
         merged.manifest.confine(&it, &stored.manifest)
     });
     if !merged.manifest.is_same(&stored.manifest) {
-        app.upload(&mut merged.manifest, contents).await?;
+        app.upload(&stored, &mut merged.manifest, contents).await?;
         switch(app, stored, merged.manifest, node, publication).await?;
     }
     let list = |paths: &[String]| summarize(&Vec::from_iter(paths.iter().map(|path| shown(path))));
@@ -125,7 +125,10 @@ async fn switch(
         .fence
         .iter()
         .map(|(service, token)| Condition::unchanged(&service.holder_key(), *token));
-    let conditions = fence.fold(Transaction::new(), Transaction::when);
+    let no_trial = (!publication.is_last).then(|| Condition::absent(&app.name().staged_key()));
+    let conditions = fence
+        .chain(no_trial)
+        .fold(Transaction::new(), Transaction::when);
     let switched = app
         .switch(
             &stored,

@@ -18,6 +18,7 @@ use super::{
     edits::LocalFiles,
     installation::{self, Vetted},
     journal::Journal,
+    leftovers::Leftovers,
     shelf::Shelf,
     source::{Built, Source},
     status::Details,
@@ -40,6 +41,7 @@ pub(super) struct Executor {
     journal: Journal,
     source: Source,
     shelf: Shelf,
+    leftovers: Leftovers,
     commands: Commands,
     /// For an app.
     local: Option<LocalFiles>,
@@ -81,11 +83,16 @@ impl Executor {
         mailbox: SetMailbox,
     ) -> Result<Self, RecordError> {
         let journal = Journal::open(state, &context.settings)?;
+        let copies = context.copies.clone();
+        if let Err(why) = blocking(move || copies.migrate()).await {
+            tracing::warn!(set = %context.settings.name, why, "the copies still depend on the agent's identity");
+        }
         let served = journal.last_run().and_then(|run| run.served.clone());
         Ok(Self {
             journal,
             source: Source::new(context.clone()),
             shelf: Shelf::open(context.clone()).await,
+            leftovers: Leftovers::new(context.clone()),
             commands: Commands::new(context.clone(), served),
             local: LocalFiles::of(&context),
             installed: None,
@@ -386,6 +393,9 @@ impl Executor {
         {
             self.mailbox.tell(self.shelf.event());
         }
+        self.leftovers
+            .maintain(&self.source, &mut self.journal)
+            .await;
         if self.notes() != self.details.notes {
             self.describe(None);
         }

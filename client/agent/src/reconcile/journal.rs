@@ -97,6 +97,8 @@ impl Journal {
             installed.certificate = desired.certificate.clone();
             // The same files may have been captured meanwhile.
             installed.manifest = desired.app.as_ref().map(|app| app.manifest.clone());
+            let version = installed.version.clone();
+            self.record.note_secrets(version.as_deref(), desired);
         }
     }
 
@@ -144,6 +146,7 @@ impl Journal {
             pending.revision = pending.revision.max(installed.revision);
         }
         self.record.pending = Some(pending);
+        self.record.note_secrets(version, desired);
         let saved = self.save().await;
         if saved.is_err() {
             self.record.pending = None;

@@ -6,10 +6,11 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use holdfast_app::{AppError, Definition, Scope};
+use holdfast_app::{Definition, Scope};
 use holdfast_client::{
     FleetEntry, ReadError, ReportState, certificates::CertificatePart, default_instance, limits,
 };
+use holdfast_model::record::Violation;
 use holdfast_plan::set::{self, Files, Offer, Peer, Turns};
 use tokio_util::sync::CancellationToken;
 
@@ -45,7 +46,7 @@ pub(super) struct Source {
     /// Whether the cluster lacks the certificate but knows of no deletion, so that its files stay.
     is_missing_undeleted: bool,
     /// The stored definition of the app, if it is not the one that was attached. An error if this release cannot read it.
-    other_definition: Option<Result<Definition, AppError>>,
+    other_definition: Option<Result<Definition, Violation>>,
     pub(super) state: FeedState,
 }
 
@@ -241,7 +242,7 @@ impl Source {
     /// The paths of the stored definition, if this node has another.
     pub(super) fn stored_scope(&self) -> Option<Scope> {
         let definition = self.other_definition.as_ref()?.as_ref().ok()?;
-        definition.scope(Path::new("/")).ok()
+        Scope::of(definition, Path::new("/")).ok()
     }
 
     /// What needs a person, although the set is installed.

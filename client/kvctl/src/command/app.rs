@@ -3,6 +3,7 @@
 mod add;
 mod agent_settings;
 mod attach;
+mod certificate;
 mod delivery;
 mod detach;
 pub(crate) mod diff;

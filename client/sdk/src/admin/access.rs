@@ -152,11 +152,30 @@ impl AccessClient {
         name: impl Into<String>,
         rules: impl IntoIterator<Item = Rule>,
     ) -> Result<(), WriteError> {
+        self.write_role(name.into(), rules, false).await
+    }
+
+    /// Creates a role. From cluster version 4, it is refused if the role exists; earlier clusters replace its rules.
+    pub async fn create_role(
+        &self,
+        name: impl Into<String>,
+        rules: impl IntoIterator<Item = Rule>,
+    ) -> Result<(), WriteError> {
+        self.write_role(name.into(), rules, true).await
+    }
+
+    async fn write_role(
+        &self,
+        name: String,
+        rules: impl IntoIterator<Item = Rule>,
+        only_new: bool,
+    ) -> Result<(), WriteError> {
         let write = self.client.begin_write();
         let request = v1::RoleSetRequest {
             request: Some(write.id().into()),
+            only_new,
             role: Some(v1::AccessRole {
-                name: name.into(),
+                name,
                 rules: rules.into_iter().map(|rule| rule.to_wire()).collect(),
                 built_in: false,
             }),

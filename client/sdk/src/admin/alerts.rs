@@ -13,7 +13,10 @@ pub use self::{
     receiver::{AlertReceiver, ReceiverKind},
     rule::AlertRule,
 };
-use crate::{Client, Condition, Operation, PutOptions, ReadError, Transaction, WriteError};
+use crate::{
+    Client, Condition, Expected, Operation, PutOptions, ReadError, SecretPutOptions, Transaction,
+    WriteError,
+};
 
 /// Sets up alerts. Created by [`Client::alerts`].
 ///
@@ -98,12 +101,36 @@ impl AlertsClient {
         name: &ReceiverName,
         receiver: &AlertReceiver,
     ) -> Result<(), AlertError> {
+        self.put_receiver(name, receiver, None).await
+    }
+
+    /// Adds a receiver. Fails with [`WriteError::Conflict`] if it exists.
+    pub async fn create_receiver(
+        &self,
+        name: &ReceiverName,
+        receiver: &AlertReceiver,
+    ) -> Result<(), AlertError> {
+        self.put_receiver(name, receiver, Some(Expected::Absent))
+            .await
+    }
+
+    async fn put_receiver(
+        &self,
+        name: &ReceiverName,
+        receiver: &AlertReceiver,
+        expected: Option<Expected>,
+    ) -> Result<(), AlertError> {
         receiver.check()?;
         let (key, json) = (name.receiver_key(), receiver.to_json());
         if receiver.is_secret() {
-            self.client.secrets().put(key, json).await?;
+            let options = SecretPutOptions {
+                expected,
+                ..SecretPutOptions::default()
+            };
+            self.client.secrets().put_with(key, json, options).await?;
         } else {
             let options = PutOptions {
+                expected,
                 replace_secret: true,
                 ..PutOptions::default()
             };

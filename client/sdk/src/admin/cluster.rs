@@ -344,10 +344,22 @@ impl ClusterClient {
 
     /// Completes a rotation: CAs before this generation are no longer trusted. Fails unless this
     /// client uses a certificate from the new CA. Returns the time of the change, in cluster time.
+    ///
+    /// Refused while other clients have only certificates from the old CA.
     pub async fn retire_authority(&self, generation: u64) -> Result<Timestamp, WriteError> {
+        self.retire(generation, v1::Intent::Ordinary).await
+    }
+
+    /// Like [`ClusterClient::retire_authority`], but those clients lose their access.
+    pub async fn danger_cut_off_clients(&self, generation: u64) -> Result<Timestamp, WriteError> {
+        self.retire(generation, v1::Intent::Deliberate).await
+    }
+
+    async fn retire(&self, generation: u64, intent: v1::Intent) -> Result<Timestamp, WriteError> {
         let write = self.client.begin_write();
         let request = v1::RetireAuthorityRequest {
             request: Some(write.id().into()),
+            intent: intent.into(),
             generation,
         };
         let response = self

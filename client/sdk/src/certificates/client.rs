@@ -214,6 +214,25 @@ impl CertificatesClient {
         .await
     }
 
+    /// Like [`issue_with`](Self::issue_with), but refused if the certificate exists. Nodes of earlier releases replace it.
+    pub async fn create(
+        &self,
+        name: &CertificateName,
+        certificate: IssueCertificate,
+        profile: CertificateProfile,
+    ) -> Result<CertificateWritten, WriteError> {
+        self.check_support(&profile).await?;
+        let write = self.client.begin_write();
+        let request = v1::CertificateIssueRequest {
+            only_new: true,
+            ..certificate.into_wire(name, profile, write.id().into())
+        };
+        self.write(request, async |attempt, request| {
+            attempt.certificates().issue(request).await
+        })
+        .await
+    }
+
     /// Creates a private key and a signing request for another CA. [`complete`](Self::complete) stores the answer. While a
     /// request is pending, the new one is for the same key.
     pub async fn request(
@@ -389,6 +408,7 @@ impl IssueCertificate {
             issuer: self.issuer.unwrap_or_default(),
             subject: profile.subject,
             usages: profile.usages,
+            only_new: false,
         }
     }
 }

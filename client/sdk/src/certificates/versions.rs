@@ -154,7 +154,11 @@ impl CertificatesClient {
             note: note.to_owned(),
             ..DestroyOptions::default()
         };
-        match self.client.secrets().destroy(key, options).await {
+        let secrets = self.client.secrets();
+        match secrets
+            .destroy_with(key, options, v1::Intent::Deliberate)
+            .await
+        {
             Err(WriteError::Refused {
                 reason: Reason::KeyMissing,
                 ..

@@ -316,15 +316,18 @@ impl RolloutsClient {
         })
     }
 
-    /// All records with the same first part as `prefix`, for callers who may not read the others.
+    /// All records with the same first part as `prefix`. A caller who may not read the others gets that of `prefix` alone.
     async fn records(&self, prefix: &str) -> Result<Vec<(Rollout, Revision)>, ReadError> {
         let first = prefix.split('/').next().unwrap_or_default();
         let range = KeyRange::prefix(format!("{}{first}", Rollout::PREFIX));
-        let page = self
-            .client
-            .range_all(range, RangeOptions::default())
-            .await?;
-        Ok(page.entries.iter().filter_map(parse).collect())
+        let all = self.client.range_all(range, RangeOptions::default()).await;
+        let entries = match (all, record_key(prefix)) {
+            (Err(ReadError::Denied { .. }), Ok(own)) if !prefix.is_empty() => {
+                Vec::from_iter(self.client.get(own).await?.map(|found| found.entry))
+            }
+            (all, _) => all?.entries,
+        };
+        Ok(entries.iter().filter_map(parse).collect())
     }
 
     async fn apply(&self, change: Transaction, note: &str) -> Result<(), RolloutError> {

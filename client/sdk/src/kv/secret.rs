@@ -322,15 +322,28 @@ impl SecretsClient {
 
     /// Destroys versions of a secret irrevocably, by deleting their encryption keys. Returns the
     /// number of destroyed versions.
+    ///
+    /// Refused for what a certificate, a named key or an app still uses. Their own functions remove them.
     pub async fn destroy<K>(&self, key: K, options: DestroyOptions) -> Result<u64, WriteError>
     where
         K: TryInto<Key>,
         K::Error: fmt::Display,
     {
+        let key = write::parse_key(key)?;
+        self.destroy_with(key, options, v1::Intent::Ordinary).await
+    }
+
+    pub(crate) async fn destroy_with(
+        &self,
+        key: Key,
+        options: DestroyOptions,
+        intent: v1::Intent,
+    ) -> Result<u64, WriteError> {
         let write = self.client.begin_write();
         let request = v1::SecretDestroyRequest {
             request: Some(write.id().into()),
-            key: write::parse_key(key)?.to_bytes(),
+            key: key.to_bytes(),
+            intent: intent.into(),
             revision: options.revision.map_or(0, Revision::get),
             note: options.note,
         };

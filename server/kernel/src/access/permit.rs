@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_core::access::{APPROVALS, Capability, Decision, PolicyVersion, Rights, Target};
-use holdfast_model::secret;
+use holdfast_model::{app::AppName, secret};
 use holdfast_proto::KeyRange;
 use tonic::Status;
 
@@ -155,7 +155,19 @@ impl Permit {
     }
 
     pub(super) fn allows(&self, capability: Capability, target: Target<'_>) -> bool {
-        self.rights().allow(capability, target)
+        self.rights().allow(capability, target) || self.allows_trial(capability, target)
+    }
+
+    /// The record of an app's trials counts as one of the app's keys, unless a rule denies it.
+    fn allows_trial(&self, capability: Capability, target: Target<'_>) -> bool {
+        let Target::Key(key) = target else {
+            return false;
+        };
+        let rights = self.rights();
+        AppName::of_rollout(key).is_some_and(|app| {
+            rights.decide(capability, target).by.is_none()
+                && rights.allow(capability, Target::Key(app.prefix().as_bytes()))
+        })
     }
 
     fn check_range(&self, capability: Capability, range: &KeyRange) -> Result<(), Denied> {
@@ -163,11 +175,14 @@ impl Permit {
     }
 
     pub(super) fn check(&self, capability: Capability, target: Target<'_>) -> Result<(), Denied> {
-        let rights = self.rights();
-        if rights.allow(capability, target) {
+        if self.allows(capability, target) {
             return Ok(());
         }
-        Err(self.denied(capability, target, &rights.decide(capability, target)))
+        Err(self.denied(
+            capability,
+            target,
+            &self.rights().decide(capability, target),
+        ))
     }
 
     fn denied(

@@ -40,7 +40,7 @@ impl<'a> Audited<'a> {
         };
         let (mut entries, mut secrets) = (Vec::new(), Vec::new());
         let mut add = |act, key: &[u8]| entries.push((entry(act, key), None));
-        if let Change::Destroy(key, _) = &write.change {
+        if let Change::Destroy(key, ..) = &write.change {
             add(action::SECRET_DESTROY, key.as_bytes());
         }
         for step in write.change.steps() {

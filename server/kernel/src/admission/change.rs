@@ -13,9 +13,8 @@ pub enum Change {
     Put(log::Put),
     Delete(log::Delete),
     Transact(v1::Transaction),
-    /// Destroys the version of a secret at this revision, or all for 0. No rule of a record stands in its way, because
-    /// a key that has leaked must be destroyed.
-    Destroy(Key, u64),
+    /// Destroys the version of a secret at this revision, or all for 0. It has [rules of its own](super::review::Destruction).
+    Destroy(Key, u64, v1::Intent),
 }
 
 /// A part of a change.
@@ -57,7 +56,7 @@ impl Change {
             Self::Put(put) => Body::Put(put),
             Self::Delete(delete) => Body::Delete(delete),
             Self::Transact(transaction) => Body::Transact(transaction),
-            Self::Destroy(key, revision) => Body::SecretDestroy(log::SecretDestroy {
+            Self::Destroy(key, revision, _) => Body::SecretDestroy(log::SecretDestroy {
                 key: key.to_bytes(),
                 revision,
             }),

@@ -33,6 +33,7 @@ macro_rules! bodies {
         #[derive(Clone)]
         pub enum Body {
             RoleSet(v1::AccessRole),
+            RoleCreate(v1::AccessRole),
             $($name(log::$name)),+
         }
 
@@ -40,6 +41,7 @@ macro_rules! bodies {
             fn from(body: Body) -> Self {
                 match body {
                     Body::RoleSet(role) => Self::RoleSet(role),
+                    Body::RoleCreate(role) => Self::RoleCreate(role),
                     $(Body::$name(body) => Self::$name(body)),+
                 }
             }

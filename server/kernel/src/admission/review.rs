@@ -2,7 +2,7 @@
 
 use holdfast_core::{Command, Context, Guard, State, apply};
 use holdfast_model::record::{Record, Violation, require};
-use holdfast_proto::{Key, KeyRange, Timestamp, limits};
+use holdfast_proto::{Key, KeyRange, Timestamp, limits, v1};
 use tonic::Status;
 
 use super::{Actor, Change, Failure, Write, change::Step, proposal, records, secrets};
@@ -24,6 +24,16 @@ pub struct Review<'a> {
     pub keys: &'a Keys,
     pub now: Timestamp,
     relied_on: Vec<KeyRange>,
+}
+
+/// A client destroys versions of a secret that may be a part of a record.
+///
+/// The rules for writes do not apply to it, because a key that has leaked must be destroyed. Each kind of record has a way to do so.
+pub struct Destruction<'a> {
+    pub key: &'a Key,
+    /// Whether it includes the current version, and so deletes the key.
+    pub is_current: bool,
+    pub intent: v1::Intent,
 }
 
 /// Something that a service would not accept.
@@ -75,6 +85,22 @@ impl<'a> Review<'a> {
         features.try_for_each(|feature| feature.review(self))
     }
 
+    fn check_destruction(
+        &mut self,
+        context: &NodeContext,
+        key: &Key,
+        intent: v1::Intent,
+    ) -> Result<(), Failure> {
+        let destruction = Destruction {
+            key,
+            is_current: self.changed.contains(key),
+            intent,
+        };
+        self.rely_on(KeyRange::single(key));
+        let mut features = context.features.iter();
+        features.try_for_each(|feature| feature.review_destruction(self, &destruction))
+    }
+
     fn objections(&mut self, context: &NodeContext) -> Vec<Objection> {
         let (store, features) = (context.replica.store(), context.features.iter());
         features
@@ -92,8 +118,13 @@ pub fn broken(key: &Key) -> impl Fn(Violation) -> Failure {
 pub(super) fn review(context: &NodeContext, write: &Write) -> Result<Verdict, Failure> {
     let before = context.replica.store().view();
     with_result(context, before, write, |review, spared| {
-        review.check_records(context)?;
-        let note = judge(&review.objections(context), write)?;
+        let note = if let Change::Destroy(key, _, intent) = &write.change {
+            review.check_destruction(context, key, *intent)?;
+            write.note.clone()
+        } else {
+            review.check_records(context)?;
+            judge(&review.objections(context), write)?
+        };
         let relied_on = outermost(std::mem::take(&mut review.relied_on));
         Ok(Verdict {
             spares: !spared.is_empty(),

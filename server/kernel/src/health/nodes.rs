@@ -298,6 +298,7 @@ fn versions(status: &v1::StatusResponse) -> Option<Finding> {
         None => " (sends no alerts)",
         Some(report) if report.instance == 0 => " (notices no reverts or clones)",
         Some(_) if row.commands_version == 2 => " (lacks cluster version 3)",
+        Some(_) if row.commands_version == 3 => " (lacks cluster version 4)",
         Some(_) => "",
     };
     let builds: BTreeSet<_> = reachable()

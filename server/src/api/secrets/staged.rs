@@ -16,7 +16,7 @@ pub(super) async fn destroy_copies(
     write: &Write,
     deadline: Instant,
 ) -> Result<u64, Failure> {
-    let Change::Destroy(key, revision) = &write.change else {
+    let Change::Destroy(key, revision, intent) = &write.change else {
         return Ok(0);
     };
     let mut destroyed = 0;
@@ -30,7 +30,7 @@ pub(super) async fn destroy_copies(
             return Ok(destroyed);
         };
         let write = Write {
-            change: Change::Destroy(copy.key, copy.revision.get()),
+            change: Change::Destroy(copy.key, copy.revision.get(), *intent),
             request: None,
             ..write.clone()
         };

@@ -40,6 +40,7 @@ pub(crate) struct CertificatesService {
 }
 
 /// A request without its details.
+#[derive(Clone)]
 struct Write {
     caller: Caller,
     deadline: Instant,
@@ -47,6 +48,8 @@ struct Write {
     origin: Origin,
     /// Whether the cluster obtains the certificate, now and for each renewal.
     is_issued: bool,
+    /// Whether the certificate must not exist yet.
+    only_new: bool,
 }
 
 impl CertificatesService {
@@ -74,8 +77,12 @@ impl CertificatesService {
             self.context
                 .permit(&write.caller, write.deadline, check)
                 .await?;
-            let plan = Arc::clone(&plan);
-            let change = plan::plan(&self.context, move |planner| plan(planner)).await;
+            let (plan, attempt) = (Arc::clone(&plan), write.clone());
+            let change = plan::plan(&self.context, move |planner| {
+                attempt.check_is_new(planner.history().state)?;
+                plan(planner)
+            });
+            let change = change.await;
             let change = match change {
                 Err(status) if Reason::KeyringClosed.is_of(&status) => {
                     deadline::pause(write.deadline, status).await?;
@@ -159,6 +166,7 @@ impl CertificatesService {
             .context
             .read(|state| template::requested(state, &name, &request, source))?;
         write.is_issued = approval::is_needed(&template.settings);
+        write.only_new = request.only_new;
         if template.has_options() {
             let what = "a subject, a usage or this key size";
             cluster_version::require(
@@ -261,6 +269,22 @@ impl Certificates for CertificatesService {
 }
 
 impl Write {
+    fn check_is_new(&self, state: &State) -> Result<(), Status> {
+        // A repeated request may find what it has created. It gets its earlier result.
+        let id = self
+            .origin
+            .request
+            .as_ref()
+            .and_then(|it| it.try_into().ok());
+        let is_repeated = id.is_some_and(|id| state.has_ended(&id));
+        let name = &self.name;
+        match self.only_new && !is_repeated && stored::settings(state, name).is_some() {
+            true => Err(Reason::NotPossible.status(format!(
+                "the certificate {name} exists; nothing was changed, use `kvctl certificate issue`"
+            ))),
+            false => Ok(()),
+        }
+    }
     fn of_version(
         request: Request<v1::CertificateVersionRequest>,
     ) -> Result<(Self, Option<Selection>), Status> {
@@ -289,6 +313,7 @@ impl Write {
             },
             caller,
             is_issued: false,
+            only_new: false,
         })
     }
 }

@@ -14,7 +14,7 @@ use holdfast_kernel::{
     context::NodeContext,
 };
 use holdfast_model::certificate::{self, CertificateName, CertificatePart as Part};
-use holdfast_proto::{KeyRange, Revision};
+use holdfast_proto::{KeyRange, Revision, v1::Intent};
 use tonic::Status;
 
 use super::{history::History, plan, stored};
@@ -26,7 +26,7 @@ pub(crate) async fn destroy(
     deadline: Instant,
 ) -> Result<(), Status> {
     for id in plan::plan(context, move |planner| find(planner.history(), &range)).await? {
-        let change = Change::Destroy(id.key.clone(), id.revision.get());
+        let change = Change::Destroy(id.key.clone(), id.revision.get(), Intent::Deliberate);
         match context
             .write(Write::new(Actor::Node(context.author()), change), deadline)
             .await

@@ -36,7 +36,10 @@ use std::{sync::Arc, time::SystemTime};
 
 use holdfast_core::State;
 use holdfast_kernel::{
-    admission::{Failure, review::Review},
+    admission::{
+        Failure,
+        review::{Destruction, Review},
+    },
     context::{NodeContext, findings::Finding},
     dir::commands::Commands,
     feature::Feature,
@@ -64,6 +67,14 @@ impl Feature for Certificates {
 
     fn review(&self, review: &mut Review<'_>) -> Result<(), Failure> {
         rules::review(review)
+    }
+
+    fn review_destruction(
+        &self,
+        review: &mut Review<'_>,
+        destruction: &Destruction<'_>,
+    ) -> Result<(), Failure> {
+        rules::review_destruction(review, destruction)
     }
 
     fn findings(&self, survey: &Survey<'_>) -> Vec<Finding> {

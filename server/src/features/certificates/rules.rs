@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 
 use holdfast_core::State;
 use holdfast_kernel::{
-    admission::{Actor, Failure, records, review::Review},
+    admission::{
+        Actor, Failure, records,
+        review::{Destruction, Review, broken},
+    },
     context::findings::{Finding, Visibility},
     keyring::Keys,
     status::invalid,
@@ -16,7 +19,7 @@ use holdfast_model::{
     record::{Record, Violation, require},
 };
 use holdfast_pki::{CertificateChain, KeyUri, KeyedCertificate, RevocationList};
-use holdfast_proto::{Key, KeyRange, ValueKind};
+use holdfast_proto::{Key, KeyRange, ValueKind, v1::Intent};
 use tonic::{Code, Status};
 
 use super::stored;
@@ -77,6 +80,30 @@ pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Only the commands for certificates destroy a private key that is in use, or about to be.
+pub(crate) fn review_destruction(
+    review: &mut Review<'_>,
+    destruction: &Destruction<'_>,
+) -> Result<(), Failure> {
+    let key = destruction.key;
+    let Some((name, version)) = certificate::of_part(key) else {
+        return Ok(());
+    };
+    review.rely_on(KeyRange::single(&name.key(Part::Settings)));
+    let is_in_use = destruction.is_current
+        && !version.starts_with("previous/")
+        && records::kind(review.before, key).is_some();
+    require(!is_in_use || destruction.intent != Intent::Ordinary, || {
+        match *key == name.key(Part::RequestKey) {
+            true => format!("a signing request is pending; use `kvctl certificate cancel {name}`"),
+            false => format!(
+                "{name} needs this key; renew {name} and destroy the older version, or use `kvctl certificate destroy {name}`"
+            ),
+        }
+    })
+    .map_err(broken(key))
+}
+
 /// A new certificate does not take over the keys of a user, unless they are a certificate that was stored with `put`.
 fn check_place(review: &Review<'_>, name: &CertificateName) -> Result<(), Violation> {
     let state = review.before;
@@ -95,7 +122,7 @@ fn check_place(review: &Review<'_>, name: &CertificateName) -> Result<(), Violat
     }
 }
 
-/// Data may be encrypted for a key, so it ends only when someone destroys it, which is not reviewed. The same holds for
+/// Data may be encrypted for a key, so it ends only when someone destroys it. The same holds for
 /// the service CA and for a pending request.
 fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Violation> {
     let [before, after] = [review.before, review.after]

@@ -22,6 +22,7 @@ use holdfast_kernel::{
     context::findings::{Finding, Visibility, invalid_record, quoted},
 };
 use holdfast_model::{
+    app::{AppName, Part},
     finding::Severity,
     record::{Record, Violation, require},
     rollout::{Rollout, RolloutState, Transition},
@@ -132,8 +133,9 @@ fn check_start(
                 format!("{key} is a secret, so its new value must be one too")
             })?;
         }
+        let is_manifest = matches!(AppName::of_key(key.as_bytes()), Some((_, Part::Manifest)));
         require(
-            records::kind(state, &Key::new(key.clone())?).is_none(),
+            is_manifest || records::kind(state, &Key::new(key.clone())?).is_none(),
             || format!("{key} is a record of Holdfast"),
         )?;
     }

@@ -11,10 +11,10 @@ use holdfast_kernel::{
     status::Reason,
 };
 use holdfast_model::{
-    escrow::{self, ACTIVE, FOLDER, RECORDS},
+    escrow::{self, ACTIVE, FOLDER, RECORDS, REVEALED},
     record::{Record, require},
 };
-use holdfast_proto::{Key, KeyRange, limits};
+use holdfast_proto::{Key, KeyRange, ValueKind, limits};
 
 pub(super) fn applies_to(step: &Step<'_>) -> bool {
     match step {
@@ -25,7 +25,7 @@ pub(super) fn applies_to(step: &Step<'_>) -> bool {
 }
 
 pub(super) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
-    let Actor::Client(caller) = review.actor else {
+    let (Actor::Client(caller) | Actor::Approver { caller, .. }) = review.actor else {
         return Ok(());
     };
     for key in review.records(Record::Escrow) {
@@ -39,6 +39,7 @@ pub(super) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         let Some([machine, name, _]) = escrow::parts(key.as_bytes()) else {
             continue;
         };
+        check_marker(review, key)?;
         if review.after.get(key.as_bytes()).is_some() {
             written.insert(machine);
         } else if key.as_bytes().ends_with(ACTIVE.as_bytes()) && !name.is_empty() {
@@ -50,6 +51,23 @@ pub(super) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         Some(machine) => check_quota(review, machine),
         None => Ok(()),
     }
+}
+
+/// The mark of a reveal makes a machine replace its secret, so it lasts as long as that secret.
+fn check_marker(review: &mut Review<'_>, marker: &Key) -> Result<(), Failure> {
+    let Some(secret) = marker.as_bytes().strip_suffix(REVEALED.as_bytes()) else {
+        return Ok(());
+    };
+    let secret = Key::copied(secret).map_err(|why| broken(marker)(why.into()))?;
+    review.rely_on(KeyRange::single(&secret));
+    let is_kept = match review.after.get(marker.as_bytes()) {
+        Some(entry) => entry.meta.lease.is_none() && entry.value.kind() != ValueKind::Sealed,
+        None => review.after.get(secret.as_bytes()).is_none(),
+    };
+    require(is_kept, || {
+        "without this marker, a revealed key would not be replaced; delete it together with its secret".to_owned()
+    })
+    .map_err(broken(marker))
 }
 
 /// Without a record, only the newest marker says that the older secrets are dead.

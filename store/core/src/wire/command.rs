@@ -147,6 +147,7 @@ fn parse_body(body: Wire) -> Result<Body, CommandError> {
         Wire::AuthorityRetire(retire) => Body::AuthorityRetire(retire.generation),
         Wire::ClusterInit(init) => Body::ClusterInit(Box::new(parse_cluster_init(init)?)),
         Wire::RoleSet(role) => Body::RoleSet(role.try_into()?),
+        Wire::RoleCreate(role) => Body::RoleCreate(role.try_into()?),
         Wire::RoleChange(change) => Body::RoleChange(change.try_into()?),
         Wire::RoleRemove(remove) => Body::RoleRemove(remove.name.into()),
         Wire::GrantChange(grant) => Body::GrantChange(GrantChange {
@@ -357,6 +358,7 @@ fn body_to_wire(body: Body) -> Wire {
             public_key: init.public_key,
         }),
         Body::RoleSet(role) => Wire::RoleSet(role.to_wire()),
+        Body::RoleCreate(role) => Wire::RoleCreate(role.to_wire()),
         Body::RoleChange(change) => Wire::RoleChange(change.to_wire()),
         Body::RoleRemove(name) => Wire::RoleRemove(wire::RoleRemove {
             name: name.to_string(),

@@ -1,14 +1,15 @@
 //! What an app consists of.
 
-use std::{net::IpAddr, path::Path};
+use std::net::IpAddr;
 
-use holdfast_client::{Rule, Value};
+use holdfast_pki::CertificateChain;
+use holdfast_proto::{Value, access::Rule};
 use serde::{Deserialize, Serialize};
 
+use super::{AppName, digest};
 use crate::{
-    AppName, Scope,
-    error::{AppError, require},
-    windows_path,
+    certificate::{self, CertificateName, CertificatePurpose},
+    record::{Violation, require},
 };
 
 /// The same for all nodes. It takes effect on a node when the app is attached there.
@@ -29,7 +30,7 @@ pub struct Definition {
     pub reload: Option<String>,
     /// A URL, `tcp://HOST:PORT`, or a shell command that succeeds while the service works.
     pub health: Option<String>,
-    /// The names in its certificate. Without any, it has none.
+    /// The names in the certificate that has the name of the app.
     pub dns: Vec<String>,
     /// The addresses that move with the service, with the prefix lengths of their networks.
     pub addresses: Vec<String>,
@@ -40,6 +41,9 @@ pub struct Definition {
     /// Whether a change restarts the service instead of reloading it. Definitions without it keep their digests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub restart: bool,
+    /// An existing certificate that it uses instead of one for [`Self::dns`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,13 +55,13 @@ struct Stored {
 
 impl Definition {
     /// Parses and checks a stored one.
-    pub fn read(value: &Value) -> Result<Self, AppError> {
+    pub fn read(value: &Value) -> Result<Self, Violation> {
         let stored = serde_json::from_str::<Stored>(value.as_str().unwrap_or_default()).ok();
         let Stored { format, definition } = stored.ok_or_else(|| {
             let why = "the definition of the app is damaged; roll it back, or use `kvctl app add --replace`";
-            AppError::Invalid(why.to_owned())
+            Violation(why.to_owned())
         })?;
-        require(format == FORMAT, || {
+        require((FORMAT..=CERTIFICATE_FORMAT).contains(&format), || {
             format!("the definition of the app has the newer format {format}; update this program")
         })?;
         definition.check().map(|()| definition)
@@ -66,7 +70,10 @@ impl Definition {
     /// As it is stored.
     pub fn to_value(&self) -> Value {
         let stored = Stored {
-            format: FORMAT,
+            format: match self.certificate {
+                Some(_) => CERTIFICATE_FORMAT,
+                None => FORMAT,
+            },
             definition: self.clone(),
         };
         Value::Json(serde_json::to_string(&stored).expect("it has only text and flags"))
@@ -74,19 +81,43 @@ impl Definition {
 
     /// Tells definitions apart.
     pub fn digest(&self) -> String {
-        crate::digest(&self.to_value().to_canonical())
+        digest(&self.to_value().to_canonical())
     }
 
-    /// Its paths below `root`.
-    pub fn scope(&self, root: &Path) -> Result<Scope, AppError> {
-        Scope::new(root, &self.paths, &self.exclude)
+    /// The certificate whose private key the agents of this app get.
+    pub fn certificate_name(&self, app: &AppName) -> Option<CertificateName> {
+        let own = (!self.dns.is_empty()).then_some(app.as_str());
+        self.certificate.as_deref().or(own)?.parse().ok()
+    }
+
+    /// Fails unless the app may have the key of [its certificate](Self::certificate_name), as far as that exists.
+    pub fn check_certificate(
+        &self,
+        name: &CertificateName,
+        purpose: Option<CertificatePurpose>,
+        chain: Option<&CertificateChain>,
+    ) -> Result<(), Violation> {
+        let is_ca = *name == certificate::service_ca()
+            || purpose == Some(CertificatePurpose::Ca)
+            || chain.is_some_and(|it| it.info().is_ca);
+        require(!is_ca, || {
+            format!("{name} is a CA, and no app gets the key of a CA; choose another name")
+        })?;
+        let names = self.dns.iter().map(String::as_str);
+        let is_for_names = purpose.is_none_or(|it| it == CertificatePurpose::Tls)
+            && chain.is_some_and(|it| it.check_names(names).is_ok());
+        let exists = purpose.is_some() || chain.is_some();
+        require(self.dns.is_empty() || !exists || is_for_names, || {
+            format!(
+                "the certificate {name} exists, but not for {}; use it with `--certificate {name}`, or choose another name for the app",
+                self.dns.join(", ")
+            )
+        })
     }
 
     /// Whether its paths are those of Windows.
     pub fn is_for_windows(&self) -> bool {
-        self.paths
-            .first()
-            .is_some_and(|path| windows_path::is_windows(path))
+        self.paths.first().is_some_and(|path| is_windows_path(path))
     }
 
     /// Whether anything says that a service uses the files.
@@ -99,29 +130,31 @@ impl Definition {
     /// The least rights of its agents.
     pub fn rules(&self, name: &AppName) -> Vec<Rule> {
         let prefix = name.prefix();
-        let rules = [
-            (true, format!("read,reveal:{prefix}")),
-            (self.capture, format!("write,delete:{prefix}files/")),
-            (
-                !self.dns.is_empty(),
-                format!("read,reveal:certificates/{name}/"),
-            ),
-            (
-                self.failover,
-                format!("read,write,delete:holdfast/services/{name}/"),
-            ),
-        ];
-        let needed = rules.into_iter().filter(|(is_needed, _)| *is_needed);
-        needed
-            .map(|(_, rule)| {
-                Rule::parse(false, &rule).expect("the name of an app fits into a rule")
-            })
-            .collect()
+        let mut rules = vec![format!("read,reveal:{prefix}")];
+        if self.capture {
+            rules.push(format!("write,delete:{prefix}files/"));
+        }
+        if let Some(certificate) = self.certificate_name(name) {
+            rules.push(format!("read,reveal:{}", certificate.prefix()));
+        }
+        if self.failover {
+            rules.push(format!("read,write,delete:holdfast/services/{name}/"));
+        }
+        let parse = |rule: &String| Rule::parse(false, rule).expect("the names fit into a rule");
+        rules.iter().map(parse).collect()
     }
 
-    /// Fails if it could not be attached, or could hide something from the person who attaches it.
-    pub fn check(&self) -> Result<(), AppError> {
-        self.scope(Path::new("/"))?;
+    /// Fails if it could not be attached, or could hide something from the person who attaches it. Machines also check its paths.
+    pub fn check(&self) -> Result<(), Violation> {
+        require(!self.paths.is_empty(), || {
+            "an app needs a path; name a file or a folder".to_owned()
+        })?;
+        if let Some(name) = &self.certificate {
+            let is_name = name.parse::<CertificateName>().is_ok();
+            require(is_name && self.dns.is_empty(), || {
+                "--certificate needs the name of a certificate, and replaces --dns".to_owned()
+            })?;
+        }
         let commands = [
             &self.unit,
             &self.exec,
@@ -180,7 +213,7 @@ impl Definition {
         )
     }
 
-    fn check_for_windows(&self) -> Result<(), AppError> {
+    fn check_for_windows(&self) -> Result<(), Violation> {
         require(
             !self.failover && self.exec.is_none() && self.addresses.is_empty(),
             || {
@@ -197,4 +230,12 @@ impl Definition {
     }
 }
 
+/// Whether a stored path begins with a drive or with the registry.
+pub fn is_windows_path(path: &str) -> bool {
+    let first = path.strip_prefix('/').and_then(|it| it.split('/').next());
+    first.is_some_and(|it| it == "HKLM:" || matches!(it.as_bytes(), [b'A'..=b'Z', b':']))
+}
+
 const FORMAT: u32 = 1;
+/// Earlier releases refuse it. They would attach the app without its certificate.
+const CERTIFICATE_FORMAT: u32 = 2;

@@ -2,15 +2,30 @@
 
 use std::{fmt, str::FromStr};
 
-use holdfast_client::Key;
+use holdfast_proto::{Key, KeyRange};
 use serde::{Deserialize, Serialize};
 
-use crate::error::{AppError, require};
+use super::contents;
+use crate::{
+    record::{Violation, require},
+    rollout::{self, Rollout},
+};
 
 /// Also the name of the app's set, certificate and service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String")]
 pub struct AppName(String);
+
+/// What a key of an app contains.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Part<'a> {
+    /// The [`Definition`](super::Definition).
+    Definition,
+    /// The list of its files.
+    Manifest,
+    /// The content with this name.
+    Content(&'a str),
+}
 
 impl AppName {
     /// The beginning of the keys of all apps.
@@ -18,8 +33,29 @@ impl AppName {
 
     /// The app that a key is the definition of.
     pub fn of_definition(key: &Key) -> Option<Self> {
-        let name = key.as_str()?.strip_prefix(Self::FOLDER)?;
-        name.strip_suffix("/definition")?.parse().ok()
+        let (name, part) = Self::of_key(key.as_bytes())?;
+        (part == Part::Definition).then_some(name)
+    }
+
+    /// The app that a key is a part of.
+    pub fn of_key(key: &[u8]) -> Option<(Self, Part<'_>)> {
+        let key = str::from_utf8(key).ok()?;
+        let (name, part) = key.strip_prefix(Self::FOLDER)?.split_once('/')?;
+        let part = match part {
+            "definition" => Part::Definition,
+            "files/manifest" => Part::Manifest,
+            _ => {
+                let content = part.strip_prefix("files/content/");
+                Part::Content(content.filter(|it| contents::is_name(it))?)
+            }
+        };
+        Some((name.parse().ok()?, part))
+    }
+
+    /// The app whose trials have their record at this key.
+    pub fn of_rollout(key: &[u8]) -> Option<Self> {
+        let prefix = str::from_utf8(key).ok()?.strip_prefix(Rollout::PREFIX)?;
+        prefix.strip_prefix(Self::FOLDER)?.parse().ok()
     }
 
     /// As text.
@@ -32,6 +68,11 @@ impl AppName {
         format!("{}{self}/", Self::FOLDER)
     }
 
+    /// All its keys.
+    pub fn range(&self) -> KeyRange {
+        KeyRange::prefix(self.prefix())
+    }
+
     /// The key of its definition.
     pub fn definition_key(&self) -> Key {
         self.key("definition")
@@ -42,7 +83,17 @@ impl AppName {
         self.key("files/manifest")
     }
 
-    /// The key of a content, whose name a manifest has. The empty name gives the beginning of all.
+    /// The key of the manifest that is on trial.
+    pub fn staged_key(&self) -> Key {
+        self.key(&rollout::staged_key("files/manifest"))
+    }
+
+    /// The keys of all its contents.
+    pub fn content_range(&self) -> KeyRange {
+        KeyRange::prefix(self.content_key("").to_bytes())
+    }
+
+    /// The key of a content, whose name a manifest has.
     pub fn content_key(&self, name: &str) -> Key {
         self.key(&format!("files/content/{name}"))
     }
@@ -63,9 +114,9 @@ impl AppName {
 }
 
 impl FromStr for AppName {
-    type Err = AppError;
+    type Err = Violation;
 
-    fn from_str(text: &str) -> Result<Self, AppError> {
+    fn from_str(text: &str) -> Result<Self, Violation> {
         let is_allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_".contains(c);
         let is_name = text.starts_with(|c: char| c.is_ascii_alphanumeric())
             && text.len() <= MAX_BYTES
@@ -80,9 +131,9 @@ impl FromStr for AppName {
 }
 
 impl TryFrom<String> for AppName {
-    type Error = AppError;
+    type Error = Violation;
 
-    fn try_from(text: String) -> Result<Self, AppError> {
+    fn try_from(text: String) -> Result<Self, Violation> {
         text.parse()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use holdfast_client::{Client, Context};
 use holdfast_tests::harness::{binaries, program, wait};
 
 use super::{Machine, attached, cluster, tree};
@@ -240,4 +241,43 @@ async fn files_that_cannot_be_written_reload_no_service() {
 
     std::fs::remove_dir_all(second.path("c")).unwrap();
     until("the reload", || second.reloads() == ["11", "21"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_rule_lets_a_person_change_one_app_and_no_capture_ends_the_trial() {
+    let (_cluster, mut first, second) = attached(&["--capture"]).await;
+    let admin = &second.admin;
+    admin
+        .ok("role set owner --allow read,write,delete,reveal:holdfast/apps/shop/")
+        .await;
+    first.admin = admin.create("identity issue owner --role owner").await;
+    assert!(first.admin.ok("app list").await.contains("shop"));
+    first
+        .admin
+        .run("put rollouts/holdfast/apps/shop2 1")
+        .await
+        .fails(1, &["may not"]);
+
+    let mut edit = tokio::process::Command::new(binaries::kvctl());
+    edit.env("HOLDFAST_CONTEXT", &first.admin.context)
+        .env("VISUAL", "sed -i s/1/2/");
+    edit.args(["app", "edit", "shop", "a", "--wait", "2s"]);
+    let identity = second
+        .root
+        .join("var/lib/kvagent/apps/shop/identity/context.toml");
+    let agent = Client::connect(&Context::load(identity).unwrap())
+        .await
+        .unwrap();
+    let key = "holdfast/apps/shop/files/manifest";
+    let manifest = agent.secrets().reveal(key).await.unwrap().secret;
+    // As an agent that has looked for a trial just before it began.
+    let capture = async {
+        first.until_file("a", "2").await;
+        agent.secrets().put(key, manifest).await.unwrap_err()
+    };
+    let (edited, refusal) = tokio::join!(program::run(&mut edit), capture);
+    assert!(refusal.to_string().contains("on trial"), "{refusal}");
+    edited.success();
+    first.admin.ok("app rollback shop --wait 1s").await;
+    second.until_file("a", "1").await;
 }

@@ -163,7 +163,7 @@ async fn a_collision_is_reported_and_both_versions_decrypt_until_one_is_discarde
     operator.ok("transit retire billing-data all --yes").await;
     assert_eq!(
         operator.json("transit create billing-data").await["active"],
-        101
+        102
     );
 }
 

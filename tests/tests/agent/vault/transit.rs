@@ -250,30 +250,10 @@ async fn no_ordinary_command_and_no_restore_loses_a_key() {
         Err(TransitError::TooLarge)
     ));
 
-    operator
-        .ok("secret destroy holdfast/transit/billing-data/versions/2 --yes")
-        .await;
-    let advice = || async {
-        key.encrypt(b"", b"")
-            .await
-            .err()
-            .filter(|error| error.to_string().contains("transit rotate"))
-    };
-    wait::until("the end of version 2", TIMEOUT, advice)
-        .await
-        .unwrap();
-    let is_reported = || async {
-        operator
-            .run("status")
-            .await
-            .stdout
-            .contains("transit-unusable")
-            .then_some(())
-    };
-    wait::until("the finding", TIMEOUT, is_reported)
-        .await
-        .unwrap();
-
     operator.ok("transit retire billing-data all --yes").await;
     assert_eq!(operator.json("transit list").await, json!({ "keys": [] }));
+    assert_eq!(
+        operator.json("transit create billing-data").await["active"],
+        3
+    );
 }

@@ -1,7 +1,10 @@
 //! Requests that are valid each by itself cannot break a rule together, also through different nodes.
 
 use futures::future::{join, join_all};
-use holdfast_client::{Client, ConfigSchema, Key, Operation, Transaction, Value};
+use holdfast_client::{
+    AlertReceiver, Client, ConfigSchema, Key, Operation, ReceiverKind, Rule, Transaction, Value,
+    certificates::IssueCertificate,
+};
 use serde_json::json;
 
 use super::start;
@@ -30,10 +33,40 @@ async fn start_rollout(client: &Client, prefix: &str) -> bool {
     client.transact(start, "").await.is_ok()
 }
 
+async fn only_one_creates(nodes: &[Client; 3]) {
+    let roles = nodes.iter().map(async |node| {
+        let rules = [Rule::parse(false, "read:a/").unwrap()];
+        node.access().create_role("new", rules).await.is_ok()
+    });
+    let receivers = nodes.iter().map(async |node| {
+        let receiver = AlertReceiver::new(ReceiverKind::Command, "none");
+        node.alerts()
+            .create_receiver(&"new".parse().unwrap(), &receiver)
+            .await
+            .is_ok()
+    });
+    let certificates = nodes.iter().map(async |node| {
+        let certificate = IssueCertificate {
+            names: vec!["new.test".to_owned()],
+            ..IssueCertificate::default()
+        };
+        let name = "new".parse().unwrap();
+        node.certificates()
+            .create(&name, certificate, Default::default())
+            .await
+            .is_ok()
+    });
+    let count = |results: Vec<bool>| results.into_iter().filter(|is_ok| *is_ok).count();
+    assert_eq!(count(join_all(roles).await), 1);
+    assert_eq!(count(join_all(receivers).await), 1);
+    assert_eq!(count(join_all(certificates).await), 1);
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_requests_break_no_rule_together() {
     let (cluster, _) = start(3).await;
     let nodes = [0, 1, 2].map(|node| cluster.client_of(node).unwrap());
+    only_one_creates(&nodes).await;
     publish(
         &nodes[0],
         "either/",

@@ -205,10 +205,13 @@ async fn no_command_separates_a_certificate_from_its_key() {
         .unwrap()
         .unwrap();
 
-    // A key that has leaked can always be destroyed.
-    admin.ok("secret destroy certificates/web/key --yes").await;
-    admin.finding("record-invalid", "certificates/web/").await;
-    admin.ok("delete --prefix certificates/web/").await;
+    admin
+        .refused(
+            "secret destroy certificates/web/key --yes",
+            "kvctl certificate destroy web",
+        )
+        .await;
+    admin.ok("certificate destroy web --yes").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

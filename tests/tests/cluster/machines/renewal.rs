@@ -155,6 +155,23 @@ async fn clients_follow_a_planned_ca_replacement_which_waits_for_those_that_are_
     assert_eq!(days_left(&temporary.context), 9);
     let left = admin.json("ca show").await["rotation"]["clients_to_renew"].to_string();
     assert_eq!(left, r#"["client/gone"]"#);
+    let renewed = Client::connect(&Context::load(&admin.context).unwrap())
+        .await
+        .unwrap();
+    let generation = renewed
+        .cluster()
+        .ca()
+        .await
+        .unwrap()
+        .rotation
+        .unwrap()
+        .generation;
+    let refusal = renewed
+        .cluster()
+        .retire_authority(generation)
+        .await
+        .unwrap_err();
+    assert!(refusal.to_string().contains("client/gone"), "{refusal}");
     admin.ok("ca replace --cut-off-clients").await;
 
     cluster.wait_until_converged().await.unwrap();

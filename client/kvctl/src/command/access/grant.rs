@@ -81,7 +81,7 @@ async fn extend_own_role(
     );
     super::role::warn_of_surprises(session, client, &rules).await;
     if !access.roles().await?.iter().any(|role| role.name == name) {
-        access.set_role(&name, rules).await?;
+        access.create_role(&name, rules).await?;
         return Ok(name);
     }
     // Otherwise rules that were taken away would return, or other identities would gain the new ones.

@@ -81,6 +81,13 @@ impl NewRules {
     fn into_vec(self) -> Vec<Rule> {
         [self.allow, self.deny].concat()
     }
+
+    fn at_least_one(self) -> Result<Vec<Rule>, CommandError> {
+        let rules = Some(self.into_vec()).filter(|rules| !rules.is_empty());
+        rules.ok_or_else(|| {
+            CommandError::usage("a role needs at least one rule, such as --allow read:app/")
+        })
+    }
 }
 
 impl Role {
@@ -98,9 +105,13 @@ impl Role {
                 {
                     return Err(CommandError::exists("role", &name, "change"));
                 }
-                set(session, &client, &name, rules.into_vec()).await
+                let rules = rules.at_least_one()?;
+                client.access().create_role(&name, rules.clone()).await?;
+                report_rules(session, &client, &name, &rules).await
             }
-            Action::Set { name, rules } => set(session, &client, &name, rules.into_vec()).await,
+            Action::Set { name, rules } => {
+                set(session, &client, &name, rules.at_least_one()?).await
+            }
             Action::Change {
                 name,
                 rules,
@@ -125,11 +136,6 @@ async fn set(
     name: &str,
     rules: Vec<Rule>,
 ) -> Result<(), CommandError> {
-    if rules.is_empty() {
-        return Err(CommandError::usage(
-            "a role needs at least one rule, such as --allow read:app/",
-        ));
-    }
     let roles = match client.access().roles().await {
         // The change is denied too, and the audit log is to record that attempt.
         Err(ReadError::Denied { .. }) => Vec::new(),
@@ -144,7 +150,16 @@ async fn set(
             ));
         }
     }
-    warn_of_surprises(session, client, &rules).await;
+    report_rules(session, client, name, &rules).await
+}
+
+async fn report_rules(
+    session: &Session,
+    client: &Client,
+    name: &str,
+    rules: &[Rule],
+) -> Result<(), CommandError> {
+    warn_of_surprises(session, client, rules).await;
     let message = format!("{name} now has {}", count(rules.len() as u64, "rule"));
     changed(session, name, message)
 }

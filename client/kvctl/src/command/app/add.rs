@@ -4,16 +4,14 @@ use std::path::{Path, PathBuf};
 
 use holdfast_app::{App, Definition, Manifest, Scan, Scope, scan};
 use holdfast_client::{
-    Retention, Transaction,
-    certificates::{CertificateName, CertificatePart, IssueCertificate, KeyAlgorithm},
-    limits,
+    Expected, PutOptions, Retention, Transaction, certificates::CertificateName, limits,
 };
 use serde_json::json;
 
 use super::{
     Named,
     attach::{self, Setup},
-    units,
+    certificate, units,
 };
 use crate::{
     convert::text::{count, size},
@@ -65,6 +63,10 @@ pub(super) struct Add {
     #[arg(long, value_name = "NAME")]
     dns: Vec<String>,
 
+    /// Existing certificate that the service gets instead
+    #[arg(long, value_name = "NAME", conflicts_with = "dns")]
+    certificate: Option<CertificateName>,
+
     /// Address that moves with the service, such as 192.0.2.50/24; implies --failover. May be repeated
     #[arg(long, value_name = "ADDRESS")]
     address: Vec<String>,
@@ -92,8 +94,7 @@ pub(super) struct Add {
 impl Add {
     pub(super) async fn run(mut self, session: &Session) -> Result<(), CommandError> {
         let (name, definition) = (&self.app.name, self.definition()?);
-        let scope = definition
-            .scope(&self.setup.machine.root()?)?
+        let scope = Scope::of(&definition, &self.setup.machine.root()?)?
             .with_account(units::account(&definition));
         if !self.no_attach {
             self.setup.check(name, &definition)?;
@@ -101,6 +102,9 @@ impl Add {
         let app = self.app.connect(session).await?;
         check_addresses(&app, &definition).await?;
         let stored = app.client().get(name.definition_key()).await?;
+        let expected = stored
+            .as_ref()
+            .map_or(Expected::Absent, |it| Expected::At(it.entry.modified));
         let stored = stored.map(|found| Definition::read(found.value()).ok());
         if stored
             .as_ref()
@@ -122,7 +126,7 @@ impl Add {
         };
         let earlier_scope = earlier
             .as_ref()
-            .and_then(|it| it.scope(Path::new("/")).ok());
+            .and_then(|it| Scope::of(it, Path::new("/")).ok());
         let new = read_new_files(&scope, earlier_scope.as_ref(), &manifest)?;
         let bytes = new.manifest.files().map(|(.., size)| size).sum();
         let summary = format!(
@@ -132,6 +136,7 @@ impl Add {
         );
         manifest.entries.extend(new.manifest.entries);
         manifest.to_secret()?;
+        let new_certificate = certificate::plan(&app, &definition, earlier.as_ref()).await?;
         if self.setup.dry_run {
             attach::describe(session, name, &definition);
             session.output.info(format_args!(
@@ -140,10 +145,16 @@ impl Add {
             return attach::report(session, json!({ "app": name, "dry_run": true }));
         }
 
-        self.prepare(session, &app, &definition, earlier.as_ref())
-            .await?;
+        prepare(
+            session,
+            &app,
+            &definition,
+            earlier.is_none(),
+            new_certificate,
+        )
+        .await?;
         if manifest.entries != files.manifest.entries {
-            app.upload(&mut manifest, &new.contents).await?;
+            app.upload(&files, &mut manifest, &new.contents).await?;
             app.switch(&files, &manifest, Transaction::new(), "added".to_owned())
                 .await?;
             app.collect(&[&files.manifest]).await?;
@@ -153,8 +164,13 @@ impl Add {
         }
         // Last, so that an app exists only with all its parts.
         if earlier.as_ref() != Some(&definition) {
+            let options = PutOptions {
+                expected: Some(expected),
+                replace_secret: true,
+                ..PutOptions::default()
+            };
             app.client()
-                .put(name.definition_key(), definition.to_value())
+                .put_with(name.definition_key(), definition.to_value(), options)
                 .await?;
         }
         if self.no_attach {
@@ -191,54 +207,50 @@ impl Add {
             failover: self.failover || !self.address.is_empty(),
             capture: self.capture,
             restart: self.restart,
+            certificate: self.certificate.as_ref().map(ToString::to_string),
         };
-        definition
-            .check()
-            .map_err(|why| CommandError::usage(why.to_string()))?;
+        let checked = Scope::of(&definition, Path::new("/")).and_then(|_| Ok(definition.check()?));
+        checked.map_err(|why| CommandError::usage(why.to_string()))?;
         Ok(definition)
     }
+}
 
-    /// Creates the role and the certificate.
-    async fn prepare(
-        &self,
-        session: &Session,
-        app: &App,
-        definition: &Definition,
-        earlier: Option<&Definition>,
-    ) -> Result<(), CommandError> {
-        let (client, name) = (app.client(), app.name());
-        let roles = client.access().roles().await?;
-        let is_foreign =
-            |rules: &[holdfast_client::Rule]| !rules.iter().any(|it| *it.prefix() == name.prefix());
-        if roles
-            .iter()
-            .any(|role| role.name == name.role() && is_foreign(&role.rules))
-        {
-            return Err(CommandError::failed(format!(
-                "the role {} has another purpose; nothing was changed, choose another name for the app",
-                name.role()
-            )));
-        }
-        if !definition.dns.is_empty() {
-            let has_other_names =
-                earlier.is_some_and(|it| !it.dns.is_empty() && it.dns != definition.dns);
-            issue_certificate(session, app, definition, has_other_names).await?;
-        }
-        client
-            .access()
-            .set_role(name.role(), definition.rules(name))
-            .await?;
-        if earlier.is_none() {
-            // By default, the history would keep few lists of many files, and no large file.
-            let retention = Retention {
-                versions: limits::RETENTION_VERSIONS,
-                age: std::time::Duration::from_millis(limits::RETENTION_AGE_MS),
-                bytes: HISTORY_BYTES,
-            };
-            client.set_retention(name.prefix(), Some(retention)).await?;
-        }
-        Ok(())
+/// Creates the role and the certificate.
+async fn prepare(
+    session: &Session,
+    app: &App,
+    definition: &Definition,
+    is_new: bool,
+    certificate: certificate::Plan,
+) -> Result<(), CommandError> {
+    let (client, name) = (app.client(), app.name());
+    let roles = client.access().roles().await?;
+    let is_foreign =
+        |rules: &[holdfast_client::Rule]| !rules.iter().any(|it| *it.prefix() == name.prefix());
+    if roles
+        .iter()
+        .any(|role| role.name == name.role() && is_foreign(&role.rules))
+    {
+        return Err(CommandError::failed(format!(
+            "the role {} has another purpose; nothing was changed, choose another name for the app",
+            name.role()
+        )));
     }
+    certificate.carry_out(session, app, definition).await?;
+    client
+        .access()
+        .set_role(name.role(), definition.rules(name))
+        .await?;
+    if is_new {
+        // By default, the history would keep few lists of many files, and no large file.
+        let retention = Retention {
+            versions: limits::RETENTION_VERSIONS,
+            age: std::time::Duration::from_millis(limits::RETENTION_AGE_MS),
+            bytes: HISTORY_BYTES,
+        };
+        client.set_retention(name.prefix(), Some(retention)).await?;
+    }
+    Ok(())
 }
 
 /// The holder would take the address from a node, and so cut it off.
@@ -255,43 +267,6 @@ async fn check_addresses(app: &App, definition: &Definition) -> Result<(), Comma
             }
         }
     }
-    Ok(())
-}
-
-/// A certificate of the same name that exists already is used as it is.
-async fn issue_certificate(
-    session: &Session,
-    app: &App,
-    definition: &Definition,
-    replaces: bool,
-) -> Result<(), CommandError> {
-    let name: CertificateName = app
-        .name()
-        .as_str()
-        .parse()
-        .map_err(|why| CommandError::usage(format!("{why}")))?;
-    if !replaces
-        && app
-            .client()
-            .get(name.key(CertificatePart::Settings))
-            .await?
-            .is_some()
-    {
-        session.output.info(format_args!(
-            "{name} keeps its certificate; `kvctl certificate show {name}` shows its names"
-        ));
-        return Ok(());
-    }
-    let certificate = IssueCertificate {
-        names: definition.dns.clone(),
-        // The CryptoAPI, which many services of Windows use, has no other keys.
-        algorithm: definition.is_for_windows().then_some(KeyAlgorithm::Rsa3072),
-        ..IssueCertificate::default()
-    };
-    app.client()
-        .certificates()
-        .issue(&name, certificate)
-        .await?;
     Ok(())
 }
 

@@ -212,7 +212,7 @@ impl Setup {
         }
         written?;
         if self.machine.uses_units() {
-            until_installed(app, &attachment, definition, began).await?;
+            until_installed(app, &attachment, began).await?;
             units::start_service(definition)?;
             session.output.info(format_args!(
                 "{name} is attached. `kvctl app attach {name}` attaches further nodes, and `kvctl app status {name}` shows all"
@@ -224,7 +224,7 @@ impl Setup {
             ));
         }
         drop(fs::remove_file(Attachment::detached_file(&file)));
-        if !definition.dns.is_empty() {
+        if definition.certificate_name(name).is_some() {
             let folder = attachment.certificate_folder().join("current");
             let also = if cfg!(windows) {
                 "in the machine's personal store, and as "
@@ -352,7 +352,7 @@ async fn check_name_is_free(app: &App, node: &str) -> Result<(), CommandError> {
     }
 }
 
-/// An agent that was detached keeps its identity, whose key opens its copies.
+/// An agent that was detached keeps its identity.
 async fn give_identity(
     session: &Session,
     client: &Client,
@@ -382,7 +382,7 @@ async fn give_identity(
             Err(error @ holdfast_client::ReadError::Unreachable { .. }) => return Err(error.into()),
             Err(error) => {
                 return Err(CommandError::from(error).context(format_args!(
-                    "the agent's identity does not work here; to enrol it again, move {} away, which makes its copies unreadable",
+                    "the agent's identity does not work here; to enrol it again, move {} away",
                     attachment.context().with_file_name("").display()
                 )));
             }
@@ -421,7 +421,6 @@ async fn enrol(
 async fn until_installed(
     app: &App,
     attachment: &Attachment,
-    definition: &Definition,
     began: holdfast_client::Timestamp,
 ) -> Result<(), CommandError> {
     let (name, deadline) = (app.name(), Instant::now() + START_TIMEOUT);
@@ -440,9 +439,7 @@ async fn until_installed(
             match failed.filter(|item| item.name == "hook") {
                 Some(item) => problem.clone_from(&item.result),
                 None if report.state == ReportState::Applied && report.revision > 0 => {
-                    let certificates = status::certificate_reports(app).await;
-                    let Some(certificates) = certificates.filter(|_| !definition.dns.is_empty())
-                    else {
+                    let Some(certificates) = status::certificate_reports(app).await else {
                         return Ok(());
                     };
                     match certificates.iter().find(is_own).map(|it| &it.report) {

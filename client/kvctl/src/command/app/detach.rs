@@ -280,9 +280,13 @@ async fn forget_node(
         .access()
         .change_grant(grantee(name, node), &[], &[&name.role()])
         .await?;
+    let certificate = app.definition().await.ok().and_then(|it| it.certificate);
     for prefix in [
         name.prefix(),
-        format!("certificates/{name}/"),
+        format!(
+            "certificates/{}/",
+            certificate.as_deref().unwrap_or(name.as_str())
+        ),
         AGENTS.to_owned(),
     ] {
         let options = ForgetOptions {

@@ -80,7 +80,7 @@ impl Machine {
         name: &AppName,
         definition: &Definition,
     ) -> Result<(), CommandError> {
-        let (own, scope) = (self.file(name)?, definition.scope(&self.root()?)?);
+        let (own, scope) = (self.file(name)?, Scope::of(definition, &self.root()?)?);
         let files = own
             .with_file_name("")
             .read_dir()

@@ -3,7 +3,7 @@
 use std::{path::Path, time::Duration};
 
 use holdfast_app::{
-    App, Changes, Contents, Definition, Files, Loaded, Manifest, windows_path::shown,
+    App, Changes, Contents, Definition, Files, Loaded, Manifest, Scope, windows_path::shown,
 };
 use holdfast_client::{HistoryOptions, NewRollout, RolloutStep, Transaction};
 use holdfast_model::rollout::record_key;
@@ -68,7 +68,8 @@ impl Publication {
         }
         // A rollback also repairs a manifest that is lost.
         if !stored.manifest.entries.is_empty() {
-            for path in manifest.confine(&definition.scope(Path::new("/"))?, &stored.manifest) {
+            for path in manifest.confine(&Scope::of(&definition, Path::new("/"))?, &stored.manifest)
+            {
                 let path = shown(&path);
                 session.output.warn(format_args!(
                     "{path} is no longer part of {name}, so it is left out"
@@ -101,7 +102,7 @@ impl Publication {
             true => None,
             false => delivery::obstacle_to_trial(app).await?,
         };
-        app.upload(&mut manifest, contents).await?;
+        app.upload(stored, &mut manifest, contents).await?;
         if !is_new && manifest.contents == stored.manifest.contents {
             return already_stored(session, &definition, result);
         }
@@ -198,7 +199,7 @@ impl Publication {
         }
         let history = app
             .client()
-            .history(app.staged_key(), HistoryOptions::default())
+            .history(name.staged_key(), HistoryOptions::default())
             .await?;
         let tried = history
             .versions

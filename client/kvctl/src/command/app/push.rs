@@ -30,7 +30,10 @@ impl Push {
         let (attachment, scope) = self.machine.attached_scope(&self.app.name)?;
         let (app, name) = (self.app.connect(session).await?, &self.app.name);
         app.definition().await?;
-        let stored = app.files().await?;
+        let stored = match self.force {
+            true => app.files_to_replace().await?,
+            false => app.files().await?,
+        };
         let base = match attachment.installed() {
             _ if self.force => stored.manifest.within(&scope),
             Some(installed) => installed.within(&scope),

@@ -1,6 +1,6 @@
 //! `app rollback`: publishes the files of an earlier revision again.
 
-use holdfast_app::{Files, Manifest};
+use holdfast_app::Manifest;
 use holdfast_client::Revision;
 
 use super::{Named, publication::Publication, status};
@@ -31,15 +31,7 @@ impl Rollback {
         let to = to.ok_or_else(|| {
             CommandError::failed("the history has no earlier files; nothing was changed")
         })?;
-        // A rollback also repairs a manifest that cannot be read.
-        let damaged = Files {
-            written: revisions.first().map_or(0, |entry| entry.modified.get()),
-            ..Files::default()
-        };
-        let stored = match app.files().await {
-            Err(holdfast_app::AppError::Invalid(_)) => damaged,
-            stored => stored?,
-        };
+        let stored = app.files_to_replace().await?;
         let earlier = app.files_at(to).await?;
         let contents = app.contents(&earlier, |_, _| true).await;
         let contents = contents.map_err(|error| {

@@ -16,6 +16,7 @@ use holdfast_model::{
 use serde::Serialize;
 use serde_json::json;
 
+use super::attach;
 use crate::{
     convert::{text::escape, time},
     error::CommandError,
@@ -271,6 +272,7 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
         ),
         ("health", text(&definition.health)),
         ("dns", definition.dns.join(", ")),
+        ("certificate", text(&definition.certificate)),
         ("address", definition.addresses.join(", ")),
         ("runs", runs.to_owned()),
         ("changes", changes.to_owned()),
@@ -355,12 +357,16 @@ pub(super) async fn reports(app: &App) -> Result<Vec<FleetEntry>, CommandError> 
     Ok(entries)
 }
 
-/// Those of its agents about its certificate. `None` if the caller cannot see them.
+/// Those of its agents about its certificate. `None` if it has none, or the caller cannot see them.
 pub(super) async fn certificate_reports(app: &App) -> Option<Vec<FleetEntry>> {
-    let prefix = format!("certificates/{}/", app.name());
-    let mut entries = app.client().fleet().list(prefix).await.ok()?.entries;
-    let own = format!("certificate:{}", app.name());
-    entries.retain(|entry| entry.report.subject.set_name() == Some(&own));
+    let name = app.definition().await.ok()?.certificate_name(app.name())?;
+    let mut entries = app.client().fleet().list(name.prefix()).await.ok()?.entries;
+    let set = format!("certificate:{name}");
+    // Several apps can share a certificate.
+    let agents = attach::grantee(app.name(), "");
+    entries.retain(|it| {
+        it.report.subject.set_name() == Some(&set) && it.identity.starts_with(&agents)
+    });
     Some(entries)
 }
 

@@ -140,10 +140,14 @@ impl Subject {
 impl Issue {
     pub(super) async fn create(self, session: &Session) -> Result<(), CommandError> {
         let name = &self.subject.name;
-        match session.connect().await?.certificates().get(name).await? {
-            Some(_) => Err(CommandError::exists("certificate", name, "issue")),
-            None => self.run(session).await,
+        let certificates = session.connect().await?.certificates();
+        // Nodes of earlier releases would replace it.
+        if certificates.get(name).await?.is_some() {
+            return Err(CommandError::exists("certificate", name, "issue"));
         }
+        let certificate = self.subject.certificate(self.valid);
+        let created = certificates.create(name, certificate, self.subject.profile());
+        written(session, name, &created.await?)
     }
 
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {

@@ -69,7 +69,7 @@ pub(super) async fn show(console: &Console, request: &Request) -> Outcome {
         h2 { "Definition" }
         (table(&["Setting", "Value"], "", properties))
         p.actions {
-            @if !definition.dns.is_empty() { a href=(link("certificates-show", &name)) { "Certificate" } }
+            @if let Some(certificate) = definition.certificate_name(&name) { a href=(link("certificates-show", &certificate)) { "Certificate" } }
             @if definition.failover { a href=(link("services-show", &name)) { "Failover" } }
         }
         h2 { "Files" }
@@ -165,8 +165,8 @@ fn tone(node: &status::Node) -> Tone {
     }
 }
 
-fn link(page: &'static str, name: &AppName) -> Link {
-    Link::to(page).with("name", name.as_str())
+fn link(page: &'static str, name: &impl ToString) -> Link {
+    Link::to(page).with("name", name.to_string())
 }
 
 const CHANGES: &str = "Changes from revision";

@@ -123,22 +123,36 @@ impl Inquiry<'_> {
                 return Ok(true);
             }
         }
+        let is_withdrawn = client.is_withdrawn(entry.key.as_bytes(), entry.modified.get());
+        Ok(is_withdrawn.await?.unwrap_or(entry.is_secret()))
+    }
+}
+
+impl Client {
+    /// Whether the history says that the secret of this revision was destroyed. For the agent.
+    #[doc(hidden)]
+    pub async fn is_destroyed(&self, key: &str, revision: u64) -> Result<bool, ReadError> {
+        Ok(self.is_withdrawn(key.as_bytes(), revision).await? == Some(true))
+    }
+
+    /// `None` if the history lacks that version.
+    async fn is_withdrawn(&self, key: &[u8], revision: u64) -> Result<Option<bool>, ReadError> {
         let request = v1::HistoryRequest {
-            key: entry.key.to_bytes(),
+            key: key.to_vec().into(),
             limit: 1,
-            before: entry.modified.get() + 1,
+            before: revision + 1,
             values: true,
         };
-        let response = client
-            .call(client.read_call(), |attempt| {
+        let response = self
+            .call(self.read_call(), |attempt| {
                 let request = attempt.request(request.clone());
                 async move { attempt.kv().history(request).await }
             })
             .await?;
-        let is_wanted = |found: &v1::Entry| found.modified == entry.modified.get();
+        let is_wanted = |found: &v1::Entry| found.modified == revision;
         let mut versions = response.message.versions.iter();
         let version = versions.find(|version| version.entry.as_ref().is_some_and(is_wanted));
-        Ok(version.map_or(entry.is_secret(), |version| version.withdrawn))
+        Ok(version.map(|version| version.withdrawn))
     }
 }
 

@@ -291,6 +291,10 @@ pub(super) async fn retire(
              renew the context first: `kvctl ca replace`",
         ));
     }
+    let is_retired = context.read(|state| retired_before(state, next.generation).is_some());
+    if request.intent() == v1::Intent::Ordinary && !is_retired {
+        check_no_client_is_cut_off(context, &next, caller).await?;
+    }
     let proposal = Proposal {
         request: request.request,
         author: caller.author().to_string(),
@@ -307,6 +311,24 @@ pub(super) async fn retire(
         header: context.header_now(),
         retired_at_ms: retired.map_or(0, Timestamp::as_millis),
     })
+}
+
+async fn check_no_client_is_cut_off(
+    context: &NodeContext,
+    next: &Authority,
+    caller: &Caller,
+) -> Result<(), Status> {
+    let rotation = progress(context, next).await;
+    // The caller has just shown a certificate of the new CA, and the one who asked for the rotation has got one.
+    let renewed = [&**caller.author(), rotation.asked_by.as_str()];
+    let mut outdated = rotation.clients_to_renew.iter();
+    match outdated.find(|name| !renewed.contains(&name.as_str())) {
+        Some(name) => Err(Reason::NotPossible.status(format!(
+            "{name} has no certificate of the new CA, and would lose access; nothing was changed. `kvctl ca show` lists all such \
+             clients, and `kvctl ca replace --cut-off-clients` does not wait for them"
+        ))),
+        None => Ok(()),
+    }
 }
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

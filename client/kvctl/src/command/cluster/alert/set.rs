@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use holdfast_client::{AlertReceiver, ReceiverKind, ReceiverName};
+use holdfast_client::{AlertError, AlertReceiver, ReceiverKind, ReceiverName, WriteError};
 
 use super::{done, one_of};
 use crate::{error::CommandError, plaintext, session::Session};
@@ -54,14 +54,25 @@ pub(super) struct Set {
 
 impl Set {
     pub(super) async fn create(self, session: &Session) -> Result<(), CommandError> {
-        let receivers = session.connect().await?.alerts().list().await?;
-        match receivers.iter().any(|it| it.name == self.name.to_string()) {
-            true => Err(CommandError::exists("alert", &self.name, "set")),
-            false => self.run(session).await,
+        let (name, receiver) = self.receiver(session)?;
+        let alerts = session.connect().await?.alerts();
+        match alerts.create_receiver(&name, &receiver).await {
+            Err(AlertError::Write(WriteError::Conflict { .. })) => {
+                return Err(CommandError::exists("alert", &name, "set"));
+            }
+            created => created?,
         }
+        report(session, &name, &receiver)
     }
 
     pub(super) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let (name, receiver) = self.receiver(session)?;
+        let alerts = session.connect().await?.alerts();
+        alerts.set_receiver(&name, &receiver).await?;
+        report(session, &name, &receiver)
+    }
+
+    fn receiver(self, session: &Session) -> Result<(ReceiverName, AlertReceiver), CommandError> {
         let mut receiver = AlertReceiver::new(self.kind, self.target.unwrap_or_default());
         if let Some(path) = &self.url_file {
             receiver.target = plaintext::read_password(path)?.trim().to_owned();
@@ -77,17 +88,15 @@ impl Set {
             receiver.ca = Some(String::from_utf8_lossy(pem.expose()).replace('\u{feff}', ""));
         }
         (receiver.user, receiver.from, receiver.to) = (self.user, self.from, self.to);
-        let name = &self.name;
-        session
-            .connect()
-            .await?
-            .alerts()
-            .set_receiver(name, &receiver)
-            .await?;
-        done(
-            session,
-            name,
-            &format!("is set: {receiver}; try it with `kvctl alert test {name}`"),
-        )
+        Ok((self.name, receiver))
     }
+}
+
+fn report(
+    session: &Session,
+    name: &ReceiverName,
+    receiver: &AlertReceiver,
+) -> Result<(), CommandError> {
+    let what = format!("is set: {receiver}; try it with `kvctl alert test {name}`");
+    done(session, name, &what)
 }

@@ -76,7 +76,8 @@ pub(in super::super) async fn complete(
     }
     let outdated = other_outdated_clients(&rotation);
     if rotation.retired_at.is_none() && (outdated.is_empty() || cut_off_clients) {
-        rotation.retired_at = Some(retire_old_ca(session, rotation.generation).await?);
+        rotation.retired_at =
+            Some(retire_old_ca(session, rotation.generation, cut_off_clients).await?);
     }
     Ok(Completion {
         rotation,
@@ -112,10 +113,17 @@ impl Completion {
 }
 
 /// Connects with the new certificate and retires the old CA.
-async fn retire_old_ca(session: &Session, generation: u64) -> Result<Timestamp, CommandError> {
+async fn retire_old_ca(
+    session: &Session,
+    generation: u64,
+    cut_off_clients: bool,
+) -> Result<Timestamp, CommandError> {
     let renewed = session.client_of(&session.own_context()?)?;
-    let renewed = renewed.with_timeout(timeout(session));
-    Ok(renewed.cluster().retire_authority(generation).await?)
+    let cluster = renewed.with_timeout(timeout(session)).cluster();
+    Ok(match cut_off_clients {
+        true => cluster.danger_cut_off_clients(generation).await?,
+        false => cluster.retire_authority(generation).await?,
+    })
 }
 
 /// The names of current and removed members.

@@ -1,0 +1,73 @@
+//! Apps that were damaged before the server knew their rules.
+
+use holdfast_core::State;
+use holdfast_kernel::{
+    context::findings::{Finding, Visibility},
+    keyring::Keys,
+};
+use holdfast_model::{
+    app::{AppName, may_be_overwritten},
+    finding::Severity,
+};
+use tonic::Status;
+
+use super::{definition, files};
+
+pub(super) fn of(keys: &Keys, state: &State, name: &AppName) -> Option<Finding> {
+    let (why, solution) = if let Some(Err(why)) = definition::read(state, name) {
+        let solution =
+            format!("kvctl app add {name} PATH --replace # with all its paths and options");
+        (why.0, solution)
+    } else if let Some(ca) = definition::certificate_of(state, name)
+        && definition::check_no_ca(state, &ca).is_err()
+    {
+        let solution = format!(
+            "kvctl app add {name} PATH --replace # with its options except --dns; then replace the CA {ca}"
+        );
+        (
+            format!("its agents get the private key of the CA {ca}"),
+            solution,
+        )
+    } else {
+        // A node that cannot decrypt has a finding of its own.
+        let why = damage_of_files(keys, state, name).ok()??;
+        let solution =
+            format!("kvctl app push {name} --force --now # on a node that has the right files");
+        (why, solution)
+    };
+    let description = format!("the app {name} is damaged: {why}");
+    let finding = Finding::new(
+        "record-invalid",
+        Severity::Warning,
+        name.prefix(),
+        description,
+        solution,
+    );
+    Some(finding.visible_to(Visibility::Prefix(name.prefix().into())))
+}
+
+fn damage_of_files(keys: &Keys, state: &State, name: &AppName) -> Result<Option<String>, Status> {
+    let manifest = name.manifest_key();
+    let contents = match files::read_manifest(keys, state, &manifest)? {
+        Ok(contents) => contents,
+        Err(why) => return Ok(Some(format!("its manifest cannot be used, because {why}"))),
+    };
+    let written = state
+        .get(manifest.as_bytes())
+        .map_or(0, |it| it.meta.revision.get());
+    for content in contents.names() {
+        let key = name.content_key(content);
+        let Some(entry) = state
+            .get(key.as_bytes())
+            .filter(|_| files::is_secret(state, &key))
+        else {
+            return Ok(Some("the content of a file is missing".to_owned()));
+        };
+        if may_be_overwritten(entry.meta.version, entry.meta.revision.get(), written)
+            && files::digest_at(keys, state, &key)?.as_deref() != contents.digest_of(content)
+        {
+            return Ok(Some("the content of a file was overwritten".to_owned()));
+        }
+    }
+    Ok(None)
+}

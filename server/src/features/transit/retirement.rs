@@ -1,0 +1,148 @@
+//! The destruction of a version of a named key: when it is allowed, and what keeps its number from being used again.
+
+use std::{sync::Arc, time::Instant};
+
+use holdfast_core::State;
+use holdfast_kernel::{
+    admission::{
+        Actor, Failure, Write,
+        review::{Destruction, Review, broken},
+    },
+    context::NodeContext,
+    keyring::{Keys, envelopes},
+};
+use holdfast_model::{
+    record::require,
+    transaction::{Condition, Operation, Transaction},
+    transit::{TransitName, active_value},
+};
+use holdfast_proto::{Key, Value, v1::Intent};
+use holdfast_seal::transit::digest;
+use tonic::Status;
+
+use crate::features::certificates::activation;
+
+/// Refuses to destroy a version with which someone may still encrypt, unless the whole key is removed.
+pub(super) fn review_destruction(
+    review: &mut Review<'_>,
+    destruction: &Destruction<'_>,
+) -> Result<(), Failure> {
+    let Some((name, Some(version))) = TransitName::of_key(destruction.key) else {
+        return Ok(());
+    };
+    if !destruction.is_current || destruction.intent == Intent::Deliberate {
+        return Ok(());
+    }
+    review.rely_on(name.range());
+    let Ok(key) = super::read(review.before, &name) else {
+        return Ok(());
+    };
+    let allowed = if version < key.active {
+        let have_all_moved_on =
+            activation::do_all_have(review.before, name.prefix(), key.activated, "");
+        require(have_all_moved_on, || {
+            format!(
+                "a client may still encrypt with this version; start those that `kvctl fleet {}` shows as behind, or remove them \
+                 with `kvctl fleet forget --instance NAME`",
+                name.prefix()
+            )
+        })
+    } else {
+        // Earlier releases remove a whole key by destroying its versions, the oldest first.
+        let is_removal = destruction.intent == Intent::Unspecified
+            && key.versions.keys().next() == Some(&version);
+        require(is_removal, || {
+            format!(
+                "this version is in use; run `kvctl transit rotate {name}`, rewrap its data and retire it, or remove the key with \
+                 `kvctl transit retire {name} all`"
+            )
+        })
+    };
+    allowed.map_err(broken(destruction.key))
+}
+
+/// Precedes the destruction of a secret. For a version of a named key, it stores that the number is used.
+pub(crate) async fn note_destruction(
+    context: &Arc<NodeContext>,
+    key: &Key,
+    deadline: Instant,
+) -> Result<(), Status> {
+    let Some((name, Some(version))) = TransitName::of_key(key) else {
+        return Ok(());
+    };
+    let state = context.replica.store().view();
+    let (Ok(versions), Ok(Some(digest))) = (
+        super::read(&state, &name),
+        digest_of(&context.keys, &state, &name, version),
+    ) else {
+        return Ok(());
+    };
+    let retired = name.retired_key(version);
+    let mut note = Transaction::new()
+        .when(Condition::absent(&retired))
+        .then(Operation::put(&retired, Value::from(digest)));
+    // Without this record, a key that has lost its only version would vanish without a finding.
+    if version == versions.active && versions.activated == 0 {
+        let active = name.active_key();
+        note = note
+            .when(Condition::absent(&active))
+            .then(Operation::put(&active, active_value(version, false)));
+    }
+    let write = Write::new(Actor::Node(context.author()), note);
+    match context.write(write, deadline).await {
+        // Not even a full store prevents a destruction.
+        Ok(_) | Err(Failure::Refused(_)) => Ok(()),
+        Err(failure) => Err(failure.into()),
+    }
+}
+
+/// The record of a destroyed version ends only when a backup brings that version back.
+pub(super) fn check_record(
+    review: &mut Review<'_>,
+    name: &TransitName,
+    version: u32,
+) -> Result<(), Failure> {
+    let key = name.retired_key(version);
+    review.rely_on(name.range());
+    let [before, after] = [review.before, review.after].map(|state| retired(state, name, version));
+    let has_returned = after.is_none()
+        && before == digest_of(review.keys, review.after, name, version)?.as_deref();
+    let is_kept = before.is_none() || before == after;
+    require(is_kept || has_returned, || {
+        format!("it keeps the number of a destroyed version of {name} from being used again")
+    })
+    .map_err(broken(&key))
+}
+
+/// Data names its version only by the number. A node writes only versions that clients have used and the cluster has lost.
+pub(super) fn check_number(
+    review: &Review<'_>,
+    name: &TransitName,
+    version: u32,
+) -> Result<(), Failure> {
+    let destroyed = retired(review.before, name, version);
+    let Some(destroyed) = destroyed.filter(|_| !matches!(review.actor, Actor::Node(_))) else {
+        return Ok(());
+    };
+    let written = digest_of(review.keys, review.after, name, version)?;
+    require(written.is_none_or(|it| it == destroyed), || {
+        "a destroyed version has had this number; use the newest `kvctl`, or another name"
+            .to_owned()
+    })
+    .map_err(broken(&name.version_key(version)))
+}
+
+fn retired<'a>(state: &'a State, name: &TransitName, version: u32) -> Option<&'a str> {
+    let entry = state.get(name.retired_key(version).as_bytes())?;
+    entry.value.as_str()
+}
+
+fn digest_of(
+    keys: &Keys,
+    state: &State,
+    name: &TransitName,
+    version: u32,
+) -> Result<Option<String>, Status> {
+    let secret = envelopes::open_current(keys, state, &name.version_key(version))?;
+    Ok(secret.map(|it| digest(it.expose())))
+}
