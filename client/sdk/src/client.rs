@@ -6,6 +6,7 @@ mod discovery;
 pub(crate) mod earlier_mirrors;
 pub(crate) mod forward;
 mod nearness;
+mod outage;
 mod renewal;
 #[cfg(feature = "blocking")]
 pub(crate) mod runtime;
@@ -19,10 +20,11 @@ use std::{
 
 use holdfast_proto::v1;
 use holdfast_seal::SymmetricKey;
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
-use self::{call::Call, discovery::Discovery, earlier_mirrors::EarlierMirrors};
+use self::{call::Call, discovery::Discovery, earlier_mirrors::EarlierMirrors, outage::Outage};
 use crate::{
     ClientOptions, ConnectError, Context, ReadRouting,
     context::srv_name,
@@ -45,6 +47,8 @@ pub struct Client {
     pub(crate) skips_refused_secrets: bool,
     /// Selects the secrets that the mirrors of this handle reveal; `None`: all.
     pub(crate) needs_secret: Option<SecretFilter>,
+    /// The rule that the denials of its mirrors advise, instead of one for a single key.
+    pub(crate) needed_rule: Option<Arc<str>>,
     /// The node for the first attempt of each call.
     pub(crate) first_node: Option<Arc<Node>>,
     /// The runtime of a blocking client. The tasks of mirrors have handles, so it runs until the last mirror is dropped.
@@ -69,6 +73,7 @@ pub(crate) struct Inner {
     replica: OnceLock<String>,
     refreshing: AtomicBool,
     earlier_mirrors: EarlierMirrors,
+    outage: Mutex<Option<Outage>>,
     /// Reload and renew the certificate, and resolve `srv:` endpoints until the client is dropped.
     tasks: OnceLock<JoinSet<()>>,
 }
@@ -170,6 +175,13 @@ impl Client {
         self
     }
 
+    /// Lets the embedded replica of this client say when it knows that there is no quorum.
+    #[doc(hidden)]
+    pub fn following_quorum(self, is_absent: Arc<AtomicBool>) -> Self {
+        self.earlier_mirrors().follow_replica(is_absent);
+        self
+    }
+
     pub(crate) fn replica_name(&self) -> Option<&str> {
         self.inner.replica.get().map(String::as_str)
     }
@@ -207,6 +219,7 @@ impl Client {
             replica: OnceLock::new(),
             refreshing: AtomicBool::new(false),
             earlier_mirrors: EarlierMirrors::default(),
+            outage: Mutex::default(),
             tasks: OnceLock::new(),
         }))
     }
@@ -218,6 +231,7 @@ impl Client {
             skips_refused_secrets: false,
             hides_records: false,
             needs_secret: None,
+            needed_rule: None,
             first_node: None,
             #[cfg(feature = "blocking")]
             runtime: None,
@@ -261,6 +275,22 @@ impl Client {
         Self {
             skips_refused_secrets: true,
             ..self.clone()
+        }
+    }
+
+    /// The same client for a loader, which needs all present and future keys below a prefix.
+    pub(crate) fn needing(&self, prefix: &str, reveals: bool) -> Self {
+        let capabilities = if reveals { "read,reveal" } else { "read" };
+        Self {
+            needed_rule: Some(format!("{capabilities}:{prefix}").into()),
+            ..self.clone()
+        }
+    }
+
+    /// Makes a server's denial advise the whole rule that the loader needs.
+    pub(crate) fn complete_advice(&self, denial: &mut String) {
+        if let Some(rule) = &self.needed_rule {
+            *denial = holdfast_model::advice::with_rule(denial, rule);
         }
     }
 

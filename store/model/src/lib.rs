@@ -27,6 +27,7 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+pub mod advice;
 pub mod app;
 pub mod audit;
 pub mod certificate;

@@ -19,7 +19,7 @@ use super::{
 /// let file = CertificateFile::read(&std::fs::read("shop.pfx")?, Some("password"))?;
 /// let certificate = file.into_certificate()?;
 /// certificate.chain().check(SystemTime::now())?;
-/// client.certificates().import(&"shop/web".parse()?, &certificate, None, "from the old server").await?;
+/// client.certificates().import(&"web".parse()?, &certificate, None, "from the old server").await?;
 /// # Ok(()) }
 /// ```
 #[derive(Debug, Default)]

@@ -26,7 +26,7 @@ pub enum Encryption {
 /// use holdfast_client::{Client, certificates::keystore};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
-/// let found = client.certificates().reveal(&"shop/web".parse()?, "for the Java service").await?;
+/// let found = client.certificates().reveal(&"web".parse()?, "for the Java service").await?;
 /// let certificate = found.ok_or("there is no such certificate")?;
 /// let file = keystore::write(&certificate, "web", &std::env::var("KEYSTORE_PASSWORD")?)?;
 /// std::fs::write("/etc/shop/web.p12", file)?;

@@ -3,6 +3,8 @@
 //! They depend on the last commit of this repository by its git URL. So they get the newest dependencies, and neither
 //! our patch, our settings of Cargo, nor uncommitted code.
 
+mod billing;
+
 use std::{
     env, fs,
     path::{Path, PathBuf},
@@ -156,7 +158,9 @@ async fn build_example(name: &str) -> PathBuf {
     for variable in settings["env"].as_table().unwrap().keys() {
         cargo.env_remove(variable);
     }
-    run_for(&mut cargo.into(), BUILD_TIMEOUT).await.success();
+    let built = run_for(&mut cargo.into(), BUILD_TIMEOUT).await;
+    assert!(!built.stderr.contains("warning"), "{}", built.stderr);
+    built.success();
     target.join("debug").join(name)
 }
 

@@ -22,7 +22,7 @@ use crate::{
 /// use holdfast_client::{Client, certificates::{CertificateName, IssueCertificate}};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
-/// let name: CertificateName = "shop/web".parse()?;
+/// let name: CertificateName = "web".parse()?;
 /// let request = IssueCertificate {
 ///     names: vec!["shop.example.org".into()],
 ///     ..IssueCertificate::default()

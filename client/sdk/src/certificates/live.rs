@@ -77,6 +77,8 @@ pub(super) struct LiveSource {
     pub(super) cache_key: Option<Secret<[u8; 32]>>,
     pub(super) start: StartPolicy,
     pub(super) reports: bool,
+    /// Whether the retirement of a version has to wait for this process.
+    pub(super) encrypts: bool,
     pub(super) instance: Option<String>,
 }
 
@@ -168,7 +170,7 @@ impl<T: Send + Sync + 'static> Live<T> {
                 let instance = source
                     .instance
                     .unwrap_or_else(|| source.client.default_instance(None));
-                VersionReporter::new(&source.client, &source.prefix, &instance)
+                VersionReporter::new(&source.client, &source.prefix, &instance, source.encrypts)
             }),
         };
         let mut tasks = JoinSet::new();
@@ -311,10 +313,12 @@ impl LiveSource {
             KeptMirrorError::Read(ReadError::Denied { message }) => CertificateLoadError::Denied {
                 name,
                 why: message,
-                rule: match self.reveals.is_some() {
-                    true => format!("read,reveal:{}", self.prefix),
-                    false => format!("read:{}", self.prefix),
-                },
+                rule: self
+                    .client
+                    .needed_rule
+                    .as_deref()
+                    .unwrap_or_default()
+                    .to_owned(),
             },
             error => CertificateLoadError::Read {
                 name,

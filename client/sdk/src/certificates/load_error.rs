@@ -33,6 +33,14 @@ pub enum CertificateLoadError {
         /// The reason.
         why: CertificateError,
     },
+    /// The certificate's key or its usage does not allow encryption.
+    #[error("the certificate {name} cannot encrypt: {why}")]
+    NotForEncryption {
+        /// The name.
+        name: CertificateName,
+        /// The reason.
+        why: String,
+    },
     /// No server responded or the request was rejected, and there is no usable cache.
     #[error("the certificate {name} could not be read: {why}")]
     Read {

@@ -5,8 +5,8 @@ use std::{fmt, marker::PhantomData, path::PathBuf};
 use super::{CertificateName, live::LiveSource};
 use crate::{Client, Secret, StartPolicy};
 
-/// Settings of a [`TlsCertificate`](super::TlsCertificate), of [`TrustedRoots`](super::TrustedRoots) or of a
-/// `CertificateDecryptor`.
+/// Settings of a [`TlsCertificate`](super::TlsCertificate), of [`TrustedRoots`](super::TrustedRoots), of a
+/// `CertificateEncryptor` or of a `CertificateDecryptor`.
 #[must_use = "nothing is read before `open`"]
 pub struct CertificateLoader<T> {
     pub(super) source: LiveSource,
@@ -22,6 +22,17 @@ impl<T> CertificateLoader<T> {
         self
     }
 
+    /// Reports that this process encrypts with the version in use.
+    #[cfg(feature = "envelopes")]
+    pub(super) fn encrypting(mut self) -> Self {
+        self.source.encrypts = true;
+        self.source.client = self
+            .source
+            .client
+            .needing(&self.source.name.prefix(), false);
+        self
+    }
+
     pub(super) fn new(
         client: &Client,
         name: CertificateName,
@@ -30,7 +41,7 @@ impl<T> CertificateLoader<T> {
     ) -> Self {
         Self {
             source: LiveSource {
-                client: client.clone(),
+                client: client.needing(&prefix, reveals.is_some()),
                 name,
                 prefix,
                 reveals,
@@ -38,6 +49,7 @@ impl<T> CertificateLoader<T> {
                 cache_key: None,
                 start: StartPolicy::default(),
                 reports: true,
+                encrypts: false,
                 instance: None,
             },
             #[cfg(feature = "hsm")]

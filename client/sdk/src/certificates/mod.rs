@@ -14,7 +14,7 @@
 //! | `certificate-revocations` | the revocation lists of the service CA, PEM |
 //! | `problem` | why the last renewal failed |
 //!
-//! With the feature `envelopes`, data is encrypted with certificates: [`CertificatesClient::encryptor`].
+//! With the feature `envelopes`, data is encrypted with certificates: [`CertificatesClient::live_encryptor`].
 //!
 //! Roles apply as for all keys: `read` returns the certificate, `reveal` the private key.
 //!
@@ -23,7 +23,9 @@
 
 mod client;
 #[cfg(feature = "envelopes")]
-mod encryption;
+mod decryptor;
+#[cfg(feature = "envelopes")]
+mod encryptor;
 #[cfg(feature = "envelopes")]
 pub mod envelope;
 mod live;
@@ -48,7 +50,9 @@ pub use holdfast_pki::{
 
 pub use client::{CertificateWritten, CertificatesClient, IssueCertificate, StoredCertificate};
 #[cfg(feature = "envelopes")]
-pub use encryption::{CertificateDecryptor, DecryptionError};
+pub use decryptor::{CertificateDecryptor, DecryptionError};
+#[cfg(feature = "envelopes")]
+pub use encryptor::CertificateEncryptor;
 pub use load_error::CertificateLoadError;
 pub use loader::CertificateLoader;
 #[cfg(feature = "hsm")]

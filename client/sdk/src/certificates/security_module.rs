@@ -33,7 +33,7 @@ use super::{CertificateChain, CertificateError, KeyUri};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let module = SecurityModule::load("/usr/lib/softhsm/libsofthsm2.so", std::env::var("PKCS11_PIN")?)?;
-/// let certificate = client.tls_certificate("shop/web".parse()?).security_module(module).open().await?;
+/// let certificate = client.tls_certificate("web".parse()?).security_module(module).open().await?;
 /// println!("{:?}", certificate.status());
 /// # Ok(()) }
 /// ```

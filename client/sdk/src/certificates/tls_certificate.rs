@@ -39,7 +39,9 @@ use crate::{CacheStatus, Client, config::mirror::MirrorSnapshot};
 ///     .cache("/var/lib/web/certificate")
 ///     .open()
 ///     .await?;
-/// let server = rustls::ServerConfig::builder()
+/// let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+/// let server = rustls::ServerConfig::builder_with_provider(provider)
+///     .with_safe_default_protocol_versions()?
 ///     .with_no_client_auth()
 ///     .with_cert_resolver(Arc::new(certificate));
 /// # Ok(()) }

@@ -42,11 +42,15 @@ use crate::{CacheStatus, Client, config::mirror::MirrorSnapshot};
 ///
 /// # async fn example(client: holdfast_client::Client) -> Result<(), Box<dyn std::error::Error>> {
 /// let roots = Arc::new(client.trusted_roots("service-ca".parse()?).open().await?);
-/// let connects = rustls::ClientConfig::builder()
+/// let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+/// let connects = rustls::ClientConfig::builder_with_provider(provider.clone())
+///     .with_safe_default_protocol_versions()?
 ///     .dangerous()
 ///     .with_custom_certificate_verifier(roots.clone())
 ///     .with_no_client_auth();
-/// let serves = rustls::ServerConfig::builder().with_client_cert_verifier(roots);
+/// let serves = rustls::ServerConfig::builder_with_provider(provider)
+///     .with_safe_default_protocol_versions()?
+///     .with_client_cert_verifier(roots);
 /// # Ok(()) }
 /// ```
 #[derive(Clone)]

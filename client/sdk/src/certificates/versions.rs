@@ -83,6 +83,8 @@ impl CertificatesClient {
 
     /// Destroys the private key of an older version, by the certificate's fingerprint, with its copies in the history.
     /// What was encrypted for it can never be decrypted again, unless another version has the same key.
+    ///
+    /// Refused while a service may still encrypt with an older version.
     pub async fn retire(
         &self,
         name: &CertificateName,

@@ -2,6 +2,10 @@
 
 use std::{
     collections::BTreeMap,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -15,6 +19,8 @@ pub(crate) struct EarlierMirrors {
     changes: Mutex<BTreeMap<Bytes, u64>>,
     /// When a mirror has waited for a quorum in vain, unless one has responded since.
     missed_quorum: Mutex<Option<Instant>>,
+    /// What the embedded replica of the client knows.
+    replica_lacks_quorum: OnceLock<Arc<AtomicBool>>,
 }
 
 impl EarlierMirrors {
@@ -43,6 +49,16 @@ impl EarlierMirrors {
 
     pub(crate) fn record_no_quorum(&self) {
         *self.missed_quorum.lock() = Some(Instant::now());
+    }
+
+    pub(crate) fn follow_replica(&self, lacks_quorum: Arc<AtomicBool>) {
+        self.replica_lacks_quorum.get_or_init(|| lacks_quorum);
+    }
+
+    /// Whether the embedded replica knows that a wait for a quorum is in vain.
+    pub(crate) fn is_quorum_absent(&self) -> bool {
+        let lacks_quorum = self.replica_lacks_quorum.get();
+        lacks_quorum.is_some_and(|it| it.load(Ordering::Relaxed))
     }
 
     /// How long a new mirror waits for a quorum. A service that opens several in turn waits only once.

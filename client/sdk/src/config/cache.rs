@@ -50,9 +50,10 @@ use crate::{Client, MirrorView, config::mirror::Secrets, guarded_fs};
 pub enum StartPolicy {
     /// Only the servers.
     ServerOnly,
-    /// The servers; if they do not respond in time, the cache, regardless of its age.
+    /// The servers; if they do not respond in time, the cache, regardless of its age. If every node refuses the connection,
+    /// the cache is used at once.
     ServerThenCache {
-        /// How long to wait for the servers.
+        /// How long to wait for the servers. The time that this client has just waited in vain counts.
         wait: Duration,
     },
     /// The cache, if it was current recently enough; otherwise like [`StartPolicy::ServerOnly`].

@@ -56,7 +56,7 @@ pub struct TransitLoader {
 impl TransitLoader {
     pub(super) fn new(client: &Client, name: TransitName, reason: &str) -> Self {
         Self {
-            client: client.clone(),
+            client: client.needing(&name.prefix(), true),
             name,
             reason: reason.to_owned(),
             cache: None,

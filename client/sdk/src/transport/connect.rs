@@ -73,6 +73,7 @@ impl Dialer {
         let silence = NodeSilence::new(limit);
         let alert = TlsAlert::default();
         let generation = Arc::new(NodeGeneration::new(Arc::clone(&self.generation)));
+        let backoff = DialBackoff::default();
         let connector = Connector {
             generation: Arc::clone(&generation),
             alert: alert.clone(),
@@ -80,7 +81,7 @@ impl Dialer {
             name: server_name(address).ok_or_else(malformed)?,
             credentials: Arc::clone(&self.renewal.credentials),
             timeout: self.connect_timeout,
-            backoff: DialBackoff::default(),
+            backoff: backoff.clone(),
             silence: silence.clone(),
         };
         let channel = move |usage| match usage {
@@ -93,6 +94,7 @@ impl Dialer {
         Ok(NodeConnections {
             pool,
             alert,
+            backoff,
             generation: Some(generation),
             silence: Some(silence),
         })
@@ -103,6 +105,7 @@ impl Dialer {
 pub(crate) struct NodeConnections {
     pub(crate) pool: ConnectionPool,
     pub(crate) alert: TlsAlert,
+    pub(crate) backoff: DialBackoff,
     pub(crate) generation: Option<Arc<NodeGeneration>>,
     pub(crate) silence: Option<NodeSilence>,
 }
@@ -113,6 +116,7 @@ impl From<ConnectionPool> for NodeConnections {
         Self {
             pool,
             alert: TlsAlert::default(),
+            backoff: DialBackoff::default(),
             generation: None,
             silence: None,
         }

@@ -33,6 +33,7 @@ use crate::{
         connection_pool::ConnectionPool,
         generation::NodeGeneration,
         latency::Latency,
+        redial::DialBackoff,
         silence::NodeSilence,
     },
 };
@@ -42,6 +43,7 @@ pub(crate) struct Node {
     address: String,
     pub(crate) pool: ConnectionPool,
     alert: TlsAlert,
+    backoff: DialBackoff,
     silence: Option<NodeSilence>,
     pub(crate) generation: Option<Arc<NodeGeneration>>,
     /// At another site than this client.
@@ -105,6 +107,7 @@ impl Node {
             address,
             pool: connections.pool,
             alert: connections.alert,
+            backoff: connections.backoff,
             silence: connections.silence,
             generation: connections.generation,
             distant: AtomicBool::new(false),
@@ -317,6 +320,13 @@ impl Nodes {
     /// Whether there was such a response after `then`.
     pub(crate) fn responded_since(&self, node: &Node, needs: Needs, then: Instant) -> bool {
         node.circuit(needs).succeeded_since(self.elapsed_ms(then))
+    }
+
+    /// Whether nothing listens at the address of any node that could serve keys.
+    pub(crate) fn all_refuse_since(&self, then: Instant) -> bool {
+        let list = self.list.load();
+        let mut serving = list.iter().filter(|node| !node.is_witness()).peekable();
+        serving.peek().is_some() && serving.all(|node| node.backoff.is_refused_since(then))
     }
 
     /// Records that the node could not be reached.

@@ -70,6 +70,13 @@ impl<T: Send + 'static> Redial<T> {
 }
 
 impl DialBackoff {
+    /// Whether the node's machine has refused the last connection, and that answer was still valid at `then`.
+    pub(crate) fn is_refused_since(&self, then: std::time::Instant) -> bool {
+        self.0.lock().as_ref().is_some_and(|last| {
+            last.kind == io::ErrorKind::ConnectionRefused && last.retry_at.into_std() > then
+        })
+    }
+
     fn start<T: Send + 'static>(
         &self,
         dial: impl Future<Output = io::Result<T>> + Send + 'static,

@@ -172,3 +172,12 @@ fn a_strict_type_ignores_other_secrets_and_takes_digits_as_a_password() {
         "123456"
     );
 }
+
+#[test]
+fn a_prefix_without_its_slash_is_explained() {
+    let store = holdfast_client::testing::MemoryStore::new();
+    store.put("billing/port", 1);
+    let opened = store.config::<serde_json::Value>("billing").open_blocking();
+    let why = opened.err().unwrap().to_string();
+    assert!(why.ends_with(r#"write "billing/""#), "{why}");
+}

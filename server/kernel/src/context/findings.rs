@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+pub use holdfast_model::advice::quoted;
 use holdfast_model::{finding::Severity, record::Violation};
 use holdfast_proto::{Key, v1};
 use parking_lot::Mutex;
@@ -109,17 +110,4 @@ pub fn invalid_record(key: &Key, why: &Violation) -> Finding {
         solution,
     );
     finding.visible_to(Visibility::Prefix(key.to_bytes()))
-}
-
-/// A word for the shell. Users choose the names in the commands of findings.
-pub fn quoted(word: &str) -> String {
-    let is_plain =
-        |character: char| character.is_ascii_alphanumeric() || "/._-".contains(character);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!(
-            "'{}'",
-            word.replace('\'', r"'\''").replace(char::is_control, "?")
-        ),
-    }
 }

@@ -8,10 +8,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use holdfast_core::State;
+use holdfast_core::{ReportKey, State};
 use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, DECRYPTS_ITEM, service_ca,
+    CertificateName, CertificatePart as Part, DECRYPTS_ITEM, ENCRYPTS_ITEM, service_ca,
 };
+use holdfast_proto::v1::FleetItem;
 
 use super::{renewal, stored};
 
@@ -45,6 +46,21 @@ pub(crate) fn do_all_have(state: &State, prefix: String, written: u64, fingerpri
     })
 }
 
+/// A service, running or not, that may encrypt with another version than the one in use.
+pub(super) fn outdated_encryptor(state: &State, name: &CertificateName) -> Option<ReportKey> {
+    let in_use = stored::chain(state, name)?;
+    let prefix = name.key(Part::Certificate);
+    let is_outdated = |items: &[FleetItem]| {
+        let item = items.iter().find(|item| item.name == ENCRYPTS_ITEM);
+        item.is_some_and(|it| hex::encode(&it.digest) != in_use.info().fingerprint)
+    };
+    let reports = state.fleet().reports(b"");
+    reports
+        .filter(|(key, _)| key.prefix == prefix.as_bytes() && !is_revoked(state, &key.identity))
+        .find(|(_, stored)| is_outdated(stored.report.items()))
+        .map(|(key, _)| key.clone())
+}
+
 /// When the next service CA begins to sign: after half a year, or a third of the time that the present one has left.
 pub(crate) fn of_ca(state: &State) -> Option<SystemTime> {
     let announced = stored::written_at(state, &service_ca().next(Part::Key))?;
@@ -63,16 +79,10 @@ enum Holder<'a> {
 /// Includes those that are not running: what is encrypted in the meantime must not be lost to them if they start while
 /// no server answers. Revoked ones never get the next version, and their thief may know the present one.
 fn holders(state: &State, prefix: String) -> impl Iterator<Item = Holder<'_>> {
-    let is_revoked = |identity: &str| {
-        let known = state.access().identity(identity);
-        known.is_some_and(|it| {
-            it.newest_revoked().is_some() && !it.has_valid_certificate(state.clock())
-        })
-    };
     let reports = state.fleet().reports(b"");
     reports.filter_map(
         move |(key, stored)| match key.prefix.strip_prefix(prefix.as_bytes())? {
-            _ if is_revoked(&key.identity) => None,
+            _ if is_revoked(state, &key.identity) => None,
             b"" if key.set.is_empty() => Some(Holder::Service(stored.report.revision())),
             _ => {
                 let item = stored
@@ -84,6 +94,12 @@ fn holders(state: &State, prefix: String) -> impl Iterator<Item = Holder<'_>> {
             }
         },
     )
+}
+
+fn is_revoked(state: &State, identity: &str) -> bool {
+    let known = state.access().identity(identity);
+    known
+        .is_some_and(|it| it.newest_revoked().is_some() && !it.has_valid_certificate(state.clock()))
 }
 
 const CA_OVERLAP: Duration = Duration::from_secs(180 * 24 * 60 * 60);

@@ -14,6 +14,7 @@ use holdfast_kernel::{
     status::invalid,
 };
 use holdfast_model::{
+    advice::{forget_command, quoted},
     certificate::{self, CertificateName, CertificatePart as Part, CertificatePurpose as Purpose},
     finding::Severity,
     record::{Record, Violation, require},
@@ -22,7 +23,7 @@ use holdfast_pki::{CertificateChain, KeyUri, KeyedCertificate, RevocationList};
 use holdfast_proto::{Key, KeyRange, ValueKind, v1::Intent};
 use tonic::{Code, Status};
 
-use super::stored;
+use super::{activation, stored};
 
 /// Refuses a write that breaks a certificate. One that was broken before may be repaired step by step.
 pub(crate) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
@@ -90,9 +91,10 @@ pub(crate) fn review_destruction(
         return Ok(());
     };
     review.rely_on(KeyRange::single(&name.key(Part::Settings)));
-    let is_in_use = destruction.is_current
-        && !version.starts_with("previous/")
-        && records::kind(review.before, key).is_some();
+    if version.starts_with("previous/") {
+        return check_retirement(review.before, &name).map_err(broken(key));
+    }
+    let is_in_use = destruction.is_current && records::kind(review.before, key).is_some();
     require(!is_in_use || destruction.intent != Intent::Ordinary, || {
         match *key == name.key(Part::RequestKey) {
             true => format!("a signing request is pending; use `kvctl certificate cancel {name}`"),
@@ -102,6 +104,20 @@ pub(crate) fn review_destruction(
         }
     })
     .map_err(broken(key))
+}
+
+/// An older key stays while a service may still encrypt for it. `certificate destroy` begins with the key in use.
+fn check_retirement(state: &State, name: &CertificateName) -> Result<(), Violation> {
+    let is_being_destroyed = stored::revision(state, &name.key(Part::Key)) == 0;
+    match activation::outdated_encryptor(state, name) {
+        Some(service) if !is_being_destroyed => Err(Violation(format!(
+            "{} of {} may still encrypt with an older version of {name}; start it, or if it will not return, run `{}`",
+            quoted(&service.instance),
+            service.identity,
+            forget_command(&name.prefix(), &service.identity, &service.instance)
+        ))),
+        _ => Ok(()),
+    }
 }
 
 /// A new certificate does not take over the keys of a user, unless they are a certificate that was stored with `put`.

@@ -1,10 +1,13 @@
 //! Encryption certificates: older versions stay usable.
 
-use std::{collections::HashSet, fs};
+use std::{collections::HashSet, fs, time::Duration};
 
 use holdfast_client::{
-    Client, ClientOptions,
-    certificates::{CertificateDecryptor, envelope},
+    Client, ClientOptions, StartPolicy,
+    certificates::{
+        CertificateDecryptor, CertificateEncryptor, CertificateLoadError, CertificateLoader,
+        envelope,
+    },
 };
 use holdfast_tests::harness::{
     program::{kvctl, kvctl_json},
@@ -80,6 +83,98 @@ async fn decryptor(client: &Client, subject: &Subject) -> CertificateDecryptor {
         .decryptor("data".parse().unwrap(), "test");
     let loader = loader.cache(subject.files.join("cache"));
     loader.open().await.unwrap()
+}
+
+fn encryptor(client: &Client, subject: &Subject) -> CertificateLoader<CertificateEncryptor> {
+    let loader = client
+        .certificates()
+        .live_encryptor("data".parse().unwrap());
+    loader.cache(subject.files.join("cache")).instance("writer")
+}
+
+/// A node with the certificate `data`.
+async fn with_certificate() -> (Subject, Client) {
+    let subject = Subject::start(1).await;
+    let issue = "certificate issue data --purpose encryption --algorithm p256";
+    subject.run(issue).await.success();
+    let client = subject.cluster.client().await.unwrap();
+    (subject, client)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn stopped_services_hold_up_a_renewal_and_a_retirement_and_are_named() {
+    let (subject, client) = with_certificate().await;
+    let first = subject.show("data").await["certificate"]["sha256"].clone();
+    let reader = decryptor(&client, &subject).await;
+    let writer = encryptor(&client, &subject).open().await.unwrap();
+    let have_reported = || async {
+        let fleet = client.fleet().list("certificates/").await.ok()?;
+        (fleet.entries.len() == 2).then_some(())
+    };
+    wait::until("reports", TIMEOUT, have_reported)
+        .await
+        .unwrap();
+    drop((reader, writer));
+
+    subject.run("certificate renew data").await.success();
+    let status = subject.run("certificate status data").await.success();
+    assert_eq!(status.matches("older").count(), 1, "{status}");
+    let (_, advice) = status.trim_end().split_once("  kvctl ").unwrap();
+    subject.run(advice).await.success();
+    until_active(&subject).await;
+
+    let retire = format!("certificate retire data {} --yes", first.as_str().unwrap());
+    subject
+        .run(&retire)
+        .await
+        .fails(1, &["may still encrypt", "--instance writer"]);
+    let writer = encryptor(&client, &subject).open().await.unwrap();
+    let is_retired = || async {
+        subject
+            .run(&retire)
+            .await
+            .stderr
+            .contains("is destroyed")
+            .then_some(())
+    };
+    wait::until("the retirement", TIMEOUT, is_retired)
+        .await
+        .unwrap();
+    let sealed = writer.seal(b"generation 0").await.unwrap();
+    opens_all(&decryptor(&client, &subject).await, &[sealed]).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nothing_is_encrypted_for_a_destroyed_certificate() {
+    let (mut subject, client) = with_certificate().await;
+    let writer = encryptor(&client, &subject).open().await.unwrap();
+    subject
+        .run("certificate destroy data --yes")
+        .await
+        .success();
+    let is_refused = || async { writer.seal(b"lost").await.err() };
+    wait::until("a refusal", TIMEOUT, is_refused).await.unwrap();
+    drop(writer);
+    subject.cluster.kill_all();
+    let restarted = encryptor(&client, &subject).open().await;
+    assert!(
+        matches!(restarted, Err(CertificateLoadError::Missing { .. })),
+        "{restarted:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_start_does_not_wait_for_nodes_that_refuse_the_connection() {
+    let (mut subject, client) = with_certificate().await;
+    drop(encryptor(&client, &subject).open().await.unwrap());
+    subject.cluster.kill_all();
+    let context = subject.cluster.context().unwrap();
+    let client = Client::lazy(&context, ClientOptions::default()).unwrap();
+    let wait = Duration::from_secs(3_600);
+    let patient = encryptor(&client, &subject).start(StartPolicy::ServerThenCache { wait });
+    let opened = tokio::time::timeout(TIMEOUT, patient.open()).await.unwrap();
+    opened.unwrap().seal(b"offline").await.unwrap();
 }
 
 async fn encrypt(client: &Client, text: &str) -> Vec<u8> {

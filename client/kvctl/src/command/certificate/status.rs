@@ -1,11 +1,21 @@
 //! `certificate status`: which nodes have installed a certificate, as their agents report.
 
-use holdfast_client::{FleetEntry, certificates::CertificateName};
+use holdfast_client::{
+    FleetEntry, Subject,
+    certificates::{CertificateName, CertificatePurpose, StoredCertificate},
+};
+use holdfast_model::{
+    advice::forget_command,
+    certificate::{DECRYPTS_ITEM, ENCRYPTS_ITEM},
+};
 use serde_json::{Value as Json, json};
 
 use super::{missing, parse_name};
 use crate::{
-    convert::{duration, text::hex},
+    convert::{
+        duration,
+        text::{escape, hex},
+    },
     error::CommandError,
     session::Session,
 };
@@ -25,13 +35,12 @@ impl Status {
         let client = session.connect().await?;
         let found = client.certificates().get(&self.name).await?;
         let found = found.ok_or_else(|| missing(&self.name))?;
-        let chain = found.chain.and_then(Result::ok);
-        let newest = chain.map(|chain| chain.info().fingerprint.clone());
+        let newest = in_use(&found);
         let fleet = client.fleet().list(self.name.prefix()).await?;
         let nodes: Vec<Installed> = fleet
             .entries
             .iter()
-            .map(|entry| Installed::of(entry, newest.as_deref()))
+            .map(|entry| Installed::of(entry, &found))
             .collect();
         let output = &session.output;
         if session.is_json() {
@@ -64,7 +73,16 @@ impl Status {
             "LAST REPORT",
             "PROBLEM",
         ];
-        output.rows(headings, rows.collect())
+        output.rows(headings, rows.collect())?;
+        for entry in fleet.entries.iter().filter(|it| is_awaited(it, &found)) {
+            output.line(format_args!(
+                "The renewal waits for {} of {}. Start it, or if it will not return, run:\n  {}",
+                escape(&entry.instance),
+                entry.identity,
+                forget_command(&self.name.prefix(), &entry.identity, &entry.instance)
+            ))?;
+        }
+        Ok(())
     }
 }
 
@@ -83,24 +101,36 @@ pub(crate) struct Installed {
 }
 
 impl Installed {
-    pub(crate) fn of(entry: &FleetEntry, newest: Option<&str>) -> Self {
+    pub(crate) fn of(entry: &FleetEntry, stored: &StoredCertificate) -> Self {
         let item = |name| entry.report.items.iter().find(|item| item.name == name);
         let result = |name| item(name).map_or_else(String::new, |item| item.result.clone());
         let sha256 = item("certificate").map(|item| hex(&item.digest));
         let node = entry.report.node.clone();
+        let is_awaited = is_awaited(entry, stored);
+        let mut problem = entry.report.detail.clone();
+        if is_awaited {
+            let separator = if problem.is_empty() { "" } else { "; " };
+            problem = format!("the renewal waits for it{separator}{problem}");
+        }
+        let mut certificate = result("certificate");
+        if item(ENCRYPTS_ITEM).is_some() {
+            certificate.push_str(" (encrypts)");
+        }
         Self {
             node: node.unwrap_or_else(|| entry.instance.clone()),
             state: match &sha256 {
                 None => "none",
-                Some(installed) if Some(installed.as_str()) == newest => "newest",
+                Some(installed) if Some(installed.as_str()) == in_use(stored) && !is_awaited => {
+                    "newest"
+                }
                 Some(_) => "older",
             },
             sha256,
-            certificate: result("certificate"),
+            certificate,
             hook: result("hook"),
             served: result("served"),
             heard: format!("{} ago", duration::show(entry.heard)),
-            problem: entry.report.detail.clone(),
+            problem,
         }
     }
 
@@ -115,4 +145,23 @@ impl Installed {
             "problem": self.problem,
         })
     }
+}
+
+/// The fingerprint of the version in use.
+fn in_use(stored: &StoredCertificate) -> Option<&str> {
+    Some(&stored.chain.as_ref()?.as_ref().ok()?.info().fingerprint)
+}
+
+/// Whether an instance decrypts with the certificate, and lacks the private key of its next version.
+fn is_awaited(entry: &FleetEntry, stored: &StoredCertificate) -> bool {
+    let purpose = stored.settings.as_ref().map(|it| it.purpose);
+    let (Some(next), Ok(CertificatePurpose::Encryption)) = (&stored.next, purpose) else {
+        return false;
+    };
+    let report = &entry.report;
+    if let Some(newest) = report.items.iter().find(|it| it.name == DECRYPTS_ITEM) {
+        return hex(&newest.digest) != next.info().fingerprint;
+    }
+    report.subject == Subject::config(stored.name.prefix())
+        && report.revision < stored.modified.get()
 }

@@ -150,15 +150,12 @@ fn info(one: &StoredCertificate) -> Option<&CertificateInfo> {
 }
 
 fn installations(one: &StoredCertificate, fleet: &Fleet) -> Vec<Installed> {
-    let (prefix, newest) = (
-        one.name.prefix(),
-        info(one).map(|info| info.fingerprint.as_str()),
-    );
+    let prefix = one.name.prefix();
     let reports = fleet
         .entries
         .iter()
         .filter(|entry| entry.report.subject.prefix().starts_with(prefix.as_bytes()));
-    reports.map(|entry| Installed::of(entry, newest)).collect()
+    reports.map(|entry| Installed::of(entry, one)).collect()
 }
 
 fn expiry(one: &StoredCertificate) -> Markup {

@@ -22,6 +22,11 @@ impl Encryptor {
         Ok(Self { chain })
     }
 
+    /// Leaves the checks to each encryption.
+    pub(in crate::certificates) fn unchecked(chain: CertificateChain) -> Self {
+        Self { chain }
+    }
+
     /// Encrypts data. Fails when the certificate has expired in the meantime.
     pub fn seal(&self, plaintext: &[u8]) -> Result<Vec<u8>, EnvelopeError> {
         check(&self.chain, SystemTime::now())?;

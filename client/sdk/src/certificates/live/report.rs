@@ -2,7 +2,9 @@
 
 use std::time::{Duration, SystemTime};
 
-use super::Shared;
+use holdfast_model::certificate::ENCRYPTS_ITEM;
+
+use super::{Shared, Version};
 use crate::{
     Client, KeptMirror, Mirror, Origin, Report, ReportItem, Reporter, Subject,
     certificates::CertificateInfo,
@@ -12,13 +14,15 @@ use crate::{
 pub(super) struct VersionReporter {
     reporter: Reporter,
     subject: Subject,
+    encrypts: bool,
 }
 
 impl VersionReporter {
-    pub(super) fn new(client: &Client, prefix: &str, instance: &str) -> Self {
+    pub(super) fn new(client: &Client, prefix: &str, instance: &str, encrypts: bool) -> Self {
         Self {
             reporter: client.reporter(instance),
             subject: Subject::config(prefix),
+            encrypts,
         }
     }
 
@@ -45,6 +49,9 @@ impl VersionReporter {
         let in_use = shared.in_use.load();
         report.items = in_use.certificates.iter().map(certificate_item).collect();
         report.items.extend(shared.uses.lock().iter().map(use_item));
+        if self.encrypts {
+            report.items.extend(encrypts_item(&in_use, kept));
+        }
         self.reporter.tell(report);
     }
 }
@@ -65,6 +72,20 @@ fn certificate_item(certificate: &CertificateInfo) -> ReportItem {
         result: format!("{}, {verb} {expires}", certificate.subject),
         failed: is_expired,
     }
+}
+
+/// Names the version only when the cache has it too, because a start without servers uses the cache.
+fn encrypts_item<T>(in_use: &Version<T>, kept: Option<&KeptMirror>) -> Option<ReportItem> {
+    let certificate = in_use.certificates.first()?;
+    let is_saved = kept.is_none_or(|it| it.cache_status().revision >= in_use.revision.get());
+    Some(ReportItem {
+        name: ENCRYPTS_ITEM.to_owned(),
+        digest: match is_saved {
+            true => bytes(&certificate.fingerprint),
+            false => Vec::new(),
+        },
+        ..ReportItem::default()
+    })
 }
 
 fn use_item((fingerprint, date): (&String, &String)) -> ReportItem {

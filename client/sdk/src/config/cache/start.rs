@@ -171,16 +171,23 @@ impl StartPolicy {
         }
         requirements.cached_secrets = saved.secrets.keys().cloned().collect();
         // One timeout for the first state, and another one for revealing its secrets.
-        let timeout = requirements.timeout.saturating_mul(2);
-        let error = match tokio::time::timeout(timeout, source.load_from_server(requirements)).await
-        {
+        let wait = requirements.timeout;
+        let timeout = wait.saturating_mul(2);
+        let loaded = tokio::select! {
+            biased;
+            loaded = tokio::time::timeout(timeout, source.load_from_server(requirements)) => {
+                loaded.map_err(|_| ReadError::Unreachable {
+                    waited: timeout,
+                    last: "not all secrets could be revealed".to_owned(),
+                })
+            }
+            no_server = client.until_no_server(wait) => Err(no_server),
+        };
+        let error = match loaded {
             Ok(Ok(started)) => return Ok(started),
             Ok(Err(error)) if error.is_denied() => return Err(error),
             Ok(Err(error)) => error,
-            Err(_) => source.read_error(ReadError::Unreachable {
-                waited: timeout,
-                last: "not all secrets could be revealed".to_owned(),
-            }),
+            Err(error) => source.read_error(error),
         };
         tracing::warn!(%error, cache = %cache.path().display(), "starting with the cached state");
         source.load_from_cache(&saved, Some(error))

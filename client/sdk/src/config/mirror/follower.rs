@@ -207,7 +207,10 @@ impl Follower {
     }
 
     /// Records an error of the watch, and waits before the next attempt.
-    async fn record_error(&mut self, error: WatchError) {
+    async fn record_error(&mut self, mut error: WatchError) {
+        if let WatchError::Denied { message } = &mut error {
+            self.client.complete_advice(message);
+        }
         let was_reverted = self.shared.is_reverted();
         if !was_reverted {
             tracing::warn!(%error, "the mirror cannot follow the cluster");

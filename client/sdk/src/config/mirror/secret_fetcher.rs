@@ -155,7 +155,10 @@ impl SecretFetcher {
                 secrets.rcu(|all| all.update(key.clone(), Arc::clone(&revealed)));
                 refused.rcu(|all| all.without(&key));
             }
-            Err(error) => {
+            Err(mut error) => {
+                if let ReadError::Denied { message } = &mut error {
+                    self.client.complete_advice(message);
+                }
                 let Some(refusal) = Refusal::of(entry, &error, has_quorum)
                     .filter(|_| self.client.skips_refused_secrets)
                 else {

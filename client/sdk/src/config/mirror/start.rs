@@ -182,7 +182,9 @@ impl Mirror {
         // The mirror owns the sender.
         drop(reached.wait_for(|_| self.has_state(min_revision)).await);
         sleep(CONFIRMATION_DELAY).await;
-        sleep_until(deadline).await;
+        if !earlier.is_quorum_absent() {
+            sleep_until(deadline).await;
+        }
         if self.shared.has_quorum.load(Ordering::Acquire) {
             // The node lags, and the mirror will catch up at another one.
             return std::future::pending().await;

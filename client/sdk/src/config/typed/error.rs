@@ -17,6 +17,12 @@ pub enum ConfigError {
         /// The prefix.
         prefix: String,
     },
+    /// The prefix names a folder, but does not end with `/`.
+    #[error("the prefix \"{prefix}\" lacks its slash; write \"{prefix}/\"")]
+    PrefixLacksSlash {
+        /// The prefix.
+        prefix: String,
+    },
     /// A key is not a valid field name.
     #[error("{key} is not a valid key for a configuration: {why}")]
     Key {
@@ -116,6 +122,7 @@ impl ConfigError {
         matches!(
             self,
             Self::Empty { .. }
+                | Self::PrefixLacksSlash { .. }
                 | Self::Key { .. }
                 | Self::Clash { .. }
                 | Self::Field(_)
@@ -127,6 +134,13 @@ impl ConfigError {
     pub(in crate::config) fn read(prefix: &str, error: &ReadError) -> Self {
         let (prefix, why) = (prefix.to_owned(), error.to_string());
         match error {
+            // A rule for the folder does not cover such a prefix.
+            ReadError::Denied { .. } if prefix.ends_with(char::is_alphanumeric) => Self::Denied {
+                why: format!(
+                    "if the prefix lacks its slash, write \"{prefix}/\". Otherwise: {why}"
+                ),
+                prefix,
+            },
             ReadError::Denied { .. } => Self::Denied { prefix, why },
             _ => Self::Read { prefix, why },
         }

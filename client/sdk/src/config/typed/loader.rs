@@ -95,10 +95,19 @@ impl<T: DeserializeOwned> ConfigLoader<T> {
         chosen.retain(|_, chosen| counts(&chosen.entry));
         invalid.retain(|invalid| view.get(invalid.key.as_bytes()).is_some_and(counts));
         match invalid.into_iter().next() {
+            Some(InvalidKey { key, .. }) if lacks_slash(&self.prefix, &key) => {
+                Err(ConfigError::PrefixLacksSlash {
+                    prefix: self.prefix.clone(),
+                })
+            }
             Some(InvalidKey { key, why }) => Err(ConfigError::Key { key, why }),
             None => Ok(chosen),
         }
     }
+}
+
+fn lacks_slash(prefix: &str, key: &Key) -> bool {
+    prefix.ends_with(|last| last != '/') && name_of(key, prefix).starts_with('/')
 }
 
 /// The rest of a key after the prefix; empty if it is not text.

@@ -279,7 +279,9 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
             validator,
         };
         // Only a secret that a field reads can reject the configuration.
-        let mut client = client.skipping_refused_secrets();
+        let mut client = client
+            .needing(&loader.prefix, options.reveal.is_some())
+            .skipping_refused_secrets();
         client.needs_secret = Some(loader.secret_filter());
         let cache = match &location {
             Some(place) => {

@@ -1,4 +1,4 @@
-//! Encrypts and decrypts data with a certificate of the cluster.
+//! Decrypts data with any version of a certificate of the cluster.
 
 use std::{fmt, sync::Arc, time::Duration};
 
@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use super::{
     CertificateChain, CertificateLoadError, CertificateLoader, CertificateName, CertificatesClient,
     KeyedCertificate,
-    envelope::{self, Encryptor, EnvelopeError},
+    envelope::{self, EnvelopeError},
     live::{Live, Version, VersionError, certificate_text},
 };
 use crate::{
@@ -32,9 +32,9 @@ use crate::{
 /// use holdfast_client::{Client, certificates::CertificateName};
 ///
 /// # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
-/// let name: CertificateName = "shop/mail".parse()?;
-/// let encryptor = client.certificates().encryptor(&name).await?;
-/// let message = encryptor.seal(b"only services with this certificate can read it")?;
+/// let name: CertificateName = "mail".parse()?;
+/// let encryptor = client.certificates().live_encryptor(name.clone()).open().await?;
+/// let message = encryptor.seal(b"only services with this certificate can read it").await?;
 ///
 /// let decryptor = client.certificates().decryptor(name, "read mail").open().await?;
 /// let plaintext = decryptor.open(&message).await?;
@@ -67,16 +67,6 @@ pub enum DecryptionError {
 }
 
 impl CertificatesClient {
-    /// Encrypts data with the version in use. Needs no access to its private key.
-    ///
-    /// Create it again from time to time, so that it uses renewed certificates.
-    pub async fn encryptor(&self, name: &CertificateName) -> Result<Encryptor, DecryptionError> {
-        let found = self.get(name).await?;
-        let chain = found.and_then(|found| found.chain);
-        let chain = chain.ok_or_else(|| DecryptionError::Missing(name.clone()))?;
-        Ok(Encryptor::new(chain.map_err(EnvelopeError::from)?)?)
-    }
-
     /// Decrypts data with all versions of a certificate. The service needs a role with the rule
     /// `read,reveal:certificates/NAME/`; the audit log records each private key that is read, with the reason.
     pub fn decryptor(

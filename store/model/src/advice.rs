@@ -1,0 +1,31 @@
+//! Commands that messages advise, in a form that a person can paste into a shell.
+
+/// A word for the shell. Users choose the names in the commands of findings.
+pub fn quoted(word: &str) -> String {
+    let is_plain =
+        |character: char| character.is_ascii_alphanumeric() || "/._-".contains(character);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!(
+            "'{}'",
+            word.replace('\'', r"'\''").replace(char::is_control, "?")
+        ),
+    }
+}
+
+/// The command after which the cluster no longer waits for an instance that uses the keys below `prefix`.
+pub fn forget_command(prefix: &str, identity: &str, instance: &str) -> String {
+    let [prefix, identity, instance] = [prefix, identity, instance].map(quoted);
+    format!("kvctl fleet forget {prefix} --identity {identity} --instance {instance}")
+}
+
+/// Puts another rule into the command that a server's denial advises. Other messages stay as they are.
+pub fn with_rule(denial: &str, rule: &str) -> String {
+    let parts = denial
+        .rsplit_once(" --allow ")
+        .and_then(|(before, rest)| Some((before, rest.rsplit_once('`')?.1)));
+    match parts {
+        Some((before, after)) => format!("{before} --allow {}`{after}", quoted(rule)),
+        None => denial.to_owned(),
+    }
+}
