@@ -38,11 +38,11 @@ use std::{
 use holdfast_proto::{NodeName, NodeNameError};
 use holdfast_seal::{Protector, SecretBytes};
 
-use bootstrap::Bootstrap;
 pub use bootstrap::BootstrapError;
+use bootstrap::{Bootstrap, Search};
 
 use holdfast_kernel::{
-    dir::{DirError, KeyUnlock, NodeDir},
+    dir::{DirError, KeyUnlock, Maker, NodeDir},
     identity::{JoinToken, TokenError},
 };
 
@@ -100,8 +100,8 @@ pub enum EmbeddedError {
     Bootstrap(#[from] BootstrapError),
     /// No other replica founded the cluster in time.
     #[error(
-        "none of the other replicas admitted this one within {waited:.1?} ({last}); check that the first one of the list is \
-         running"
+        "none of the other replicas admitted this one within {waited:.1?} ({last}); check that they are running, \
+         with the same list of addresses"
     )]
     NoCluster {
         /// How long this replica tried.
@@ -188,7 +188,8 @@ impl Embedded {
     /// For replicas that are all deployed with the same settings: a secret of at least 32 random characters, and the addresses
     /// of all of them. If the folder is new, the first one founds the cluster and the others join it.
     ///
-    /// Whoever knows the secret can add a replica until every address in the list has joined once.
+    /// Whoever knows the secret can add a replica at an address of the list that has never joined, or whose member an
+    /// administrator has removed within the last day. So a replica that has lost its folder joins again after `kvctl member remove`.
     pub fn bootstrap(
         mut self,
         secret: impl Into<String>,
@@ -207,14 +208,10 @@ impl Embedded {
             Err(error) => return Err(error.into()),
         };
         self.unlock(&mut dir);
-        // Only the founder registers the tokens of the others.
-        let admits = match (dir.configuration().founder, self.shared()?) {
-            (true, Some(bootstrap)) => Some((bootstrap, dir.authority()?.pin())),
-            _ => None,
-        };
+        let bootstrap = self.shared()?;
         let node = Node::start(dir).await?;
-        if let Some((bootstrap, pin)) = admits {
-            node.run_in_background(|context| bootstrap.admit_others(context, pin));
+        if let Some(bootstrap) = bootstrap {
+            node.admit(bootstrap.token_digests());
         }
         Ok(node)
     }
@@ -279,19 +276,25 @@ impl Embedded {
                 };
                 let deadline = Instant::now() + JOIN_TIMEOUT;
                 loop {
-                    let last = match bootstrap.find().await {
-                        Ok(token) => match join(&joining(token), SystemTime::now()).await {
-                            // The founder has not registered it yet.
-                            Err(JoinError::Refused {
-                                reason, message, ..
-                            }) if reason == "token_invalid" => message,
-                            joined => return Ok(joined?),
-                        },
-                        Err(_) if bootstrap.is_founder() => {
+                    let last = match bootstrap.find().await? {
+                        Search::Found(token) => {
+                            match join(&joining(token), SystemTime::now()).await {
+                                // The other replica has only just started.
+                                Err(JoinError::Refused { reason, .. })
+                                    if reason == "token_invalid" =>
+                                {
+                                    NOT_LISTED.to_owned()
+                                }
+                                joined => return Ok(joined?),
+                            }
+                        }
+                        Search::Nobody(_)
+                            if bootstrap.is_founder() && !self.has_begun_to_join() =>
+                        {
                             let id = |public_key: &[u8]| bootstrap.cluster_id(public_key);
                             return Ok(init_with_id(&founding("embedded"), id, now)?);
                         }
-                        Err(problems) => problems,
+                        Search::Nobody(problems) => problems,
                     };
                     if Instant::now() >= deadline {
                         let waited = JOIN_TIMEOUT;
@@ -301,6 +304,17 @@ impl Embedded {
                 }
             }
         }
+    }
+
+    /// Whether an earlier start has found the cluster.
+    fn has_begun_to_join(&self) -> bool {
+        matches!(
+            NodeDir::open(&self.dir),
+            Err(DirError::Unfinished {
+                maker: Maker::Join,
+                ..
+            })
+        )
     }
 
     fn node_name(&self) -> Result<NodeName, EmbeddedError> {
@@ -330,6 +344,7 @@ fn host_name() -> String {
     name.split('.').next().unwrap_or_default().to_owned()
 }
 
+const NOT_LISTED: &str = "they do not have its address in their list, or run an earlier release";
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Long enough for an election in the cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);

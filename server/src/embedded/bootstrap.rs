@@ -2,24 +2,18 @@
 //!
 //! The first address founds the cluster, unless one of the others already serves it. The id of the cluster is a keyed hash
 //! of the public key of its CA, so each replica recognises the cluster by the secret, which no message contains. Each
-//! address has a join token that is derived from the secret; the founder registers it.
+//! address has a join token that is derived from the secret; the other replicas decide when it is valid.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc};
 
-use bytes::Bytes;
 use holdfast_core::TokenDigest;
-use holdfast_kernel::{
-    admission::Body,
-    context::NodeContext,
-    identity::{
-        CaPin, JoinToken,
-        tls::{
-            self, dial,
-            verify::{DerivedCluster, Verifier, derived_cluster_id},
-        },
+use holdfast_kernel::identity::{
+    CaPin, JoinToken,
+    tls::{
+        self, dial,
+        verify::{DerivedCluster, Verifier, derived_cluster_id},
     },
 };
-use holdfast_proto::{limits, log::v1 as log, v1};
 
 /// The common settings of all replicas.
 #[derive(Clone)]
@@ -48,6 +42,23 @@ pub enum BootstrapError {
         /// The list.
         peers: String,
     },
+    /// A listed address belongs to a cluster that the secret does not identify.
+    #[error(
+        "{peer} serves a cluster that does not match the bootstrap secret; use the same secret everywhere. If the cluster CA was \
+         replaced, create this replica's folder with `kvd join` and a token of `kvctl member token`"
+    )]
+    OtherSecretOrCa {
+        /// Its address.
+        peer: String,
+    },
+}
+
+/// The result of looking for the cluster.
+pub(super) enum Search {
+    /// The token of this replica.
+    Found(JoinToken),
+    /// The problem of each address.
+    Nobody(String),
 }
 
 impl Bootstrap {
@@ -78,20 +89,27 @@ impl Bootstrap {
         derived_cluster_id(&self.secret, public_key)
     }
 
-    /// Looks for the cluster at the other replicas, and returns the token for it, or why none was found.
-    pub(super) async fn find(&self) -> Result<JoinToken, String> {
+    /// Looks for the cluster at the other replicas.
+    pub(super) async fn find(&self) -> Result<Search, BootstrapError> {
+        let mut stranger = None;
         let mut problems = Vec::new();
         for peer in self.others() {
             let verifier = Arc::new(Verifier::new(DerivedCluster::new(self.secret)));
             let config = tls::client_builder(verifier.clone()).with_no_client_auth();
             let probed = dial::probe(peer, Arc::new(config)).await;
             if let Some((cluster, pin)) = verifier.cluster() {
-                return Ok(self.token(&cluster, pin, &self.own));
+                return Ok(Search::Found(self.token(&cluster, pin, &self.own)));
+            }
+            if verifier.has_met_node() {
+                stranger = Some(peer.clone());
             }
             let why = probed.err().map(|error| error.to_string());
             problems.push(format!("{peer}: {}", why.unwrap_or_default()));
         }
-        Err(problems.join("; "))
+        match stranger {
+            Some(peer) => Err(BootstrapError::OtherSecretOrCa { peer }),
+            None => Ok(Search::Nobody(problems.join("; "))),
+        }
     }
 
     fn others(&self) -> impl Iterator<Item = &String> {
@@ -99,59 +117,26 @@ impl Bootstrap {
     }
 
     fn token(&self, cluster_id: &str, ca_pin: CaPin, address: &str) -> JoinToken {
-        let hash = blake3::keyed_hash(&self.secret, format!("join {address}").as_bytes());
-        let mut secret = [0; 16];
-        secret.copy_from_slice(&hash.as_bytes()[..16]);
+        let secret = self.token_secret(address);
         let endpoints = self.peers.iter().filter(|peer| *peer != address);
         JoinToken::derived(cluster_id, ca_pin, endpoints.cloned().collect(), secret)
     }
 
-    /// Registers the tokens of the replicas that have never been members, until all were. A removed one does not come back
-    /// by itself.
-    pub(super) async fn admit_others(self, context: Arc<NodeContext>, pin: CaPin) {
-        while !context.closing.is_cancelled() {
-            let missing: Vec<_> = context.read(|state| {
-                let joined = |peer: &String| state.members().any(|one| *one.address == **peer);
-                self.others()
-                    .filter(|peer| !joined(peer))
-                    .cloned()
-                    .collect()
-            });
-            if missing.is_empty() && context.read(|state| state.cluster().is_some()) {
-                return;
-            }
-            for peer in missing {
-                let token = self.token(&context.cluster, pin, &peer);
-                self.register(&context, &token).await;
-            }
-            tokio::time::sleep(CHECK_INTERVAL).await;
-        }
+    /// The digest of the token of each address.
+    pub(super) fn token_digests(&self) -> BTreeMap<String, TokenDigest> {
+        let digest = |peer: &String| (peer.clone(), TokenDigest::of(&self.token_secret(peer)));
+        self.peers.iter().map(digest).collect()
     }
 
-    async fn register(&self, context: &NodeContext, token: &JoinToken) {
-        let digest = TokenDigest::from_bytes(token.digest());
-        if context.read(|state| state.cluster().is_none() || state.token(digest).is_some()) {
-            return;
-        }
-        let body = Body::TokenCreate(log::TokenCreate {
-            digest: Bytes::copy_from_slice(&token.digest()),
-            role: v1::Role::Voter.into(),
-            expires_at_ms: context.replica.now_ms() + TOKEN_TTL_MS,
-            name: String::new(),
-        });
-        let deadline = std::time::Instant::now() + PROPOSAL_TIMEOUT;
-        let registered = context.propose_own(context.author(), String::new(), body, deadline);
-        if let Err(status) = registered.await {
-            tracing::debug!(%status, "a replica cannot join yet");
-        }
+    fn token_secret(&self, address: &str) -> [u8; 16] {
+        let hash = blake3::keyed_hash(&self.secret, format!("join {address}").as_bytes());
+        let mut secret = [0; 16];
+        secret.copy_from_slice(&hash.as_bytes()[..16]);
+        secret
     }
 }
 
 const MIN_SECRET_CHARACTERS: usize = 32;
-/// It is registered again when it has expired. The clock that decides may be behind this one.
-const TOKEN_TTL_MS: u64 = limits::TOKEN_TTL_MS / 2;
-const CHECK_INTERVAL: Duration = Duration::from_millis(200);
-const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 mod tests {

@@ -24,20 +24,30 @@ enum Answer {
     Superseded(Box<SignedGeneration>),
 }
 
-pub(super) async fn check(dir: &NodeDir, instance: &Instance) -> Result<(), StartError> {
+/// What the check has found.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// Where this member runs already.
+    other: Option<String>,
+    /// It has asked other members, and none has answered.
+    pub(super) is_alone: bool,
+}
+
+pub(super) async fn check(dir: &NodeDir, instance: &Instance) -> Result<Survey, StartError> {
     if dir.is_first_start() {
-        return Ok(());
+        return Ok(Survey::default());
     }
     // A folder that was refused before also asks, so that the finding lasts as long as the attempts.
-    let refusal = match find_other(dir, instance).await? {
-        Some(other) => Some(dir.mark_cloned(&other)),
+    let survey = survey(dir, instance).await?;
+    let refusal = match &survey.other {
+        Some(other) => Some(dir.mark_cloned(other)),
         None => dir.cloned(),
     };
-    refusal.map_or(Ok(()), |why| Err(StartError::Cloned(why)))
+    refusal.map_or(Ok(survey), |why| Err(StartError::Cloned(why)))
 }
 
 /// Asks the peers, and whatever is at this member's own addresses.
-async fn find_other(dir: &NodeDir, instance: &Instance) -> Result<Option<String>, StartError> {
+async fn survey(dir: &NodeDir, instance: &Instance) -> Result<Survey, StartError> {
     let (own, advertise) = (
         dir.configuration().name.as_str(),
         &dir.configuration().advertise,
@@ -49,6 +59,7 @@ async fn find_other(dir: &NodeDir, instance: &Instance) -> Result<Option<String>
     nodes.insert((own.to_owned(), advertise.clone()));
     nodes.extend(dir.moved_peers()?);
     let mut pending_peers = nodes.iter().filter(|(name, _)| name != own).count();
+    let has_peers = pending_peers > 0;
     let mut answers = FuturesUnordered::new();
     for (name, address) in &nodes {
         answers.push(async move {
@@ -66,7 +77,8 @@ async fn find_other(dir: &NodeDir, instance: &Instance) -> Result<Option<String>
             deadline = deadline.min(Instant::now() + GRACE);
         }
         let Ok(Some((is_peer, answer))) = timeout_at(deadline, answers.next()).await else {
-            return Ok(other);
+            let is_alone = has_peers && !has_answer;
+            return Ok(Survey { other, is_alone });
         };
         pending_peers -= usize::from(is_peer);
         has_answer |= answer.is_some();

@@ -11,9 +11,16 @@ mod metric_help;
 mod runtime;
 mod services;
 
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    io,
+    net::SocketAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use holdfast_client::Client;
+use holdfast_core::TokenDigest;
 use holdfast_kernel::{
     access::Caller,
     api::serving::Running,
@@ -134,7 +141,7 @@ impl Node {
         let audit_settings = audit::Settings::load(dir.path())?;
         let generation = Generation::new(dir.generation()?);
         let instance = Instance::new(tls.clone(), generation.revision());
-        clones::check(&dir, &instance).await?;
+        let survey = clones::check(&dir, &instance).await?;
         let (listener, address) = bind(&configuration.listen).await?;
         let etcd = match &configuration.etcd {
             Some(listen) => Some(bind(listen).await?),
@@ -178,6 +185,10 @@ impl Node {
                 .as_ref()
                 .map_or_else(String::new, |(_, address)| configuration.etcd_url(*address)),
         }));
+        let is_only_voter = context.replica.status().voters == [context.id].into();
+        context
+            .lacks_quorum
+            .store(survey.is_alone && !is_only_voter, Ordering::Relaxed);
         // Before the first connection, so that members are recognised by their keys.
         context.trust.follow(&context.replica.store().view());
         let (local, locals) = mpsc::channel(MAX_PENDING_LOCAL_CONNECTIONS);
@@ -229,7 +240,13 @@ impl Node {
         })
     }
 
+    /// Lets the replicas at these addresses join with the tokens that have these digests.
+    pub(crate) fn admit(&self, replicas: BTreeMap<String, TokenDigest>) {
+        self.context.listed_replicas.get_or_init(|| replicas);
+    }
+
     /// Runs a task that ends with the node.
+    #[cfg(feature = "programs")]
     pub(crate) fn run_in_background<F>(&self, task: impl FnOnce(Arc<NodeContext>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -284,6 +301,7 @@ impl Node {
         let cache_key = self.context.keys.node().map(NodeKey::cache_key);
         Client::of_replica(self.channel(), &self.context.cluster, cache_key)
             .named_after(self.context.name.as_str())
+            .following_quorum(self.context.lacks_quorum.clone())
     }
 
     /// A channel for the generated clients of `holdfast_proto::v1`, as [`Node::client`] uses it.

@@ -112,18 +112,21 @@ async fn secrets_need_a_recovery_key_and_no_other_program() {
 }
 
 #[tokio::test]
-async fn identically_deployed_replicas_form_one_cluster() {
+async fn identically_deployed_replicas_form_one_cluster_and_replace_a_lost_folder() {
     const SECRET: &str = "a secret of at least 32 characters, random in reality";
     let folder = tempfile::tempdir().unwrap();
     let addresses = [free_address(), free_address(), free_address()];
-    let start = async |index: usize| {
+    let replica = |index: usize| {
         let name = format!("n{index}");
         let node = Embedded::new(folder.path().join(&name)).name(name);
-        let node = node.listen(&addresses[index]).bootstrap(SECRET, &addresses);
-        let node = node.start().await.unwrap();
+        node.listen(&addresses[index]).bootstrap(SECRET, &addresses)
+    };
+    let start = async |index: usize| {
+        let node = replica(index).start().await.unwrap();
         node.ready_within(TIMEOUT).await.unwrap();
         node
     };
+    let refusal = async |replica: Embedded| replica.start().await.err().unwrap().to_string();
     // The first address is the last to start.
     let (third, second, first) = tokio::join!(start(2), start(1), async {
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -137,8 +140,33 @@ async fn identically_deployed_replicas_form_one_cluster() {
     let stranger = Embedded::new(folder.path().join("x"))
         .name("x")
         .listen(free_address());
-    let refused = stranger.bootstrap(SECRET, &addresses).start().await;
-    assert!(refused.err().unwrap().to_string().contains("is not among"));
+    let why = refusal(stranger.bootstrap(SECRET, &addresses)).await;
+    assert!(why.contains("is not among"), "{why}");
+
+    let lose = async |node: Node| {
+        let (id, dir) = (node.replica().id(), node.dir().path().to_owned());
+        node.shutdown().await;
+        std::fs::remove_dir_all(dir).unwrap();
+        id
+    };
+    let lost = lose(first).await;
+    let why = refusal(replica(0).bootstrap(SECRET.repeat(2), &addresses)).await;
+    assert!(why.contains("does not match the bootstrap secret"), "{why}");
+    let why = refusal(replica(0)).await;
+    assert!(
+        why.contains("lost its folder") && why.contains("member remove n0"),
+        "{why}"
+    );
+    let admin = second.client().with_timeout(TIMEOUT);
+    admin.cluster().remove(lost).await.unwrap();
+    let first = start(0).await;
+    assert_ne!(first.replica().id(), lost);
+    assert!(first.client().get("shop/greeting").await.unwrap().is_some());
+
+    // The removal has admitted the address once.
+    lose(first).await;
+    let why = refusal(replica(0).name("another")).await;
+    assert!(why.contains("lost its folder"), "{why}");
 }
 
 #[tokio::test]

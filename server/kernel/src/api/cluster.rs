@@ -5,6 +5,7 @@
 //! received the request.
 
 mod join;
+mod listed;
 mod removal;
 mod replacement;
 mod rotation;

@@ -25,14 +25,15 @@ pub(crate) mod stalls;
 pub(crate) mod traffic;
 
 use std::{
+    collections::BTreeMap,
     sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant, SystemTime},
 };
 
-use holdfast_core::{Role, State};
+use holdfast_core::{Role, State, TokenDigest};
 use holdfast_proto::{NodeId, NodeName, peer::v1::node_client::NodeClient, v1};
 use holdfast_raft::{Leadership, PeerNode, Replica};
 use tokio::sync::watch;
@@ -91,11 +92,15 @@ pub struct NodeContext {
     /// [`Replica::membership_index`], as of a moment ago.
     pub(crate) members_version: AtomicU64,
     pub in_flight: InFlight,
+    /// For replicas that share a secret: the digest of the join token of each address.
+    pub listed_replicas: OnceLock<BTreeMap<String, TokenDigest>>,
 
     // Its health.
     pub fence: Fence,
     /// Whether a majority of the voters responds.
     pub quorum: watch::Sender<bool>,
+    /// Whether the node has looked for a majority in vain. Unlike `quorum`, it tells that from not having looked yet.
+    pub lacks_quorum: Arc<AtomicBool>,
     pub outage: Outage,
     pub observed: Observations,
     /// What needed attention a moment ago.
@@ -156,6 +161,8 @@ impl NodeContext {
             renewals: Renewals::default(),
             fence: Fence::down(),
             quorum: watch::Sender::new(false),
+            lacks_quorum: Arc::default(),
+            listed_replicas: OnceLock::new(),
             outage: Outage::default(),
             members_version: AtomicU64::new(0),
             observed: Observations::default(),

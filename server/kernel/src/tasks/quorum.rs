@@ -3,7 +3,7 @@
 //! Nodes that answer and a known leader prove neither: the leader or its majority may have ended, and disks may hang.
 
 use std::{
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     time::{Duration, Instant},
 };
 
@@ -33,6 +33,7 @@ async fn probe_reads(context: &NodeContext) {
         }
         let changed = |known: &mut bool| std::mem::replace(known, has_quorum) != has_quorum;
         context.quorum.send_if_modified(changed);
+        context.lacks_quorum.store(!has_quorum, Ordering::Relaxed);
         let (status, health) = (context.replica.status(), context.replica.health());
         context
             .observed

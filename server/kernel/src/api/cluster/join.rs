@@ -12,7 +12,7 @@ use holdfast_proto::{
 use http::Extensions;
 use tonic::Status;
 
-use super::{ClusterService, members};
+use super::{ClusterService, listed, members};
 use crate::{
     access::Caller,
     admission::Body,
@@ -129,11 +129,12 @@ pub(super) async fn join(
         public_key: public_key.der().clone(),
     });
     let author = format!("node/{name}");
+    let digest = TokenDigest::from_bytes(token.digest());
+    listed::prepare_join(context, digest, &request.address, &public_key, deadline).await?;
     // Everyone can call this method, so only callers with a valid token are recorded.
     context.barrier(deadline).await?;
     check_no_rotation(context)?;
     check_version(context, request.commands_version)?;
-    let digest = TokenDigest::from_bytes(token.digest());
     if context.read(|state| state.token(digest).is_some()) {
         let entry = Entry::by_caller(Caller::among(caller).who(), action::JOIN)
             .target(format!("{name} at {}", request.address))

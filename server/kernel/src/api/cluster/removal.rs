@@ -16,7 +16,7 @@ use holdfast_core::{Member, State};
 use holdfast_proto::{NodeId, Timestamp, log::v1 as log, v1};
 use tonic::Status;
 
-use super::{ClusterService, is_witness, rotation, status, transfer};
+use super::{ClusterService, is_witness, listed, rotation, status, transfer};
 use crate::{
     access::Caller,
     admission::Body,
@@ -46,8 +46,14 @@ pub(super) async fn remove(
     context.barrier(deadline).await?;
     rotation::check_caller(context, caller, |cause| cause.member == Some(id))?;
     let is_removed = |state: &State| state.member(id).is_some_and(|member| member.removed);
-    if !context.read(is_removed) {
+    let is_member = !context.read(is_removed);
+    if is_member {
         release_vote(context, id, deadline).await?;
+    }
+    if !request.compromised {
+        listed::allow_return(context, id, deadline).await?;
+    }
+    if is_member {
         let body = Body::MemberRemove(log::MemberRemove {
             id: id.0,
             heard_at_ms: heard_at_ms(context, id, deadline).await,

@@ -128,6 +128,7 @@ impl Verifier<PinnedAuthority> {
 pub struct DerivedCluster {
     secret: [u8; 32],
     found: Mutex<Option<(String, CaPin)>>,
+    has_met_node: AtomicBool,
 }
 
 impl DerivedCluster {
@@ -135,6 +136,7 @@ impl DerivedCluster {
         Self {
             secret,
             found: Mutex::default(),
+            has_met_node: AtomicBool::new(false),
         }
     }
 }
@@ -158,6 +160,12 @@ impl Verifier<DerivedCluster> {
     pub fn cluster(&self) -> Option<(String, CaPin)> {
         self.0.found.lock().clone()
     }
+
+    /// Whether the server was a node of any cluster.
+    #[doc(hidden)]
+    pub fn has_met_node(&self) -> bool {
+        self.0.has_met_node.load(Ordering::Relaxed)
+    }
 }
 
 impl Check for DerivedCluster {
@@ -170,6 +178,7 @@ impl Check for DerivedCluster {
         let Identity::Node { cluster, .. } = identity(end_entity)? else {
             return Err(Error::General(WRONG_SECRET.to_owned()));
         };
+        self.has_met_node.store(true, Ordering::Relaxed);
         for certificate in intermediates {
             let Ok((_, parsed)) = X509Certificate::from_der(certificate) else {
                 continue;
