@@ -299,7 +299,7 @@ impl Set {
             && self.agenda.is_free()
             && self.uptake.note_proof(installed)
         {
-            self.versions.shelf.previous = None;
+            self.versions.shelf.drop_step_before_proof();
             self.edits.memory.packaged_before.clear();
         }
     }

@@ -3,6 +3,7 @@
 mod capture;
 mod changes;
 mod failover;
+mod going_back;
 mod model;
 mod rules;
 

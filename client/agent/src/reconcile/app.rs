@@ -121,6 +121,16 @@ pub(super) fn is_own_save(context: &Context, record: &Record, built: &Built) -> 
         && base.changes_to(&next.manifest).iter().all(is_own)
 }
 
+/// Whether no file differs from the installed ones.
+pub(super) fn has_installed_entries(record: &Record, built: &Built) -> bool {
+    let base = record
+        .installed
+        .as_ref()
+        .and_then(|it| it.manifest.as_ref());
+    let both = base.zip(built.desired.app.as_ref());
+    both.is_some_and(|(base, next)| base.changes_to(&next.manifest).is_empty())
+}
+
 /// Going back removes no captured file. The result keeps the digest of the kept files.
 pub(super) fn with_captured_files(
     context: &Context,

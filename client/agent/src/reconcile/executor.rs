@@ -206,6 +206,11 @@ impl Executor {
             self.journal.note_same_files(&newest.desired);
             self.installed = Some(Arc::clone(newest));
         }
+        if let Some(newest) = self.source.newest().filter(|it| !it.files.is_staged)
+            && self.shelf.note_publication(newest, &mut self.journal).await
+        {
+            self.mailbox.tell(self.shelf.event());
+        }
         offer.map(Outcome::Built).ok_or(Outcome::Aborted)
     }
 

@@ -124,6 +124,22 @@ impl Shelf {
         note_recipe(journal, slot, recipe).await;
     }
 
+    /// Files that were kept during their trial have its revision, which gives other files on the other nodes. When they are
+    /// published, this keeps them again. Returns whether it has.
+    pub(super) async fn note_publication(&mut self, newest: &Built, journal: &mut Journal) -> bool {
+        let mut has_changed = false;
+        for slot in Slot::ALL {
+            if let Stored::Files(kept) = self.stored[slot as usize]
+                && kept.is_staged
+                && kept.digest == newest.files.digest
+            {
+                self.keep(slot, newest, journal).await;
+                has_changed = true;
+            }
+        }
+        has_changed
+    }
+
     pub(super) async fn discard(&mut self, slot: Slot, journal: &mut Journal) {
         self.states[slot as usize].discard().await;
         self.stored[slot as usize] = Stored::Empty;

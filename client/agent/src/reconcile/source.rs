@@ -180,6 +180,7 @@ impl Source {
             files: built.files,
             is_confirmed,
             is_own_save: app::is_own_save(&self.context, &journal.record, &built),
+            is_only_restart: app::has_installed_entries(&journal.record, &built),
             shortcoming: held_back,
             interruption: feed_problem,
             turns: self.turns(&journal.record, &built).await,

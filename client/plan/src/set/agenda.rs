@@ -3,8 +3,8 @@
 //! The order is: learn the state, install, load, publish, and then keep the shelf in order.
 
 use super::{
-    Activity, Digest, Doubt, Effect, Publication, Purpose, Role, Set, Source, Task, UnitKind,
-    Wanted,
+    Activity, Digest, Doubt, Effect, Evidence, Publication, Purpose, Role, Set, Source, Task,
+    UnitKind, Wanted,
 };
 use crate::{Time, time::Clock};
 
@@ -232,7 +232,11 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
     let is_save =
         newest.is_some_and(|built| built.is_own_save) && set.versions.rejection().is_none();
     let is_trial_save = is_save && set.uptake.doubt() == Doubt::OnTrial;
-    if newest.is_some() && is_other && !is_trial_save && is_worth_a_return(set) {
+    // The restart puts the last change to its first real test.
+    let tests_last_change = newest.is_some_and(|built| built.is_only_restart)
+        && set.uptake.loading.evidence() == Some(Evidence::Signalled);
+    let is_next_step = is_other && !is_trial_save && !tests_last_change;
+    if newest.is_some() && is_next_step && is_worth_a_return(set) {
         let candidate = set.uptake.candidate().filter(|_| is_save);
         if let Some(task) = set.versions.make_previous(candidate) {
             return shelve(task);

@@ -78,7 +78,7 @@ impl Findings {
             set.uptake.loading.evidence(),
             Some(Evidence::InPlace | Evidence::Unread)
         );
-        let is_news = works && (was_loaded || rejection.is_some());
+        let is_news = works && !versions.newest.is_unknown() && (was_loaded || rejection.is_some());
         let running = versions.installed.filter(|it| is_news && !it.is_staged);
         let is_staged = versions.newest.built().is_some_and(|it| it.files.is_staged);
         Self {

@@ -37,6 +37,8 @@ pub struct Built {
     pub is_confirmed: bool,
     /// Whether they differ from the installed ones only by what the service has saved on this node.
     pub is_own_save: bool,
+    /// Whether they differ from the installed ones only by a request to restart.
+    pub is_only_restart: bool,
     /// What they lack. They are installed nevertheless.
     pub shortcoming: Option<String>,
     /// Why the values no longer follow the cluster.

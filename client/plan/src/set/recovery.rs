@@ -14,7 +14,7 @@ use crate::{Time, time::Clock};
 pub(crate) fn recover(now: Time, suspects: &mut [&mut Set], failure: &Failure) -> bool {
     let mut has_next = false;
     for set in suspects.iter_mut() {
-        has_next |= step_back(set, now, failure);
+        has_next |= undo_edits_first(set, failure) || step_back(set, now, failure);
     }
     if has_next {
         return true;
@@ -61,6 +61,21 @@ fn deserves_a_start(set: &Set, failure: &Failure) -> bool {
     let is_late =
         !matches!(failure, Failure::Refusal { .. }) && set.uptake.loading.failures().is_none();
     set.versions.rejection().is_some() && can_start && is_late && set.uptake.is_untouched()
+}
+
+/// The edits are the last change if the service has only saved since its proven files, or if the store has undone the last
+/// push. Going back would then drop files that have worked.
+fn undo_edits_first(set: &mut Set, failure: &Failure) -> bool {
+    let versions = &set.versions;
+    let (Some(installed), Failure::Start(_)) = (set.digest(), failure) else {
+        return false;
+    };
+    let are_last_change =
+        set.uptake.doubt() == Doubt::None || versions.shelf.is_first_step(installed);
+    let would_begin_to_go_back = versions.rejection().is_none()
+        && versions.fallback.rounds(installed) == 0
+        && versions.next_step(&set.usage.shared, false).is_some();
+    are_last_change && would_begin_to_go_back && set.edits.set_aside()
 }
 
 fn step_back(set: &mut Set, now: Time, failure: &Failure) -> bool {

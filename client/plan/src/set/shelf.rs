@@ -92,6 +92,15 @@ impl Shelf {
         files.is_some_and(|files| files.digest == digest)
     }
 
+    /// Files with later saves than the proven ones stay the first step back.
+    pub(super) fn drop_step_before_proof(&mut self) {
+        let proven = self.proven().map_or(0, |files| files.revision);
+        let previous = self.previous.and_then(|slot| self.get(slot));
+        if previous.is_none_or(|files| files.since <= proven) {
+            self.previous = None;
+        }
+    }
+
     pub(super) fn slot_of(&self, digest: Digest) -> Option<Slot> {
         self.find(|files| files.digest == digest)
     }

@@ -27,6 +27,8 @@ pub(super) struct Versions {
     obstacle: Option<(String, Retry)>,
     /// The last revision that the holder has rejected, with its files if they could be found out.
     rejected_by_holder: (u64, Option<Digest>),
+    /// The revision that the holder uses, with its files once they are fetched. The shelf may know them by a later revision.
+    used_by_holder: (u64, Option<Digest>),
     /// Whether the shelf has files of a history that the cluster no longer has.
     is_shelf_void: bool,
 }
@@ -118,6 +120,13 @@ impl Versions {
     }
 
     pub(super) fn shelved(&mut self, slots: [Stored; 3]) {
+        for slot in slots {
+            if let Stored::Files(files) = slot
+                && files.are_of(self.used_by_holder.0)
+            {
+                self.used_by_holder.1 = Some(files.digest);
+            }
+        }
         self.shelf.update(slots);
         // Files that have become proven move to their slot.
         if let Some(rejection) = &mut self.fallback.rejection
@@ -129,9 +138,10 @@ impl Versions {
                 .unwrap_or(rejection.instead);
         }
         let kept = Slot::ALL.into_iter().filter_map(|it| self.shelf.get(it));
+        // After a restart, only the shelf knows whether the installed files are those of a trial.
         for files in kept {
             if let Some(installed) = &mut self.installed
-                && files.revision > installed.revision
+                && (files.revision > installed.revision || files.is_staged)
             {
                 installed.extend(files, None);
             }
@@ -335,7 +345,10 @@ impl Versions {
         if rejected.is_none() && !is_behind {
             return None;
         }
-        let Some(slot) = self.shelf.find(|files| files.are_of(running)) else {
+        let is_used =
+            |it: &Files| it.are_of(running) || self.used_by_holder == (running, Some(it.digest));
+        let Some(slot) = self.shelf.find(is_used) else {
+            self.used_by_holder = (running, None);
             let free = self.shelf.free_slot(&[self.digest()])?;
             let task = self
                 .shelf

@@ -191,6 +191,7 @@ fn build(world: &mut World, node: usize) -> Offer {
         is_confirmed: !machine.is_cut_off,
         is_own_save: manifest.restart == installed.restart
             && differences(installed.tree, manifest.tree).all(is_own),
+        is_only_restart: manifest.tree == installed.tree,
         ..Built::default()
     })
 }

@@ -51,7 +51,8 @@ impl Push {
         {
             return Err(CommandError::failed(format!(
                 "this node has rejected the stored files; nothing was published. Add --force to replace them with the files here, or \
-                 use `kvctl app rollback {name}` first"
+                 use `kvctl app rollback {name}` first. `kvctl app rollback {name} --to {} --restart` tries the stored files again",
+                stored.written
             )));
         }
         let mut local = scan(&scope, &base)?;
