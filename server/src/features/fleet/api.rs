@@ -19,6 +19,7 @@ use holdfast_kernel::{
     context::{NodeContext, deadline},
     status::invalid,
 };
+use holdfast_model::certificate::ENCRYPTS_ITEM;
 use holdfast_model::finding::AGENTS;
 use holdfast_proto::{
     KeyRange, Timestamp, limits,
@@ -256,7 +257,12 @@ fn chosen(state: &State, request: &v1::FleetForgetRequest, now: Timestamp) -> Ve
                 .is_none_or(|instance| **instance == *key.instance)
     };
     let reports = state.fleet().reports(&request.prefix);
+    // An encryptor is neither a set nor a configuration.
+    let encrypts = |items: &[v1::FleetItem]| items.iter().any(|it| it.name == ENCRYPTS_ITEM);
     let meant = reports
+        .filter(|(key, reported)| {
+            request.set.is_none() || !key.set.is_empty() || !encrypts(reported.report.items())
+        })
         .filter(|(key, reported)| is_meant(key) && (!request.stale || reported.is_stale(now)));
     meant.map(|(key, _)| key.clone()).collect()
 }

@@ -89,7 +89,7 @@ fn encryptor(client: &Client, subject: &Subject) -> CertificateLoader<Certificat
     let loader = client
         .certificates()
         .live_encryptor("data".parse().unwrap());
-    loader.cache(subject.files.join("cache")).instance("writer")
+    loader.cache(subject.files.join("cache"))
 }
 
 /// A node with the certificate `data`.
@@ -120,15 +120,15 @@ async fn stopped_services_hold_up_a_renewal_and_a_retirement_and_are_named() {
     subject.run("certificate renew data").await.success();
     let status = subject.run("certificate status data").await.success();
     assert_eq!(status.matches("older").count(), 1, "{status}");
-    let (_, advice) = status.trim_end().split_once("  kvctl ").unwrap();
-    subject.run(advice).await.success();
+    let (_, advice) = status.trim_end().split_once("\n  kvctl ").unwrap();
+    subject.run(&advice.replace(" ''", "=")).await.success();
     until_active(&subject).await;
 
     let retire = format!("certificate retire data {} --yes", first.as_str().unwrap());
     subject
         .run(&retire)
         .await
-        .fails(1, &["may still encrypt", "--instance writer"]);
+        .fails(1, &["may still encrypt", "delete its cache"]);
     let writer = encryptor(&client, &subject).open().await.unwrap();
     let is_retired = || async {
         subject

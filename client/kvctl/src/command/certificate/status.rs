@@ -1,21 +1,18 @@
 //! `certificate status`: which nodes have installed a certificate, as their agents report.
 
 use holdfast_client::{
-    FleetEntry, Subject,
+    Client, FleetEntry, Subject,
     certificates::{CertificateName, CertificatePurpose, StoredCertificate},
 };
 use holdfast_model::{
-    advice::forget_command,
+    advice::{forget_command, quoted},
     certificate::{DECRYPTS_ITEM, ENCRYPTS_ITEM},
 };
 use serde_json::{Value as Json, json};
 
 use super::{missing, parse_name};
 use crate::{
-    convert::{
-        duration,
-        text::{escape, hex},
-    },
+    convert::{duration, text::hex},
     error::CommandError,
     session::Session,
 };
@@ -63,6 +60,7 @@ impl Status {
                 node.hook.clone(),
                 node.heard.clone(),
                 node.problem.clone(),
+                node.identity.clone(),
             ]
         });
         let headings = [
@@ -72,15 +70,18 @@ impl Status {
             "HOOK AND PROBE",
             "LAST REPORT",
             "PROBLEM",
+            "IDENTITY",
         ];
         output.rows(headings, rows.collect())?;
-        for entry in fleet.entries.iter().filter(|it| is_awaited(it, &found)) {
+        for entry in awaited(&client, &fleet.entries, &found).await {
             output.line(format_args!(
-                "The renewal waits for {} of {}. Start it, or if it will not return, run:\n  {}",
-                escape(&entry.instance),
-                entry.identity,
-                forget_command(&self.name.prefix(), &entry.identity, &entry.instance)
+                "The renewal waits for {} of {}. Start it, or continue without it:",
+                entry.instance, entry.identity
             ))?;
+            let command = forget_command(&self.name.prefix(), &entry.identity, &entry.instance);
+            // With the set, the report of its encryptor stays, for which a retirement waits.
+            let set = quoted(entry.report.subject.set_name().unwrap_or_default());
+            output.line(format_args!("  {command} --set {set}"))?;
         }
         Ok(())
     }
@@ -91,6 +92,7 @@ pub(crate) struct Installed {
     pub(crate) node: String,
     /// `newest`, `older` or `none`.
     pub(crate) state: &'static str,
+    identity: String,
     sha256: Option<String>,
     pub(crate) certificate: String,
     pub(crate) hook: String,
@@ -106,11 +108,11 @@ impl Installed {
         let result = |name| item(name).map_or_else(String::new, |item| item.result.clone());
         let sha256 = item("certificate").map(|item| hex(&item.digest));
         let node = entry.report.node.clone();
-        let is_awaited = is_awaited(entry, stored);
+        let lacks_next = lacks_next(entry, stored);
         let mut problem = entry.report.detail.clone();
-        if is_awaited {
+        if lacks_next {
             let separator = if problem.is_empty() { "" } else { "; " };
-            problem = format!("the renewal waits for it{separator}{problem}");
+            problem = format!("it lacks the next version{separator}{problem}");
         }
         let mut certificate = result("certificate");
         if item(ENCRYPTS_ITEM).is_some() {
@@ -120,11 +122,12 @@ impl Installed {
             node: node.unwrap_or_else(|| entry.instance.clone()),
             state: match &sha256 {
                 None => "none",
-                Some(installed) if Some(installed.as_str()) == in_use(stored) && !is_awaited => {
+                Some(installed) if Some(installed.as_str()) == in_use(stored) && !lacks_next => {
                     "newest"
                 }
                 Some(_) => "older",
             },
+            identity: entry.identity.clone(),
             sha256,
             certificate,
             hook: result("hook"),
@@ -143,6 +146,7 @@ impl Installed {
             "hook": self.hook,
             "served": self.served,
             "problem": self.problem,
+            "identity": self.identity,
         })
     }
 }
@@ -152,8 +156,23 @@ fn in_use(stored: &StoredCertificate) -> Option<&str> {
     Some(&stored.chain.as_ref()?.as_ref().ok()?.info().fingerprint)
 }
 
+/// The instances for which the next version waits. Revoked ones do not count, but not every caller may find out which they are.
+async fn awaited<'a>(
+    client: &Client,
+    all: &'a [FleetEntry],
+    stored: &StoredCertificate,
+) -> Vec<&'a FleetEntry> {
+    let mut awaited = Vec::from_iter(all.iter().filter(|it| lacks_next(it, stored)));
+    if !awaited.is_empty() {
+        let mut revoked = client.access().identities().await.unwrap_or_default();
+        revoked.retain(|it| it.revoked_at.is_some());
+        awaited.retain(|entry| revoked.iter().all(|it| it.identity != entry.identity));
+    }
+    awaited
+}
+
 /// Whether an instance decrypts with the certificate, and lacks the private key of its next version.
-fn is_awaited(entry: &FleetEntry, stored: &StoredCertificate) -> bool {
+fn lacks_next(entry: &FleetEntry, stored: &StoredCertificate) -> bool {
     let purpose = stored.settings.as_ref().map(|it| it.purpose);
     let (Some(next), Ok(CertificatePurpose::Encryption)) = (&stored.next, purpose) else {
         return false;
