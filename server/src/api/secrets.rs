@@ -32,7 +32,7 @@ use tonic::{Request, Response, Status};
 
 use crate::{
     api::kv,
-    features::{certificates::copies, transit},
+    features::{apps, certificates::copies, transit},
 };
 
 /// Implements `holdfast.v1.Secrets`.
@@ -233,7 +233,10 @@ impl Secrets for SecretsService {
         self.context.barrier(deadline).await?;
         self.context.admit(&write, deadline).await?;
         match self.context.rehearse(&write).await {
-            Ok(()) => transit::note_destruction(&self.context, &key, deadline).await?,
+            Ok(()) => {
+                transit::note_destruction(&self.context, &key, deadline).await?;
+                apps::destroy_copies(&self.context, &write, deadline).await?;
+            }
             Err(Failure::Refused(_)) => {}
             Err(failure) => return Err(failure.into()),
         }

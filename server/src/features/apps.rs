@@ -1,5 +1,6 @@
 //! The server's part of [apps](holdfast_model::app): it enforces their rules, and reports those that are damaged.
 
+mod copies;
 mod definition;
 mod files;
 mod findings;
@@ -24,7 +25,7 @@ use holdfast_model::{
 };
 use holdfast_proto::{Key, KeyRange};
 
-pub(crate) use self::definition::check_role;
+pub(crate) use self::{copies::destroy_copies, definition::check_role};
 
 /// Apps.
 pub(crate) struct Apps;

@@ -252,6 +252,16 @@ impl Operation {
         self
     }
 
+    /// Lets a put replace a secret with a plain value. For `kvctl`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replacing_secret(mut self) -> Self {
+        if let Some(v1::operation::Operation::Put(put)) = &mut self.0.operation {
+            put.replace_secret = true;
+        }
+        self
+    }
+
     fn wrap(operation: v1::operation::Operation) -> Self {
         Self(v1::Operation {
             operation: Some(operation),

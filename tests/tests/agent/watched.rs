@@ -86,6 +86,13 @@ async fn the_copy_is_restored_and_ends_with_its_setting() {
         .unwrap();
     agent.start().unwrap();
     until("the removal", || !agent.join("folder/watched").exists()).await;
+    put(&client, &[("app/value", "between")]).await;
+    until("the next task", || {
+        agent
+            .read("folder/current/conf/app.json")
+            .contains("between")
+    })
+    .await;
 
     // A folder of this name is now someone else's.
     agent.write(FILES[0], "mine").unwrap();

@@ -5,7 +5,8 @@
 
 use std::time::Duration;
 
-use holdfast_core::{Refusal, State, VersionId};
+use holdfast_core::{Refusal, State, ValueLocation, VersionId};
+use holdfast_disk::Store;
 use holdfast_proto::{Key, Value, v1};
 use holdfast_seal::{Context, Keyring, Kind, OsRandom, SecretBytes, envelope};
 use tonic::Status;
@@ -75,6 +76,28 @@ pub fn open_current(keys: &Keys, state: &State, key: &Key) -> Result<Option<Secr
         revision: entry.meta.revision,
     };
     open(keys, state, &id, entry.meta.version, payload).map(Some)
+}
+
+/// Decrypts any version that the history has. May read the disk. `None` if it is no secret.
+pub fn open_stored(
+    keys: &Keys,
+    store: &Store,
+    state: &State,
+    id: &VersionId,
+) -> Result<Option<SecretBytes>, Status> {
+    let value = match state.locate(id) {
+        Some(ValueLocation::Memory(entry)) => entry.value.clone(),
+        Some(ValueLocation::Disk(id)) => {
+            store.value(&id).map_err(|error| status::no_past(&error))?
+        }
+        None => return Ok(None),
+    };
+    match (state.sealed_version(id.key.as_bytes(), id.revision), value) {
+        (Some(sealed), Value::Sealed(payload)) => {
+            open(keys, state, id, sealed.version, &payload).map(Some)
+        }
+        _ => Ok(None),
+    }
 }
 
 /// Like [`open`], for a state that may be older than the keyring.

@@ -62,7 +62,7 @@ pub(super) fn review_certificates(review: &mut Review<'_>) -> Result<(), Failure
     Ok(())
 }
 
-/// `kvctl app add` sets the role of an app before its definition.
+/// Earlier releases set the role of an app before its definition.
 pub(crate) fn check_role(state: &State, role: &Role) -> Result<(), Violation> {
     let name = role.name().strip_prefix("app-").unwrap_or_default();
     let (Ok(app), Ok(certificate)) = (name.parse::<AppName>(), name.parse::<CertificateName>())

@@ -62,12 +62,8 @@ impl History<'_> {
             key: key.clone(),
             revision,
         };
-        let sealed = self.state.sealed_version(key.as_bytes(), revision);
-        let (Some(sealed), Some(Value::Sealed(payload))) = (sealed, self.value(&id)?) else {
-            return Ok(None);
-        };
-        let pem = envelopes::open(self.keys, self.state, &id, sealed.version, &payload)?;
-        Ok(stored::parse_key(&pem).ok())
+        let pem = envelopes::open_stored(self.keys, self.store, self.state, &id)?;
+        Ok(pem.and_then(|pem| stored::parse_key(&pem).ok()))
     }
 
     fn value(&self, id: &VersionId) -> Result<Option<Value>, Status> {

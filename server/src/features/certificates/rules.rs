@@ -111,7 +111,7 @@ fn check_retirement(state: &State, name: &CertificateName) -> Result<(), Violati
     let is_being_destroyed = stored::revision(state, &name.key(Part::Key)) == 0;
     match activation::outdated_encryptor(state, name) {
         Some(service) if !is_being_destroyed => Err(Violation(format!(
-            "{} of {} may still encrypt with an older version of {name}; start it, or if it will not return, run `{}`",
+            "{} of {} may still encrypt with an older version of {name}; start it, or delete its cache and run `{}`",
             quoted(&service.instance),
             service.identity,
             forget_command(&name.prefix(), &service.identity, &service.instance)
@@ -139,7 +139,7 @@ fn check_place(review: &Review<'_>, name: &CertificateName) -> Result<(), Violat
 }
 
 /// Data may be encrypted for a key, so it ends only when someone destroys it. The same holds for
-/// the service CA and for a pending request.
+/// a CA and for a pending request.
 fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Violation> {
     let [before, after] = [review.before, review.after]
         .map(|state| stored::settings(state, name).map(|it| it.purpose));
@@ -156,16 +156,23 @@ fn check_keys_kept(review: &Review<'_>, name: &CertificateName) -> Result<(), Vi
             )
         },
     )?;
+    // Whoever may use the new certificate could read the key of the CA in its history.
+    let is_ca = before == Some(Purpose::Ca) || *name == certificate::service_ca();
+    let ends_ca = before == Some(Purpose::Ca) && after.is_some_and(|it| it != Purpose::Ca);
+    require(!ends_ca || had.is_empty(), || {
+        format!(
+            "{name} has the key of a CA; use another name, or first run `kvctl certificate destroy {name}`"
+        )
+    })?;
     for (key, _) in had
         .iter()
         .filter(|(_, id)| !has.iter().any(|(_, kept)| kept == id))
     {
         let is_previous =
             certificate::of_part(key).is_some_and(|(_, version)| version.starts_with("previous/"));
-        require(
-            *name != certificate::service_ca() || after.is_some(),
-            || format!("services depend on {name}, which only `kvctl certificate destroy` removes"),
-        )?;
+        require(!is_ca || after.is_some(), || {
+            format!("services depend on {name}, which only `kvctl certificate destroy` removes")
+        })?;
         require(
             !is_encryption && (!is_previous || before == Some(Purpose::Ca)),
             || {

@@ -97,9 +97,12 @@ impl Definition {
         purpose: Option<CertificatePurpose>,
         chain: Option<&CertificateChain>,
     ) -> Result<(), Violation> {
+        // `openssl req -x509` also marks the certificate of a server as a CA.
+        let is_server = purpose == Some(CertificatePurpose::Tls)
+            && chain.is_some_and(|it| !it.info().names.is_empty());
         let is_ca = *name == certificate::service_ca()
             || purpose == Some(CertificatePurpose::Ca)
-            || chain.is_some_and(|it| it.info().is_ca);
+            || chain.is_some_and(|it| it.info().is_ca && !is_server);
         require(!is_ca, || {
             format!("{name} is a CA, and no app gets the key of a CA; choose another name")
         })?;

@@ -122,7 +122,11 @@ async fn a_lost_version_decrypts_returns_and_can_then_be_retired() {
         .await
         .unwrap();
     let secrets = cluster.client().await.unwrap().secrets();
-    secrets.destroy(LOST, Default::default()).await.unwrap();
+    // The cluster waits until the agents have reported the new version.
+    let is_destroyed = || async { secrets.destroy(LOST, Default::default()).await.ok() };
+    wait::until("the destruction", TIMEOUT, is_destroyed)
+        .await
+        .unwrap();
     until_refused(&caller, &lost).await;
 }
 
@@ -180,7 +184,14 @@ async fn a_retirement_counts_after_its_history_was_compacted() {
         cluster.client().await.unwrap(),
         "billing-data".parse().unwrap(),
     );
-    client.transit().retire(&name, 1, "").await.unwrap();
+    // The agent may have reported before it ended.
+    let is_retired = || async {
+        operator.ok("fleet forget --instance n1").await;
+        client.transit().retire(&name, 1, "").await.ok()
+    };
+    wait::until("the retirement", TIMEOUT, is_retired)
+        .await
+        .unwrap();
     let written = client.put("later", "change").await.unwrap();
     client.compact(written.revision).await.unwrap();
     served.start().await;

@@ -85,6 +85,11 @@ async fn an_administrator_alone_defines_an_app_and_destroys_what_it_no_longer_us
         .refused(&format!("secret destroy {MANIFEST} --yes"), "shop needs it")
         .await;
     owner.ok("app rollback shop").await;
+    // The same file is in use again, under another name.
+    let copy = content(&admin).await;
+    admin
+        .refused(&format!("secret destroy {older} --yes"), "shop needs it")
+        .await;
 
     // A rollback of all its keys keeps them together.
     let revision = admin.json("app history shop").await["versions"][1]["revision"].clone();
@@ -95,6 +100,10 @@ async fn an_administrator_alone_defines_an_app_and_destroys_what_it_no_longer_us
         .await;
     admin.ok(&format!("secret destroy {older} --yes")).await;
     assert!(!has_damage(&admin).await);
+    assert_ne!(copy, older);
+    admin
+        .refused("app rollback shop", "cannot read the files")
+        .await;
 
     // Only without its definition can an app lose parts.
     let content = content(&admin).await;
@@ -175,6 +184,52 @@ async fn an_app_gets_only_a_certificate_that_is_meant_for_it() {
             "key of a CA",
         )
         .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn add_leaves_alone_what_belongs_to_others() {
+    let (cluster, admin) = start(1).await;
+    admin
+        .ok("certificate issue web --dns a.test --dns b.test")
+        .await;
+    for options in [" --dns a.test", " --dns c.test --replace"] {
+        add(&cluster, &admin, "web", options).await.success();
+    }
+    let shown = admin.json("certificate show web").await;
+    assert_eq!(
+        shown["certificate"]["names"],
+        serde_json::json!(["c.test", "b.test"])
+    );
+
+    for name in ["r1", "r2", "r3"] {
+        let (wide, narrow) = tokio::join!(
+            add(&cluster, &admin, name, " --certificate web"),
+            add(&cluster, &admin, name, "")
+        );
+        assert_ne!(wide.code, narrow.code);
+        let role = admin.ok(&format!("role list app-{name}")).await;
+        assert_eq!(role.contains("certificates/web/"), wide.code == Some(0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_key_of_a_ca_is_not_left_in_the_history_of_another_certificate() {
+    let (cluster, admin) = start(1).await;
+    admin.ok("certificate issue web --dns web.test").await;
+    let certificate = admin
+        .ok("-o raw get certificates/service-ca/certificate")
+        .await;
+    let key = admin.ok("secret get certificates/service-ca/key").await;
+    let ca = file(&cluster, "ca.pem", &format!("{certificate}\n{key}\n"));
+    admin
+        .ok(&format!("certificate import corp --purpose ca --file {ca}"))
+        .await;
+    let issue = "certificate issue corp --purpose tls --dns a.test";
+    for line in [issue, "delete --prefix certificates/corp/"] {
+        admin.refused(line, "certificate destroy").await;
+    }
+    admin.ok("certificate destroy corp --yes").await;
+    admin.ok(issue).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -173,6 +173,16 @@ async fn no_ordinary_call_damages_a_record() {
         assert_eq!(after.get(key), before.get(key), "{key}");
     }
     caller.admin.ok("service stop job").await;
+
+    // A revealed key does not return without its marker.
+    let rollback = format!(
+        "rollback escrow/pc/disk/1 --to {}",
+        before["escrow/pc/disk/1"]
+    );
+    caller.admin.ok("delete --prefix escrow/pc/").await;
+    caller.admin.refused(&rollback, "was revealed").await;
+    caller.admin.ok("put escrow/pc/disk/1.revealed true").await;
+    caller.admin.ok(&rollback).await;
 }
 
 /// Returns the agent, which runs a service, takes part in a rollout, and has a socket.

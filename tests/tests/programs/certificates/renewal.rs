@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use holdfast_proto::v1::{SecretDestroyRequest, secrets_client::SecretsClient};
+use holdfast_tests::etcd::Endpoints;
 use holdfast_tests::harness::{
     program::{kvctl, kvctl_json},
     wait,
@@ -171,7 +173,20 @@ async fn service_ca_signs_while_clients_trust_further_cas() {
         .await
         .fails(1, &["would break"]);
     let destroy = ["secret", "destroy", "certificates/service-ca/key", "--yes"];
-    kvctl(&subject.context, &destroy).await.success();
+    kvctl(&subject.context, &destroy)
+        .await
+        .fails(1, &["needs this key"]);
+    // A request without an intent, as earlier releases send it.
+    let native = Endpoints {
+        urls: vec![format!("https://{}", subject.cluster.address(0))],
+        certificates: subject.cluster.context().ok(),
+    };
+    let request = SecretDestroyRequest {
+        key: destroy[2].into(),
+        ..SecretDestroyRequest::default()
+    };
+    let mut secrets = SecretsClient::new(native.channel(0).await.unwrap());
+    secrets.destroy(request).await.unwrap();
     kvctl(&subject.context, &issue("fourth"))
         .await
         .fails(1, &["no private key"]);

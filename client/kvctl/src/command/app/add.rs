@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_app::{App, Definition, Manifest, Scan, Scope, scan};
+use holdfast_app::{App, AppError, Definition, Manifest, Scan, Scope, scan};
 use holdfast_client::{
-    Expected, PutOptions, Retention, Transaction, certificates::CertificateName, limits,
+    Condition, Operation, Retention, Transaction, certificates::CertificateName, limits,
 };
 use serde_json::json;
 
@@ -102,9 +102,7 @@ impl Add {
         let app = self.app.connect(session).await?;
         check_addresses(&app, &definition).await?;
         let stored = app.client().get(name.definition_key()).await?;
-        let expected = stored
-            .as_ref()
-            .map_or(Expected::Absent, |it| Expected::At(it.entry.modified));
+        let defined_at = stored.as_ref().map_or(0, |it| it.entry.modified.get());
         let stored = stored.map(|found| Definition::read(found.value()).ok());
         if stored
             .as_ref()
@@ -153,26 +151,26 @@ impl Add {
             new_certificate,
         )
         .await?;
+        // One write decides between two commands at once.
+        let key = name.definition_key();
+        let mut defining = Transaction::new().when(Condition::unchanged(&key, defined_at));
+        if earlier.as_ref() != Some(&definition) {
+            defining =
+                defining.then(Operation::put(&key, definition.to_value()).replacing_secret());
+        }
         if manifest.entries != files.manifest.entries {
             app.upload(&files, &mut manifest, &new.contents).await?;
-            app.switch(&files, &manifest, Transaction::new(), "added".to_owned())
+            app.switch(&files, &manifest, defining, "added".to_owned())
                 .await?;
             app.collect(&[&files.manifest]).await?;
             session
                 .output
                 .info(format_args!("{name}: stored {summary}"));
+        } else if !app.client().transact(defining, "").await?.succeeded {
+            return Err(AppError::Conflict.into());
         }
-        // Last, so that an app exists only with all its parts.
-        if earlier.as_ref() != Some(&definition) {
-            let options = PutOptions {
-                expected: Some(expected),
-                replace_secret: true,
-                ..PutOptions::default()
-            };
-            app.client()
-                .put_with(name.definition_key(), definition.to_value(), options)
-                .await?;
-        }
+        let access = app.client().access();
+        access.set_role(name.role(), definition.rules(name)).await?;
         if self.no_attach {
             session.output.info(format_args!(
                 "next, run `kvctl app attach {name}` on each node"
@@ -215,7 +213,7 @@ impl Add {
     }
 }
 
-/// Creates the role and the certificate.
+/// Checks that the name of the role is free, and prepares the certificate and the history.
 async fn prepare(
     session: &Session,
     app: &App,
@@ -237,10 +235,6 @@ async fn prepare(
         )));
     }
     certificate.carry_out(session, app, definition).await?;
-    client
-        .access()
-        .set_role(name.role(), definition.rules(name))
-        .await?;
     if is_new {
         // By default, the history would keep few lists of many files, and no large file.
         let retention = Retention {

@@ -9,7 +9,8 @@ use crate::{error::CommandError, session::Session};
 pub(super) enum Plan {
     Nothing,
     Keep(CertificateName),
-    Issue(CertificateName),
+    /// With these names.
+    Issue(CertificateName, Vec<String>),
 }
 
 /// Fails if the app may not have the certificate, before anything is stored.
@@ -42,8 +43,19 @@ pub(super) async fn plan(
         .map_err(|why| CommandError::failed(format!("{why}; nothing was stored")))?;
     let has_other_names =
         definition.certificate.is_none() && earlier_names.is_some_and(|it| *it != definition.dns);
+    // Others may use the certificate for the names that the app has never had.
+    let mut names = definition.dns.clone();
+    let is_own = |name: &&String| {
+        let mut own = definition
+            .dns
+            .iter()
+            .chain(earlier_names.into_iter().flatten());
+        own.any(|it| it.eq_ignore_ascii_case(name))
+    };
+    let present = chain.iter().flat_map(|it| &it.info().names);
+    names.extend(present.filter(|it| !is_own(it)).cloned());
     Ok(match found.is_none() || has_other_names {
-        true => Plan::Issue(name),
+        true => Plan::Issue(name, names),
         false => Plan::Keep(name),
     })
 }
@@ -61,9 +73,9 @@ impl Plan {
                 "{} uses the certificate {name}; `kvctl certificate show {name}` shows its names",
                 app.name()
             )),
-            Self::Issue(name) => {
+            Self::Issue(name, names) => {
                 let certificate = IssueCertificate {
-                    names: definition.dns.clone(),
+                    names,
                     // The CryptoAPI, which many services of Windows use, has no other keys.
                     algorithm: definition.is_for_windows().then_some(KeyAlgorithm::Rsa3072),
                     ..IssueCertificate::default()
