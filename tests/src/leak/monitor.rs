@@ -32,11 +32,19 @@ impl Processes {
         let thread = std::thread::spawn(move || {
             let mut searched = Searched::default();
             let mut known = HashMap::new();
+            // Those that run already are searched only at the beginning and the end, which saves processor time.
+            let earlier = running();
+            search(&scanner, &earlier, &mut known, &mut searched);
             while !stopped.load(Ordering::Relaxed) {
-                search(&scanner, &mut known, &mut searched);
+                search(
+                    &scanner,
+                    &(&running() - &earlier),
+                    &mut known,
+                    &mut searched,
+                );
                 std::thread::sleep(POLL_INTERVAL);
             }
-            search(&scanner, &mut known, &mut searched);
+            search(&scanner, &running(), &mut known, &mut searched);
             searched
         });
         Self {
@@ -59,21 +67,24 @@ impl Drop for Processes {
     }
 }
 
+/// The ids of all processes.
+fn running() -> BTreeSet<u32> {
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    entries
+        .filter_map(|it| it.file_name().to_str()?.parse().ok())
+        .collect()
+}
+
 /// Searches what has changed since the last call.
-fn search(scanner: &Scanner, known: &mut HashMap<PathBuf, Vec<u8>>, searched: &mut Searched) {
-    let Ok(processes) = fs::read_dir("/proc") else {
-        return;
-    };
-    for process in processes.flatten() {
-        let path = process.path();
-        let is_process = path
-            .file_name()
-            .is_some_and(|name| name.as_encoded_bytes().iter().all(u8::is_ascii_digit));
-        if !is_process {
-            continue;
-        }
+fn search(
+    scanner: &Scanner,
+    processes: &BTreeSet<u32>,
+    known: &mut HashMap<PathBuf, Vec<u8>>,
+    searched: &mut Searched,
+) {
+    for process in processes {
         for name in ["cmdline", "environ"] {
-            let path = path.join(name);
+            let path = PathBuf::from(format!("/proc/{process}/{name}"));
             // It may have ended, or belong to another user.
             if let Ok(bytes) = fs::read(&path)
                 && !bytes.is_empty()
