@@ -46,8 +46,13 @@ fn every_line_of_the_script_is_recorded() {
 /// An intended change must show only if all programs are new.
 async fn repeat(release: &Release, mut shell: Shell, are_all_new: bool) {
     let mut problems = Vec::new();
+    let mut varying = VARYING.to_vec();
     for step in transcript::read(&release.recorded("commands.jsonl")) {
-        let difference = step.repeat(&mut shell, VARYING).await;
+        let difference = step.repeat(&mut shell, &varying).await;
+        // It writes one revision more than in earlier releases, which shifts all later ones.
+        if step.line.starts_with("kvctl transit retire") {
+            varying.extend(["revision", "created", "store_revision"]);
+        }
         if !step.note("changed").contains(&release.0.as_str()) {
             problems.extend(difference);
         } else if are_all_new && difference.is_none() {
