@@ -274,6 +274,9 @@ impl Set {
                 Some(rejected) => self.versions.fallback.confirm(rejected),
                 None => self.versions.fallback.forget(),
             }
+            if self.versions.rejection().is_none() && self.agenda.is_free() {
+                self.uptake.note_lasting(installed);
+            }
             if self.uptake.is_over() {
                 self.edits.leave_aside();
             }

@@ -229,12 +229,16 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
         .newest
         .built()
         .filter(|_| wanted.source == Source::Newest);
-    let is_save =
-        newest.is_some_and(|built| built.is_own_save) && set.versions.rejection().is_none();
+    let is_own_save = newest.is_some_and(|built| built.is_own_save);
+    let is_change = newest.is_some() && is_other && !is_own_save;
+    let is_save = is_own_save && set.versions.rejection().is_none();
     let is_trial_save = is_save && set.uptake.doubt() == Doubt::OnTrial;
     // The restart puts the last change to its first real test.
     let tests_last_change = newest.is_some_and(|built| built.is_only_restart)
-        && set.uptake.loading.evidence() == Some(Evidence::Signalled);
+        && matches!(
+            set.uptake.loading.evidence(),
+            Some(Evidence::Signalled | Evidence::InPlace)
+        );
     let is_next_step = is_other && !is_trial_save && !tests_last_change;
     if newest.is_some() && is_next_step && is_worth_a_return(set) {
         let candidate = set.uptake.candidate().filter(|_| is_save);
@@ -243,8 +247,11 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
         }
     }
     let purpose = purpose(set, &wanted);
-    if is_other && !is_save {
+    let follows_holder = purpose == Purpose::Follow && is_other;
+    if is_change || follows_holder {
         set.uptake.note_change();
+    } else if let Some(installed) = set.digest().filter(|_| is_own_save) {
+        set.uptake.note_lasting(installed);
     }
     set.agenda.vetted = None;
     set.edits.expect_installation(purpose);

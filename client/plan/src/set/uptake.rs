@@ -12,6 +12,8 @@ pub(super) struct Uptake {
     trial: Option<Trial>,
     /// Whether the installed files have a change that is not proven.
     has_change: bool,
+    /// The last files that have worked and had none.
+    unchanged: Option<Digest>,
     /// Whether the trial is still running. It follows the clock.
     is_on_trial: bool,
     /// What the last installation has asked of the next load.
@@ -34,6 +36,7 @@ impl Uptake {
             monitor: Monitor::new(),
             trial: None,
             has_change: doubt != Doubt::None,
+            unchanged: None,
             is_on_trial: doubt == Doubt::OnTrial,
             written: Written {
                 asks_restart,
@@ -65,6 +68,14 @@ impl Uptake {
 
     pub(super) fn note_change(&mut self) {
         self.has_change = true;
+    }
+
+    /// The service works with these files, and they stay. A change that is undone is no longer a change.
+    pub(super) fn note_lasting(&mut self, installed: Digest) {
+        self.has_change &= self.unchanged != Some(installed);
+        if !self.has_change {
+            self.unchanged = Some(installed);
+        }
     }
 
     /// Returns whether the service has had no other files since these proven ones.

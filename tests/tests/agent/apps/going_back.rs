@@ -2,11 +2,11 @@
 
 use std::fs;
 
-use holdfast_tests::harness::{program, wait};
+use holdfast_tests::harness::program;
 use tokio::process::Command;
 
 use super::{Machine, attached, failover::until_running_on};
-use crate::{TIMEOUT, until};
+use crate::until;
 
 /// It cannot start with `bad` or `typo` in `a`. The check notices only `bad`.
 const SERVICE: &str = "grep -qE 'bad|typo' $ROOT/etc/shop/a && exit 1; echo $$ >$ROOT/pid; cat $ROOT/etc/shop/a >$ROOT/started; exec sleep 1000";
@@ -14,11 +14,16 @@ const SERVICE: &str = "grep -qE 'bad|typo' $ROOT/etc/shop/a && exit 1; echo $$ >
 /// Kills the service, and returns the file with which it starts again.
 async fn crash(machine: &Machine) -> String {
     let started = machine.root.join("started");
+    let healthy_starts = || machine.log().matches("the service is healthy").count();
+    let before = healthy_starts();
     fs::remove_file(&started).unwrap();
     let pid = fs::read_to_string(machine.root.join("pid")).unwrap();
     program::run(Command::new("kill").args(["-KILL", pid.trim()])).await;
     let content = || fs::read_to_string(&started).unwrap_or_default();
-    until("a start", || !content().is_empty()).await;
+    until("a start", || {
+        healthy_starts() > before && !content().is_empty()
+    })
+    .await;
     content()
 }
 
@@ -52,37 +57,23 @@ async fn the_files_of_a_trial_return_with_the_revision_that_published_them() {
 #[ignore = "ci: slow"]
 async fn a_mistake_in_a_captured_file_costs_no_earlier_save() {
     let (_cluster, first, second) = attached(&["--capture", "--failover", "--exec", SERVICE]).await;
-    until_running_on(&first).await;
-    first.write("a", "2");
-    second.until_file("a", "2").await;
-    first.until_status("").await;
-
-    // The check holds this one back.
-    first.write("a", "bad");
-    assert_eq!(crash(&first).await, "2");
-    let keeps_it = || async {
-        first
-            .kept()
-            .await
-            .iter()
-            .any(|it| it.1 == "bad")
-            .then_some(())
-    };
-    wait::until("a copy", TIMEOUT, keeps_it).await.unwrap();
-    first.admin.ok("service stop shop").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
-async fn a_captured_typo_costs_only_the_last_save() {
-    let (_cluster, first, second) = attached(&["--capture", "--failover", "--exec", SERVICE]).await;
-    until_running_on(&first).await;
-    for content in ["2", "typo"] {
+    let save = async |content| {
+        until_running_on(&first).await;
+        let installations = || first.log().matches("installed a set").count();
+        let before = installations();
         first.write("a", content);
         second.until_file("a", content).await;
-        first.until_status("").await;
-    }
+        until("the capture", || installations() > before).await;
+    };
+    save("2").await;
+    save("typo").await;
     assert_eq!(crash(&first).await, "2");
+
+    // Going back was no change, and the check holds the next mistake back.
+    save("3").await;
+    first.write("a", "bad");
+    assert_eq!(crash(&first).await, "3");
+    assert!(first.kept().await.iter().any(|it| it.1 == "bad"));
     first.admin.ok("service stop shop").await;
 }
 

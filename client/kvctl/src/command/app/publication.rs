@@ -210,9 +210,15 @@ impl Publication {
             true => "the event log".to_owned(),
             false => format!("`journalctl -u kvagent@{name}`"),
         };
+        let advice = match manifest.entries == stored.manifest.entries {
+            true => format!(
+                "The store still has the same files, and `kvctl app rollback {name}` undoes their last change"
+            ),
+            false => "If the service was down before, add --now".to_owned(),
+        };
         Err(CommandError::failed(format!(
-            "the change was reverted: {}. The details are in {log} on the node, and `kvctl app export {name} --revision {tried} --root DIR` saves the files that were tried. If the service was down before, add --now",
-            ended.reason
+            "the change was reverted: {}. The details are in {log} on the node, and `kvctl app export {name} --revision {tried} --root DIR` saves the files that were tried. {advice}",
+            ended.reason.trim_end_matches('.')
         )))
     }
 }
