@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::{State, access::Capability};
+use holdfast_core::{State, VersionMeta, access::Capability};
 use holdfast_kernel::context::NodeContext;
 use holdfast_model::escrow::{
     self, FOLDER, Facts, Heard, Listed, Machine, MachineRecord, RECORDS, REVERTED,
 };
-use holdfast_proto::{KeyRange, Timestamp, Value, ValueKind, v1};
+use holdfast_proto::{Key, KeyRange, Timestamp, Value, ValueKind, v1};
 
 /// The machines in one state.
 pub(super) struct Machines<'a> {
@@ -108,9 +108,38 @@ impl<'a> Machines<'a> {
             reports: self.reports.get(name).cloned().unwrap_or_default(),
             ..self.facts.clone()
         };
-        let keys: Vec<_> = keys.collect();
+        let mut keys: Vec<_> = keys.collect();
+        let inherited = Vec::from_iter(keys.iter().filter_map(|it| inherited_marker(state, it)));
+        for (key, meta) in &inherited {
+            keys.retain(|it| it.key != key);
+            keys.push(Listed {
+                key,
+                is_secret: false,
+                revision: meta.revision.get(),
+                at: meta.at,
+                author: &meta.author,
+                note: "",
+            });
+        }
         Machine::new(name, &keys, record.unwrap_or_default(), facts)
     }
+}
+
+/// A secret that returns after its deletion is still revealed. This is its marker, as if both had returned together.
+fn inherited_marker(state: &State, secret: &Listed<'_>) -> Option<(Key, VersionMeta)> {
+    let entry = state.get(secret.key.as_bytes());
+    let returned = entry
+        .filter(|it| secret.is_secret && it.meta.version == 1)?
+        .meta
+        .revision;
+    let marker = Key::new([secret.key.as_bytes(), escrow::REVEALED.as_bytes()].concat()).ok()?;
+    let versions = state.history(marker.as_bytes());
+    let last = versions.iter().find(|it| it.kind.is_some())?;
+    let meta = VersionMeta {
+        revision: returned,
+        ..VersionMeta::clone(last)
+    };
+    (last.revision < returned).then_some((marker, meta))
 }
 
 /// The time of the latest check-in that a revert has lost; 0: none.

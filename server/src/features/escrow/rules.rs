@@ -11,7 +11,6 @@ use holdfast_kernel::{
     status::Reason,
 };
 use holdfast_model::{
-    advice::quoted,
     escrow::{self, ACTIVE, FOLDER, RECORDS, REVEALED},
     record::{Record, require},
 };
@@ -42,7 +41,6 @@ pub(super) fn review(review: &mut Review<'_>) -> Result<(), Failure> {
         };
         check_marker(review, key)?;
         if review.after.get(key.as_bytes()).is_some() {
-            check_mark_returns(review, key)?;
             written.insert(machine);
         } else if key.as_bytes().ends_with(ACTIVE.as_bytes()) && !name.is_empty() {
             check_not_revived(review, key, machine, name)?;
@@ -70,17 +68,6 @@ fn check_marker(review: &mut Review<'_>, marker: &Key) -> Result<(), Failure> {
         "without this marker, a revealed key would not be replaced; delete it together with its secret".to_owned()
     })
     .map_err(broken(marker))
-}
-
-/// A rollback or a restore must not bring a revealed secret back as an unknown one.
-fn check_mark_returns(review: &Review<'_>, secret: &Key) -> Result<(), Failure> {
-    let marker = [secret.as_bytes(), REVEALED.as_bytes()].concat();
-    let was_revealed = !review.before.history(&marker).is_empty();
-    require(!was_revealed || review.after.get(&marker).is_some(), || {
-        let marker = quoted(&String::from_utf8_lossy(&marker));
-        format!("this key was revealed, so first bring back its marker: `kvctl put {marker} true`")
-    })
-    .map_err(broken(secret))
 }
 
 /// Without a record, only the newest marker says that the older secrets are dead.

@@ -174,15 +174,18 @@ async fn no_ordinary_call_damages_a_record() {
     }
     caller.admin.ok("service stop job").await;
 
-    // A revealed key does not return without its marker.
+    // A revealed key that returns without its marker is still revealed.
     let rollback = format!(
         "rollback escrow/pc/disk/1 --to {}",
         before["escrow/pc/disk/1"]
     );
     caller.admin.ok("delete --prefix escrow/pc/").await;
-    caller.admin.refused(&rollback, "was revealed").await;
-    caller.admin.ok("put escrow/pc/disk/1.revealed true").await;
     caller.admin.ok(&rollback).await;
+    let found = caller.admin.ok("escrow find pc -o json").await;
+    assert!(
+        found.contains(r#""revealed_by": "client/admin""#),
+        "{found}"
+    );
 }
 
 /// Returns the agent, which runs a service, takes part in a rollout, and has a socket.
