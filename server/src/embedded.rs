@@ -49,7 +49,7 @@ use holdfast_kernel::{
 use crate::{
     init::{InitError, InitOptions, init, init_with_id},
     join::{JoinError, JoinOptions, join},
-    node::{Node, StartError},
+    node::{IfRemoved, Node, StartError},
     recover::{RecoverError, Recovery},
 };
 
@@ -209,7 +209,7 @@ impl Embedded {
         };
         self.unlock(&mut dir);
         let bootstrap = self.shared()?;
-        let node = Node::start(dir).await?;
+        let node = Node::start_or(dir, IfRemoved::Fail).await?;
         if let Some(bootstrap) = bootstrap {
             node.admit(bootstrap.token_digests());
         }

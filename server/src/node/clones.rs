@@ -6,7 +6,9 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
-use holdfast_kernel::{context::instance::Instance, dir::NodeDir, identity::generation};
+use holdfast_kernel::{
+    context::instance::Instance, dir::NodeDir, identity::generation, status::Reason,
+};
 use holdfast_proto::{
     generation::SignedGeneration,
     peer::v1::node_client::NodeClient,
@@ -21,6 +23,7 @@ use super::StartError;
 enum Answer {
     RunsAt(String),
     Down,
+    Removed,
     Superseded(Box<SignedGeneration>),
 }
 
@@ -31,6 +34,8 @@ pub(super) struct Survey {
     other: Option<String>,
     /// It has asked other members, and none has answered.
     pub(super) is_alone: bool,
+    /// A member says that this one was removed.
+    pub(super) is_removed: bool,
 }
 
 pub(super) async fn check(dir: &NodeDir, instance: &Instance) -> Result<Survey, StartError> {
@@ -71,6 +76,7 @@ async fn survey(dir: &NodeDir, instance: &Instance) -> Result<Survey, StartError
     }
     let timeout = Instance::CHECK_TIMEOUT * if has_moved { 2 } else { 1 };
     let (mut deadline, mut other, mut has_answer) = (Instant::now() + timeout, None, false);
+    let mut is_removed = false;
     loop {
         // An ordinary restart does not wait for machines that are off.
         if !has_moved && (has_answer || pending_peers == 0) {
@@ -78,7 +84,11 @@ async fn survey(dir: &NodeDir, instance: &Instance) -> Result<Survey, StartError
         }
         let Ok(Some((is_peer, answer))) = timeout_at(deadline, answers.next()).await else {
             let is_alone = has_peers && !has_answer;
-            return Ok(Survey { other, is_alone });
+            return Ok(Survey {
+                other,
+                is_alone,
+                is_removed,
+            });
         };
         pending_peers -= usize::from(is_peer);
         has_answer |= answer.is_some();
@@ -88,6 +98,7 @@ async fn survey(dir: &NodeDir, instance: &Instance) -> Result<Survey, StartError
                 dir.mark_superseded(&later)?;
                 dir.check_not_fenced()?;
             }
+            Some(Answer::Removed) => is_removed = true,
             Some(Answer::Down) | None => {}
         }
     }
@@ -129,8 +140,10 @@ async fn ask(dir: &NodeDir, instance: &Instance, name: &str, address: &str) -> O
         }
         Err(status) => {
             let (own, trust) = (instance.generation, instance.tls.trust());
-            let (later, _) = generation::later(status.metadata(), own, trust)?;
-            return Some(Answer::Superseded(Box::new(later)));
+            return match generation::later(status.metadata(), own, trust) {
+                Some((later, _)) => Some(Answer::Superseded(Box::new(later))),
+                None => Reason::Removed.is_of(&status).then_some(Answer::Removed),
+            };
         }
     };
     Some(other.map_or(Answer::Down, Answer::RunsAt))

@@ -58,6 +58,15 @@ pub struct Node {
     bootstrap: JoinHandle<()>,
 }
 
+/// What a node does that learns at its start that it was removed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum IfRemoved {
+    /// It runs only to say so.
+    Report,
+    /// Its program would otherwise go on with settings that never change.
+    Fail,
+}
+
 /// The etcd API, on its own listener.
 struct EtcdApi {
     serving: Running,
@@ -90,6 +99,11 @@ pub enum StartError {
     /// Another process runs as this member, or did at an earlier start of this folder.
     #[error("{0}")]
     Cloned(String),
+    /// The folder of an embedded replica is that of a removed member.
+    #[error(
+        "this replica was removed from its cluster; to join as a new member, empty its folder and start again"
+    )]
+    Removed,
     /// The replica.
     #[error("the replica did not start")]
     Replica(#[from] holdfast_raft::StartError),
@@ -120,18 +134,22 @@ impl Node {
     /// Starts the node of a folder: opens its files, binds its ports and starts its services. The first node of a cluster
     /// forms the cluster on its first start. Returns before there is a leader; see [`Node::ready`].
     pub async fn start(dir: NodeDir) -> Result<Self, StartError> {
+        Self::start_or(dir, IfRemoved::Report).await
+    }
+
+    pub(crate) async fn start_or(dir: NodeDir, if_removed: IfRemoved) -> Result<Self, StartError> {
         metric_help::describe();
         let services = |error: &dyn std::fmt::Display| StartError::Services(error.to_string());
         let runtime = NodeRuntime::new(dir.configuration().worker_threads);
         let runtime = runtime.map_err(|error| services(&error))?;
-        let started = runtime.run(Self::start_here(dir)).await;
+        let started = runtime.run(Self::start_here(dir, if_removed)).await;
         let mut node = started.map_err(|error| services(&error))??;
         node.runtime = Some(runtime);
         Ok(node)
     }
 
     /// Starts the node in the current runtime.
-    async fn start_here(dir: NodeDir) -> Result<Self, StartError> {
+    async fn start_here(dir: NodeDir, if_removed: IfRemoved) -> Result<Self, StartError> {
         let configuration = dir.configuration().clone();
         dir.check_not_fenced()?;
         let keys = Keys::of(&dir)?;
@@ -142,6 +160,9 @@ impl Node {
         let generation = Generation::new(dir.generation()?);
         let instance = Instance::new(tls.clone(), generation.revision());
         let survey = clones::check(&dir, &instance).await?;
+        if survey.is_removed && if_removed == IfRemoved::Fail {
+            return Err(StartError::Removed);
+        }
         let (listener, address) = bind(&configuration.listen).await?;
         let etcd = match &configuration.etcd {
             Some(listen) => Some(bind(listen).await?),

@@ -146,7 +146,7 @@ async fn identically_deployed_replicas_form_one_cluster_and_replace_a_lost_folde
     let lose = async |node: Node| {
         let (id, dir) = (node.replica().id(), node.dir().path().to_owned());
         node.shutdown().await;
-        std::fs::remove_dir_all(dir).unwrap();
+        std::fs::rename(dir, folder.path().join(format!("old-{id}"))).unwrap();
         id
     };
     let lost = lose(first).await;
@@ -159,6 +159,8 @@ async fn identically_deployed_replicas_form_one_cluster_and_replace_a_lost_folde
     );
     let admin = second.client().with_timeout(TIMEOUT);
     admin.cluster().remove(lost).await.unwrap();
+    let why = refusal(Embedded::new(folder.path().join(format!("old-{lost}")))).await;
+    assert!(why.contains("was removed"), "{why}");
     let first = start(0).await;
     assert_ne!(first.replica().id(), lost);
     assert!(first.client().get("shop/greeting").await.unwrap().is_some());
