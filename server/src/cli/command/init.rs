@@ -94,7 +94,9 @@ impl InitArguments {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()?;
-        Ok(runtime.block_on(finish(&root, &kit)).map_err(Incomplete)?)
+        Ok(runtime
+            .block_on(finish(&root, &kit, node.key_protector))
+            .map_err(Incomplete)?)
     }
 
     fn init(
@@ -134,7 +136,7 @@ impl InitArguments {
 struct Incomplete(#[source] Box<dyn Error>);
 
 /// Completes the kit, and prints the next steps.
-async fn finish(root: &Context, kit: &Kit) -> Result<(), Box<dyn Error>> {
+async fn finish(root: &Context, kit: &Kit, protector: Protector) -> Result<(), Box<dyn Error>> {
     let client = Client::connect(root).await?;
     kit.complete(&client, root).await?;
     match kit.exists(&root.cluster) {
@@ -150,12 +152,18 @@ async fn finish(root: &Context, kit: &Kit) -> Result<(), Box<dyn Error>> {
     let members = client.cluster().member_list().await?.members.len();
     if members < NODES {
         anstream::println!("On each further machine, run one of these commands within an hour:\n");
+        // One voter without it would open every secret.
+        let protection = match protector {
+            Protector::SystemdCredential => " --key-protector systemd",
+            Protector::Passphrase => " --key-protector passphrase",
+            _ => "",
+        };
         for _ in members..NODES {
             let token = client
                 .cluster()
                 .create_token(Role::Voter, TOKEN_LIFETIME, None)
                 .await?;
-            anstream::println!("  kvd join --token {} --start", token.token);
+            anstream::println!("  kvd join --token {}{protection} --start", token.token);
         }
         anstream::println!(
             "\nWith only two machines, writes stop if either fails. Add a witness on any small third one; it\n\

@@ -19,7 +19,9 @@ async fn a_node_with_a_tpm_starts_unattended_and_its_disk_alone_opens_nothing() 
         fs::copy(&package, machine.home().join("package.deb")).unwrap();
         machine.run(&format!("{ADD_TPM}\n{DEVICE}\n{create}")).await;
     }
-    machines[0].run(INIT).await;
+    machines[0]
+        .run(&INIT.replace("192.0.2.1", &namespaces.address(0)))
+        .await;
     for node in [1, 2] {
         let join = "kvd join --token $(cat token) --key-protector systemd --start";
         give_token(&machines[0], &machines[node]).await;
@@ -77,9 +79,10 @@ END
 "#;
 
 const INIT: &str = r#"
-    kvd init --listen 192.0.2.1:7101 --key-protector systemd --recovery-kit /root/kit --start
+    kvd init --listen 192.0.2.1:7101 --key-protector systemd --recovery-kit /root/kit --start |
+        grep 'kvd join .* --key-protector systemd'
     echo -n hidden | kvctl secret put db/password -
-    systemctl show --property DeviceAllow holdfast
+    systemctl show --property DeviceAllow holdfast | grep tpm
 "#;
 
 const READS_SECRET: &str = r#"
