@@ -184,6 +184,17 @@ fn replace_ca(dir: &Path, address: &str) {
     operator::write_context(&context, &ca, operator::ADMIN, &[address.to_owned()], now).unwrap();
 }
 
+/// The fourth release listed the keys of apps, which are records now. Later lines read the app.
+fn leave_out_apps(list: &mut Value) {
+    let entries = list["entries"].as_array_mut().unwrap();
+    entries.retain(|it| {
+        !it["key"]
+            .as_str()
+            .is_some_and(|key| key.starts_with("holdfast/apps/"))
+    });
+    list["count"] = entries.len().into();
+}
+
 async fn inspect(shell: &mut Shell, release: &Release, file: &str) {
     let recorded = &release.recorded(file);
     shell.start_node().await;
@@ -192,6 +203,9 @@ async fn inspect(shell: &mut Shell, release: &Release, file: &str) {
         // The first releases listed their records without being asked.
         if step.line == "kvctl list" && ["fbba416", "ad48458"].contains(&&*release.0) {
             step.line += " --records";
+        }
+        if step.line == "kvctl list" {
+            leave_out_apps(&mut step.output[0]);
         }
         // The machine was not heard since the restore.
         if step.line == "kvctl escrow find pc1" && file == "restored.jsonl" {
