@@ -246,6 +246,9 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
             return shelve(task);
         }
     }
+    if let Some(unread) = set.digest().filter(|_| tests_last_change && is_other) {
+        set.versions.note_restart(unread, wanted.files.digest);
+    }
     let purpose = purpose(set, &wanted);
     let follows_holder = purpose == Purpose::Follow && is_other;
     if is_change || follows_holder {
@@ -290,6 +293,7 @@ fn is_worth_a_return(set: &Set) -> bool {
     let is_long_loaded = set.uptake.loading.evidence().is_some() && set.uptake.is_over();
     let has_worked = set.is_spare()
         || is_long_loaded
+        || set.uptake.has_lasted(installed.digest)
         || set.uptake.works(&set.rules, &set.usage)
         || set.versions.shelf.slot_of(installed.digest).is_some();
     let has_failed = set.uptake.is_ailing(&set.usage) || set.versions.is_stepping();

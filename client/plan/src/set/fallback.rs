@@ -123,6 +123,14 @@ impl Fallback {
         rejection.is_harmless &= step.is_harmless;
     }
 
+    /// The rejection is now one of these files.
+    pub(super) fn blame(&mut self, files: &Files) {
+        if let Some(rejection) = &mut self.rejection {
+            (rejection.digest, rejection.revision) = (files.digest, files.since);
+            self.subject = Some(files.digest);
+        }
+    }
+
     /// The service works with earlier files than these.
     pub(super) fn confirm(&mut self, failed: Digest) {
         self.focus(failed);

@@ -78,6 +78,11 @@ impl Uptake {
         }
     }
 
+    /// Whether the service has worked with these files, and they have no change that is in doubt.
+    pub(super) fn has_lasted(&self, installed: Digest) -> bool {
+        self.unchanged == Some(installed)
+    }
+
     /// Returns whether the service has had no other files since these proven ones.
     pub(super) fn note_proof(&mut self, installed: Digest) -> bool {
         let is_latest = self.trial.as_ref().is_none_or(|it| it.digest == installed);

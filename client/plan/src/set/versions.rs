@@ -29,6 +29,8 @@ pub(super) struct Versions {
     rejected_by_holder: (u64, Option<Digest>),
     /// The revision that the holder uses, with its files once they are fetched. The shelf may know them by a later revision.
     used_by_holder: (u64, Option<Digest>),
+    /// Files that the service has not read, and the same with a request to restart. A failure of these is one of those.
+    restart: Option<(Digest, Digest)>,
     /// Whether the shelf has files of a history that the cluster no longer has.
     is_shelf_void: bool,
 }
@@ -105,6 +107,12 @@ impl Versions {
             return false;
         };
         self.shelf.extend(&built.files, before);
+        if let Some((unread, restarted)) = self.restart
+            && unread == built.files.digest
+            && self.fallback.rejects(restarted)
+        {
+            self.fallback.blame(&built.files);
+        }
         let installed = self.installed.as_mut();
         let Some(installed) = installed.filter(|it| it.digest == built.files.digest) else {
             return false;
@@ -117,6 +125,10 @@ impl Versions {
                 && (built.is_confirmed || built.files.revision >= it.revision)
         };
         self.fallback.rejection.take_if(ends).is_some()
+    }
+
+    pub(super) fn note_restart(&mut self, unread: Digest, restarted: Digest) {
+        self.restart = Some((unread, restarted));
     }
 
     pub(super) fn shelved(&mut self, slots: [Stored; 3]) {

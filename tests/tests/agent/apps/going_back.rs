@@ -74,6 +74,11 @@ async fn a_mistake_in_a_captured_file_costs_no_earlier_save() {
     first.write("a", "bad");
     assert_eq!(crash(&first).await, "3");
     assert!(first.kept().await.iter().any(|it| it.1 == "bad"));
+
+    // The next one is captured only when the service is down already.
+    save("4").await;
+    first.write("a", "typo 2");
+    assert_eq!(crash(&first).await, "4");
     first.admin.ok("service stop shop").await;
 }
 
@@ -98,9 +103,11 @@ async fn a_restart_that_finds_a_signalled_typo_goes_back_to_the_files_before_it(
     node.app("push", &["--now", "--restart"]).await.success();
     node.write("a", "typo");
     node.app("push", &["--now"]).await.success();
-    node.app("push", &["--now", "--restart"])
+    node.app("push", &["--restart"])
         .await
-        .fails(1, &["rejected"]);
-    node.until_file("a", "2").await;
+        .fails(1, &["reverted"]);
+    // The store still has the typo, which a reload would seem to accept.
+    node.until_status("the last good files were restored").await;
+    assert_eq!(node.read("a"), "2");
     node.admin.ok("service stop shop").await;
 }
