@@ -9,6 +9,7 @@ use holdfast_kernel::{
     health::MINUTE_MS,
 };
 use holdfast_model::{
+    app::AppName,
     certificate::{self, CertificateName},
     escrow,
     finding::Severity::{Critical, Warning},
@@ -204,6 +205,16 @@ fn finding(id: &'static str, prefix: &Bytes, instances: &[String], undo: Option<
         REJECTED if undo.is_some_and(|undo| undo.lacks_secret) => format!(
             "kvctl fleet{argument} # then write correct values; a rollback would need a secret that was destroyed"
         ),
+        // The service may have saved settings between that revision and the mistake.
+        REJECTED
+            if let Some(undo) = undo
+                && let Some(app) = app_of(&text) =>
+        {
+            format!(
+                "kvctl app rollback {app} --to {} # undoes all later changes and saves; `kvctl app history {app}` has the revisions in between",
+                undo.revision
+            )
+        }
         REJECTED
             if let Some(undo) = undo
                 && let Some(changed) = as_argument(&undo.prefix) =>
@@ -227,6 +238,11 @@ fn finding(id: &'static str, prefix: &Bytes, instances: &[String], undo: Option<
     };
     Finding::new(id, Warning, subject, description, solution)
         .visible_to(Visibility::Prefix(prefix.clone()))
+}
+
+fn app_of(prefix: &str) -> Option<AppName> {
+    let name = prefix.strip_prefix(AppName::FOLDER)?.strip_suffix('/')?;
+    name.parse().ok()
 }
 
 /// The prefix after a space, if it is safe in a shell. A client chooses it, and an operator pastes the command.

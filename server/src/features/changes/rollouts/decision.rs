@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::{Report, State};
-use holdfast_model::rollout::{
-    HEALTH_ITEM, NOT_RUN, Rollout, RolloutState, SILENT_MS, STANDBY, UNCHECKED,
+use holdfast_model::{
+    app::AppName,
+    rollout::{HEALTH_ITEM, NOT_RUN, Rollout, RolloutState, SILENT_MS, STANDBY, UNCHECKED},
 };
 use holdfast_proto::{KeyRange, v1::FleetState};
 
@@ -19,6 +20,8 @@ pub(super) enum Decision {
     Begin(usize, Vec<String>),
     /// Those of the present step work with them, so its waiting time begins.
     Working,
+    /// One has to show that again, as after a reboot, so the time so far does not count.
+    Interrupted,
     /// The waiting time is over, so all instances have to show that they still run.
     AskForReports,
     /// All instances use them.
@@ -184,6 +187,12 @@ pub(super) fn next(rollout: &Rollout, instances: &Instances, now_ms: u64) -> Dec
                 return Decision::Revert(format!("{name} no longer reports"));
             }
         }
+    }
+    // Elsewhere, each change of another key would have the same effect.
+    let is_of_app = rollout.prefix.starts_with(AppName::FOLDER);
+    let is_unchecked = |name| instances.all.get(name) == Some(&Instance::Unchecked);
+    if is_of_app && rollout.working_since_ms > 0 && rollout.instances.iter().any(is_unchecked) {
+        return Decision::Interrupted;
     }
     let is_first = rollout.step == 0;
     if rollout.state != RolloutState::Running || is_pending {
@@ -366,6 +375,17 @@ mod tests {
         assert_eq!(next(&begun, &works, 101_000), Decision::AskForReports);
         begun.step_began_ms = 101_000;
         assert_eq!(next(&begun, &works, 101_000), Decision::Finish);
+    }
+
+    #[test]
+    fn the_trial_of_an_app_begins_again_after_its_node_was_off() {
+        let mut trial = rollout(1, &["a"]);
+        let returned = instances(&[("a", Instance::Unchecked)]);
+        assert_eq!(next(&trial, &returned, 40_000), Decision::Wait);
+        trial.prefix = "holdfast/apps/shop/".to_owned();
+        assert_eq!(next(&trial, &returned, 40_000), Decision::Interrupted);
+        trial.working_since_ms = 0;
+        assert_eq!(next(&trial, &returned, 40_000), Decision::Wait);
     }
 
     #[test]

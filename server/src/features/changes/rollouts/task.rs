@@ -98,9 +98,13 @@ async fn advance(
             let note = format!("step {step} of {} of a rollout", rollout.steps.len());
             (rollout.begin_step(read_at, step, instances, now_ms), note)
         }
-        Decision::Working => {
+        Decision::Working | Decision::Interrupted => {
             let mut next = rollout.clone();
-            next.working_since_ms = now_ms;
+            next.working_since_ms = if decision == Decision::Working {
+                now_ms
+            } else {
+                0
+            };
             (next.change(read_at), String::new())
         }
         Decision::AskForReports => (rollout.ask_for_reports(read_at, now_ms), String::new()),
