@@ -7,7 +7,10 @@ mod findings;
 
 use std::collections::BTreeSet;
 
-use holdfast_core::{State, access::Capability};
+use holdfast_core::{
+    State,
+    access::{Capability, PLAINTEXT},
+};
 use holdfast_kernel::{
     access::Required,
     admission::{
@@ -91,10 +94,18 @@ fn names(state: &State) -> impl Iterator<Item = AppName> {
 
 /// Whoever may manage roles could give themselves any other right.
 fn check_administrator(review: &Review<'_>, key: &Key) -> Result<(), Failure> {
-    let (Actor::Client(caller) | Actor::Approver { caller, .. }) = review.actor else {
-        return Err(broken(key)(Violation(
-            "only `kvctl app` changes it".to_owned(),
-        )));
+    let caller = match review.actor {
+        // Callers without TLS have the role of an administrator, but no method that manages roles.
+        Actor::Client(caller) | Actor::Approver { caller, .. }
+            if **caller.author() != *PLAINTEXT =>
+        {
+            caller
+        }
+        _ => {
+            return Err(broken(key)(Violation(
+                "only `kvctl app` changes it".to_owned(),
+            )));
+        }
     };
     let required = Required::Cluster(Capability::AdminPolicy);
     Ok(caller.permit(review.before).meets(required)?)

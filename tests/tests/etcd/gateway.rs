@@ -353,4 +353,9 @@ async fn etcdctl_works_with_a_plaintext_url() {
                 .contains(expected)
         );
     }
+    let mut etcdctl = Command::new("etcdctl");
+    etcdctl.args(["--endpoints", &url, "put", "holdfast/apps/shop/definition"]);
+    etcdctl.arg(r#"{"format":1,"paths":["/etc/shop"],"check":"reboot"}"#);
+    let refused = program::run(&mut etcdctl.into()).await;
+    refused.fails(1, &["only `kvctl app` changes it"]);
 }

@@ -4,8 +4,7 @@
 //! message again must therefore yield the same bytes.
 
 use bytes::Bytes;
-use holdfast_model::lost_key::KeyId;
-use holdfast_model::secret::final_key;
+use holdfast_model::{app::AppName, lost_key::KeyId, record::Record, secret::final_key};
 use holdfast_proto::{
     Key, KeyRange,
     v1::{self, operation::Operation as Kind},
@@ -120,7 +119,11 @@ pub(super) fn reveal(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
 
 pub(super) fn secret_destroy(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::SecretDestroyRequest = decode(message)?;
-    grants.write(&secret(&request.key))
+    let secret = secret(&request.key);
+    match secret.is_within(&KeyRange::prefix(AppName::FOLDER)) {
+        true => Err(Denial::OperatorsOnly("the destruction of an app's files")),
+        false => grants.write(&secret),
+    }
 }
 
 /// Services report on configurations that they may read.
@@ -180,12 +183,28 @@ impl Grants {
     }
 
     fn write(&self, range: &KeyRange) -> Result<(), Denial> {
+        if may_define_app(range) {
+            return Err(Denial::OperatorsOnly("definitions of apps"));
+        }
         require(self.writes(range), AccessKind::Write, range)
     }
 
     fn reveal(&self, range: &KeyRange) -> Result<(), Denial> {
         require(self.reveals(range), AccessKind::Reveal, range)
     }
+}
+
+/// The server asks whether the agent may manage roles, which says nothing about its caller.
+fn may_define_app(range: &KeyRange) -> bool {
+    let start = String::from_utf8_lossy(range.start());
+    let name = start
+        .strip_prefix(AppName::FOLDER)
+        .and_then(|it| it.split('/').next());
+    let files = name.map(|name| KeyRange::prefix(format!("{}{name}/files/", AppName::FOLDER)));
+    let is_of_files = files.is_some_and(|files| range.is_within(&files));
+    range.overlaps(&KeyRange::prefix(AppName::FOLDER))
+        && Record::App.is_named_by(range)
+        && !is_of_files
 }
 
 fn require(allowed: bool, kind: AccessKind, range: &KeyRange) -> Result<(), Denial> {

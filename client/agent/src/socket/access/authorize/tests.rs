@@ -423,3 +423,31 @@ fn a_proposed_secret_needs_the_grant_of_its_key() {
         assert_eq!(check("Secrets/Reveal", &request).is_ok(), is_allowed);
     }
 }
+
+#[test]
+fn only_an_operator_changes_the_definition_of_an_app() {
+    let writer = Grants::of(&[AllowEntry {
+        prefixes: vec![String::new()],
+        write: true,
+        ..AllowEntry::default()
+    }]);
+    for (range, is_allowed) in [
+        (key("holdfast/apps/shop/definition".into()), false),
+        (
+            key("holdfast/apps/shop/definition@role:rollout".into()),
+            false,
+        ),
+        (KeyRange::prefix("holdfast/apps/shop/"), false),
+        (KeyRange::prefix("holdfast/"), false),
+        (key("holdfast/apps/shop/files/manifest".into()), true),
+        // The server leaves apps out of it.
+        (KeyRange::all(), true),
+    ] {
+        assert_eq!(writer.write(&range).is_ok(), is_allowed, "{range:?}");
+    }
+    let destruction = v1::SecretDestroyRequest {
+        key: "holdfast/apps/shop/files/manifest".into(),
+        ..v1::SecretDestroyRequest::default()
+    };
+    assert!(secret_destroy(&writer, &destruction.encode_to_vec().into()).is_err());
+}
