@@ -7,7 +7,7 @@ use std::{
 
 use holdfast_client::{
     Capability, Client, Condition, Entry, HistoryOptions, Key, KeyRange, Operation, RangeOptions,
-    ReadError, Reason, RevealOptions, Revision, Secret, Transaction, limits,
+    ReadError, Reason, RevealOptions, Revealed, Revision, Secret, Transaction, limits,
 };
 use holdfast_model::app::may_be_overwritten;
 
@@ -129,22 +129,27 @@ impl App {
     async fn manifest_of(&self, files: &Files) -> Result<Manifest, AppError> {
         match files.written {
             0 => Ok(Manifest::default()),
-            written => Manifest::read(&self.reveal(self.name.manifest_key(), written).await?),
+            written => {
+                Manifest::read(&self.reveal(self.name.manifest_key(), written).await?.secret)
+            }
         }
     }
 
     /// The files at an earlier revision. If it began a rollout, they are the new ones.
     pub async fn files_at(&self, revision: Revision) -> Result<Files, AppError> {
         let revision = revision.get();
-        let secret = match self.reveal(self.name.staged_key(), revision).await {
-            Err(ReadError::Refused {
+        let revealed = match self.reveal(self.name.staged_key(), revision).await {
+            Ok(staged) if staged.entry.modified.get() == revision => staged,
+            // The write that ends a trial comes before the removal of its manifest.
+            Ok(_)
+            | Err(ReadError::Refused {
                 reason: Reason::KeyMissing,
                 ..
-            }) => self.reveal(self.name.manifest_key(), revision).await,
-            staged => staged,
+            }) => self.reveal(self.name.manifest_key(), revision).await?,
+            Err(error) => return Err(error.into()),
         };
         Ok(Files {
-            manifest: Manifest::read(&secret?)?,
+            manifest: Manifest::read(&revealed.secret)?,
             written: revision,
             revision,
             is_rolling_out: false,
@@ -189,7 +194,7 @@ impl App {
                         Some(revision) => revision,
                         None => self.written_at(&key).await?,
                     };
-                    self.reveal(key, revision).await?
+                    self.reveal(key, revision).await?.secret
                 }
                 None => Vec::new().into(),
             };
@@ -343,18 +348,13 @@ impl App {
         Ok(written.map_or(0, |version| version.entry.modified.get()))
     }
 
-    async fn reveal(&self, key: Key, revision: u64) -> Result<Secret, ReadError> {
+    async fn reveal(&self, key: Key, revision: u64) -> Result<Revealed, ReadError> {
         let options = RevealOptions {
             revision: Revision::new(revision),
             reason: self.reason.clone(),
             ..RevealOptions::default()
         };
-        Ok(self
-            .client
-            .secrets()
-            .reveal_with(key, options)
-            .await?
-            .secret)
+        self.client.secrets().reveal_with(key, options).await
     }
 }
 

@@ -258,10 +258,16 @@ async fn one_rule_lets_a_person_change_one_app_and_no_capture_ends_the_trial() {
         .await
         .fails(1, &["may not"]);
 
-    let mut edit = tokio::process::Command::new(binaries::kvctl());
-    edit.env("HOLDFAST_CONTEXT", &first.admin.context)
-        .env("VISUAL", "sed -i s/1/2/");
-    edit.args(["app", "edit", "shop", "a", "--wait", "2s"]);
+    let edit = async |script: &str, arguments: &str| {
+        let mut edit = tokio::process::Command::new(binaries::kvctl());
+        edit.env("HOLDFAST_CONTEXT", &first.admin.context);
+        edit.env("VISUAL", format!("sed -i {script}"));
+        program::run(
+            edit.args(["app", "edit", "shop"])
+                .args(arguments.split(' ')),
+        )
+        .await
+    };
     let identity = second
         .root
         .join("var/lib/kvagent/apps/shop/identity/context.toml");
@@ -275,9 +281,28 @@ async fn one_rule_lets_a_person_change_one_app_and_no_capture_ends_the_trial() {
         first.until_file("a", "2").await;
         agent.secrets().put(key, manifest).await.unwrap_err()
     };
-    let (edited, refusal) = tokio::join!(program::run(&mut edit), capture);
+    let (edited, refusal) = tokio::join!(edit("s/1/2/", "a --wait 2s"), capture);
     assert!(refusal.to_string().contains("on trial"), "{refusal}");
     edited.success();
     first.admin.ok("app rollback shop --wait 1s").await;
     second.until_file("a", "1").await;
+
+    // A push that ends a trial has its own files in the history.
+    let ending = async {
+        first.until_file("a", "3").await;
+        first.app("rollback", &["--now"]).await.fails(1, &["--to"]);
+        edit("s/1/4/", "b --now").await.success();
+    };
+    let (ended, ()) = tokio::join!(edit("s/1/3/", "a --wait 1m"), ending);
+    ended.fails(1, &["reverted"]);
+    let revision = &admin.json("app history shop").await["versions"][0]["revision"];
+    let folder = first.root.join("export");
+    admin
+        .ok(&format!(
+            "app export shop --revision {revision} --root {}",
+            folder.display()
+        ))
+        .await;
+    let read = |name: &str| std::fs::read_to_string(folder.join("etc/shop").join(name)).unwrap();
+    assert_eq!([read("a"), read("b")], ["1", "4"]);
 }

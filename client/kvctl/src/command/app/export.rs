@@ -50,6 +50,12 @@ impl Export {
                 app.files().await?
             }
         };
+        if files.written == 0 {
+            return Err(CommandError::failed(format!(
+                "the store has no files of {}; nothing was written, see `kvctl check`",
+                app.name()
+            )));
+        }
         let contents = app.contents(&files, |_, _| true).await?;
         let created = guarded_fs::create_dir_all(&self.root, 0o700)
             .and_then(|()| holdfast_os::real_path(&self.root));

@@ -32,6 +32,12 @@ impl Rollback {
             CommandError::failed("the history has no earlier files; nothing was changed")
         })?;
         let stored = app.files_to_replace().await?;
+        if stored.is_rolling_out && self.to.is_none() {
+            return Err(CommandError::failed(format!(
+                "a change of {} is being tried, so it is unclear what to undo; nothing was changed. Wait for it, or name a revision with --to",
+                app.name()
+            )));
+        }
         let earlier = app.files_at(to).await?;
         let contents = app.contents(&earlier, |_, _| true).await;
         let contents = contents.map_err(|error| {
