@@ -142,12 +142,11 @@ pub(super) fn spared(state: &State, deletions: &[KeyRange]) -> Vec<KeyRange> {
     spared
 }
 
-/// Whether a key was deposited by a machine. A rollback or a restore of this range leaves it, since disks do not go back with the store.
+/// Whether a key was deposited by a machine, or marks a deposit. A rollback or a restore of this range leaves it, since disks do not go back with the store.
 pub fn is_deposited(state: &State, range: &KeyRange, key: &Key) -> bool {
-    let secret = escrow::marked(key.as_bytes()).unwrap_or(key.as_bytes());
-    range.as_single().is_none()
-        && escrow::parts(secret).is_some()
-        && state
-            .get(secret)
-            .is_some_and(|entry| &*entry.meta.note == escrow::NOTE)
+    let marked = escrow::marked(key.as_bytes());
+    let secret = marked.unwrap_or(key.as_bytes());
+    let note = state.get(secret).map(|entry| &*entry.meta.note);
+    let is_kept = note.is_some_and(|note| marked.is_some() || note == escrow::NOTE);
+    range.as_single().is_none() && escrow::parts(secret).is_some() && is_kept
 }

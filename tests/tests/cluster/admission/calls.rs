@@ -174,6 +174,18 @@ async fn no_ordinary_call_damages_a_record() {
     }
     caller.admin.ok("service stop job").await;
 
+    // The marker of a script's deposit also stays, and is in nobody's way.
+    caller.admin.ok("secret generate escrow/pc/script/1").await;
+    let deposited = caller.revisions().await["escrow/pc/script/1"];
+    caller
+        .admin
+        .ok("secret get escrow/pc/script/1 --reason test")
+        .await;
+    caller
+        .admin
+        .ok(&format!("rollback escrow/ --prefix --to {deposited}"))
+        .await;
+
     // A revealed key that returns without its marker is still revealed.
     let rollback = format!(
         "rollback escrow/pc/disk/1 --to {}",
