@@ -169,9 +169,10 @@ async fn rotate(
     while let Some((version, written, _)) = transit.get(&name).await?.pending() {
         if tokio::time::Instant::now() > deadline {
             session.output.warn(format_args!(
-                "version {version} waits for {}; start them, remove them with `kvctl fleet forget --instance NAME`, or run `kvctl transit rotate \
-                 {name} --now`",
-                behind(&transit.holders(&name).await?, written).unwrap_or_else(|| "the leader".to_owned())
+                "version {version} waits for {}; start them, remove them with `kvctl fleet forget {} --identity IDENTITY`, or run \
+                 `kvctl transit rotate {name} --now`",
+                behind(&transit.holders(&name).await?, written).unwrap_or_else(|| "the leader".to_owned()),
+                name.prefix()
             ));
             break;
         }
@@ -193,8 +194,9 @@ async fn retire(
     if let Some(late) = behind(&holders, key.activated).filter(|_| is_older) {
         return Err(CommandError::failed(format!(
             "{late} may still encrypt with an older version than {}; nothing was retired. Start them, or remove them with \
-             `kvctl fleet forget --instance NAME`",
-            key.active
+             `kvctl fleet forget {} --identity IDENTITY`",
+            key.active,
+            name.prefix()
         )));
     }
     for holder in &holders {
@@ -239,7 +241,7 @@ fn behind(holders: &[FleetEntry], revision: u64) -> Option<String> {
     let late = holders
         .iter()
         .filter(|holder| holder.report.revision < revision);
-    let late: Vec<&str> = late.map(|holder| holder.instance.as_str()).collect();
+    let late = Vec::from_iter(late.map(|it| format!("{} of {}", it.instance, it.identity)));
     (!late.is_empty()).then(|| late.join(", "))
 }
 

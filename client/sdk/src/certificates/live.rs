@@ -173,6 +173,9 @@ impl<T: Send + Sync + 'static> Live<T> {
                 VersionReporter::new(&source.client, &source.prefix, &instance, source.encrypts)
             }),
         };
+        if let Some(reporter) = follower.reporter.as_ref().filter(|_| source.encrypts) {
+            reporter.announce(&shared, &mirror, kept.as_ref()).await;
+        }
         let mut tasks = JoinSet::new();
         tasks.spawn(follower.run());
         Ok(Self {

@@ -46,7 +46,7 @@ pub(crate) fn do_all_have(state: &State, prefix: String, written: u64, fingerpri
     })
 }
 
-/// A service, running or not, that may encrypt with another version than the one in use.
+/// A service, running or not, that may encrypt with another version than the one in use. A revoked one still has its cache.
 pub(super) fn outdated_encryptor(state: &State, name: &CertificateName) -> Option<ReportKey> {
     let in_use = stored::chain(state, name)?;
     let prefix = name.key(Part::Certificate);
@@ -56,7 +56,7 @@ pub(super) fn outdated_encryptor(state: &State, name: &CertificateName) -> Optio
     };
     let reports = state.fleet().reports(b"");
     reports
-        .filter(|(key, _)| key.prefix == prefix.as_bytes() && !is_revoked(state, &key.identity))
+        .filter(|(key, _)| key.prefix == prefix.as_bytes())
         .find(|(_, stored)| is_outdated(stored.report.items()))
         .map(|(key, _)| key.clone())
 }

@@ -19,8 +19,10 @@ use holdfast_kernel::{
     context::{NodeContext, deadline},
     status::invalid,
 };
-use holdfast_model::certificate::ENCRYPTS_ITEM;
-use holdfast_model::finding::AGENTS;
+use holdfast_model::{
+    certificate::{CertificateName, ENCRYPTS_ITEM},
+    finding::AGENTS,
+};
 use holdfast_proto::{
     KeyRange, Timestamp, limits,
     log::v1::{self as log, reply},
@@ -257,11 +259,13 @@ fn chosen(state: &State, request: &v1::FleetForgetRequest, now: Timestamp) -> Ve
                 .is_none_or(|instance| **instance == *key.instance)
     };
     let reports = state.fleet().reports(&request.prefix);
-    // An encryptor is neither a set nor a configuration.
+    // Its report keeps a key from being retired, so only a request for all reports about its certificate ends it.
+    let names_encryptors =
+        request.set.is_none() && request.prefix.len() > CertificateName::PREFIX.len();
     let encrypts = |items: &[v1::FleetItem]| items.iter().any(|it| it.name == ENCRYPTS_ITEM);
     let meant = reports
         .filter(|(key, reported)| {
-            request.set.is_none() || !key.set.is_empty() || !encrypts(reported.report.items())
+            names_encryptors || !key.set.is_empty() || !encrypts(reported.report.items())
         })
         .filter(|(key, reported)| is_meant(key) && (!request.stale || reported.is_stale(now)));
     meant.map(|(key, _)| key.clone()).collect()

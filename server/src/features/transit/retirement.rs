@@ -42,8 +42,8 @@ pub(super) fn review_destruction(
             activation::do_all_have(review.before, name.prefix(), key.activated, "");
         require(have_all_moved_on, || {
             format!(
-                "a client may still encrypt with this version; start those that `kvctl fleet {}` shows as behind, or remove them \
-                 with `kvctl fleet forget --instance NAME`",
+                "a client may still encrypt with this version; start those that `kvctl fleet {0}` shows as behind, or remove them \
+                 with `kvctl fleet forget {0} --identity IDENTITY`",
                 name.prefix()
             )
         })

@@ -107,7 +107,8 @@ async fn stopped_services_hold_up_a_renewal_and_a_retirement_and_are_named() {
     let (subject, client) = with_certificate().await;
     let first = subject.show("data").await["certificate"]["sha256"].clone();
     let reader = decryptor(&client, &subject).await;
-    let writer = encryptor(&client, &subject).open().await.unwrap();
+    // As in a program that ends at once.
+    drop(encryptor(&client, &subject).open().await.unwrap());
     let have_reported = || async {
         let fleet = client.fleet().list("certificates/").await.ok()?;
         (fleet.entries.len() == 2).then_some(())
@@ -115,7 +116,7 @@ async fn stopped_services_hold_up_a_renewal_and_a_retirement_and_are_named() {
     wait::until("reports", TIMEOUT, have_reported)
         .await
         .unwrap();
-    drop((reader, writer));
+    drop(reader);
 
     subject.run("certificate renew data").await.success();
     let status = subject.run("certificate status data").await.success();
@@ -123,6 +124,7 @@ async fn stopped_services_hold_up_a_renewal_and_a_retirement_and_are_named() {
     let (_, advice) = status.trim_end().split_once("\n  kvctl ").unwrap();
     subject.run(&advice.replace(" ''", "=")).await.success();
     until_active(&subject).await;
+    subject.run("fleet forget --identity client/admin").await;
 
     let retire = format!("certificate retire data {} --yes", first.as_str().unwrap());
     subject
@@ -149,10 +151,11 @@ async fn stopped_services_hold_up_a_renewal_and_a_retirement_and_are_named() {
 async fn nothing_is_encrypted_for_a_destroyed_certificate() {
     let (mut subject, client) = with_certificate().await;
     let writer = encryptor(&client, &subject).open().await.unwrap();
-    subject
-        .run("certificate destroy data --yes")
-        .await
-        .success();
+    let destroyed = subject.run("certificate destroy data --yes").await;
+    assert!(
+        destroyed.stderr.contains("delete its cache"),
+        "{destroyed:?}"
+    );
     let is_refused = || async { writer.seal(b"lost").await.err() };
     wait::until("a refusal", TIMEOUT, is_refused).await.unwrap();
     drop(writer);

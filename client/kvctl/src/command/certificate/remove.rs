@@ -4,6 +4,7 @@ use holdfast_client::{
     Client,
     certificates::{CertificateChain, CertificateInfo, CertificateName, StoredCertificate},
 };
+use holdfast_model::certificate::ENCRYPTS_ITEM;
 use serde_json::json;
 
 use super::{missing, parse_fingerprint, parse_name};
@@ -186,8 +187,18 @@ impl Destroy {
              can never be decrypted again.",
             self.name
         );
-        prompt::confirm_unless(self.yes, &question)?;
         let client = session.connect().await?;
+        // Whoever may destroy a certificate need not be allowed to see its reports.
+        let fleet = client.fleet().list(self.name.prefix()).await;
+        for entry in fleet.iter().flat_map(|it| &it.entries) {
+            if entry.report.items.iter().any(|it| it.name == ENCRYPTS_ITEM) {
+                session.output.warn(format_args!(
+                    "{} of {} encrypts with it. If that service is stopped, delete its cache; otherwise it can start without servers, and encrypt data that nobody can decrypt",
+                    entry.instance, entry.identity
+                ));
+            }
+        }
+        prompt::confirm_unless(self.yes, &question)?;
         if client
             .certificates()
             .destroy(&self.name, &self.note)

@@ -26,6 +26,19 @@ impl VersionReporter {
         }
     }
 
+    /// Waits until the cluster knows of a cache that it has just filled, because the process may end at once.
+    pub(super) async fn announce<T>(
+        &self,
+        shared: &Shared<T>,
+        mirror: &Mirror,
+        kept: Option<&KeptMirror>,
+    ) {
+        if kept.is_some() && mirror.is_confirmed() {
+            self.tell(shared, mirror, kept);
+            self.reporter.sent(ANNOUNCEMENT_TIMEOUT).await;
+        }
+    }
+
     pub(super) fn tell<T>(&self, shared: &Shared<T>, mirror: &Mirror, kept: Option<&KeptMirror>) {
         let processed = *shared.processed.borrow();
         let subject = self.subject.clone();
@@ -102,3 +115,5 @@ fn bytes(fingerprint: &str) -> Vec<u8> {
     let byte = |at| u8::from_str_radix(fingerprint.get(at..at + 2)?, 16).ok();
     digits.filter_map(byte).collect()
 }
+
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(5);
