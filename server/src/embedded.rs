@@ -209,6 +209,14 @@ impl Embedded {
         };
         self.unlock(&mut dir);
         let bootstrap = self.shared()?;
+        if let Some(bootstrap) = bootstrap
+            .as_ref()
+            .filter(|_| dir.configuration().founder && dir.last_members().len() < 2)
+        {
+            bootstrap
+                .check_is_only_cluster(&dir.configuration().cluster_id)
+                .await?;
+        }
         let node = Node::start_or(dir, IfRemoved::Fail).await?;
         if let Some(bootstrap) = bootstrap {
             node.admit(bootstrap.token_digests());

@@ -51,6 +51,12 @@ pub enum BootstrapError {
         /// Its address.
         peer: String,
     },
+    /// This replica is alone in its cluster, and the other addresses serve another one with the same secret.
+    #[error(
+        "this replica has created a second cluster, because it had no folder while the others were unreachable; move its folder \
+         away, and start again"
+    )]
+    SecondCluster,
 }
 
 /// The result of looking for the cluster.
@@ -87,6 +93,16 @@ impl Bootstrap {
     /// The id of the cluster whose CA has this public key.
     pub(super) fn cluster_id(&self, public_key: &[u8]) -> String {
         derived_cluster_id(&self.secret, public_key)
+    }
+
+    /// For a replica that nobody has joined. It cannot tell others that are unreachable from others that do not exist yet.
+    pub(super) async fn check_is_only_cluster(&self, own: &str) -> Result<(), BootstrapError> {
+        match self.find().await {
+            Ok(Search::Found(token)) if token.cluster_id() != own => {
+                Err(BootstrapError::SecondCluster)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Looks for the cluster at the other replicas.

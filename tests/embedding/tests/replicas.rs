@@ -169,6 +169,23 @@ async fn identically_deployed_replicas_form_one_cluster_and_replace_a_lost_folde
     lose(first).await;
     let why = refusal(replica(0).name("another")).await;
     assert!(why.contains("lost its folder"), "{why}");
+
+    // It cannot see the others, and creates a cluster of its own.
+    let alone = || {
+        Embedded::new(folder.path().join("alone"))
+            .name("n0")
+            .listen(&addresses[0])
+    };
+    let unreachable = [addresses[0].clone(), free_address()];
+    let node = alone()
+        .bootstrap(SECRET, unreachable)
+        .start()
+        .await
+        .unwrap();
+    node.ready_within(TIMEOUT).await.unwrap();
+    node.shutdown().await;
+    let why = refusal(alone().bootstrap(SECRET, &addresses)).await;
+    assert!(why.contains("second cluster"), "{why}");
 }
 
 #[tokio::test]
