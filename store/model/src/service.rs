@@ -137,6 +137,9 @@ pub struct Move {
     pub reason: String,
     /// Whether the reason is no failure.
     pub is_planned: bool,
+    /// Whether the target starts with the files that it has, although it is not ready because of them.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_edits: bool,
 }
 
 /// The key `holder`.
@@ -306,7 +309,7 @@ impl Service {
         nodes.sort_by_key(|&node| {
             let is_ready = self.obstacle(node).is_none();
             (
-                moving.is_none_or(|moving| moving.to != node || !is_ready),
+                moving.is_none_or(|moving| moving.to != node || !(is_ready || moving.keeps_edits)),
                 moving.is_none_or(|moving| moving.from.as_deref() != Some(node)),
                 state.failed.contains_key(node),
                 !is_ready,

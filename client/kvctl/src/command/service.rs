@@ -45,7 +45,8 @@ enum Action {
         /// Time to wait for the result; 0s does not wait. The move continues in any case
         #[arg(long, value_name = "TIME", value_parser = duration::parse, default_value = "5m")]
         wait: Duration,
-        /// Also end a pause or maintenance. This declares a node in maintenance switched off; if it is not, the service may run twice
+        /// Also start with the unpublished edits of the target, and end a pause or maintenance. This declares a node in maintenance
+        /// switched off; if it is not, the service may run twice
         #[arg(long)]
         force: bool,
     },

@@ -13,7 +13,7 @@ pub(super) struct Standby {
     vacancy: Option<Vacancy>,
     /// That of the last tenure on this node.
     last_token: u64,
-    /// Whether another node had held the service last when this one last tried.
+    /// Whether another node had held the service last when this one last tried, and nobody had asked for its edits.
     was_spare: bool,
 }
 
@@ -92,7 +92,10 @@ impl Standby {
                 let revision = self.turn(clock, facts, view, obstacle)?;
                 if !is_ending && needs.iter().all(|set| set.is_current(clock)) {
                     self.attempt = Attempt::Running;
-                    self.was_spare = readiness::is_spare(facts);
+                    let moving = view.service.state.moving.as_ref();
+                    let keeps_edits =
+                        moving.is_some_and(|it| it.keeps_edits && it.to == facts.rules.node);
+                    self.was_spare = readiness::is_spare(facts) && !keeps_edits;
                     effects.push(Effect::TakeOver {
                         service: Arc::clone(&view.service),
                         current: needs.positions(|set| readiness::must_be_current(facts, set)),

@@ -148,7 +148,7 @@ impl Service {
     fn transition(&self, state: &mut ServiceState, event: &Event) -> Result<String, Violation> {
         let name = &self.name;
         Ok(match event {
-            Event::Move { to, reason } => self.request_move(state, to.as_deref(), reason)?,
+            Event::Move { to, reason } => self.request_move(state, to.as_deref(), reason, false)?,
             Event::Pause(reason) => {
                 self.pause(state)?;
                 with_reason("paused".to_owned(), reason)
@@ -179,7 +179,13 @@ impl Service {
                     .map(|it| format!("{} declared switched off; ", it.node));
                 state.end_maintenance();
                 state.is_paused = state.is_stopped;
-                let note = Some(self.transition(state, event)?).filter(|note| !note.is_empty());
+                let note = match &**event {
+                    Event::Move { to, reason } => {
+                        self.request_move(state, to.as_deref(), reason, true)?
+                    }
+                    other => self.transition(state, other)?,
+                };
+                let note = Some(note).filter(|note| !note.is_empty());
                 declared.unwrap_or_default() + note.as_deref().unwrap_or("resumed")
             }
             Event::Vacate => {
@@ -238,6 +244,7 @@ impl Service {
         state: &mut ServiceState,
         to: Option<&str>,
         reason: &str,
+        is_forced: bool,
     ) -> Result<String, Violation> {
         let name = &self.name;
         if let Some(maintenance) = &state.maintenance {
@@ -278,9 +285,16 @@ impl Service {
                 nodes.join(", ")
             )
         })?;
-        if let Some(obstacle) = self.obstacle(to) {
+        let can_stand_in = self.readiness(to).is_some_and(|it| it.can_stand_in);
+        let keeps_edits = is_forced && can_stand_in;
+        if let Some(obstacle) = self.obstacle(to).filter(|_| !keeps_edits) {
+            let advice = if can_stand_in {
+                ". --force tries the files that it has"
+            } else {
+                ""
+            };
             return Err(Violation(format!(
-                "{to} cannot take over {name}: {obstacle}"
+                "{to} cannot take over {name}: {obstacle}{advice}"
             )));
         }
         state.failed.remove(to);
@@ -289,6 +303,7 @@ impl Service {
             to: to.to_owned(),
             reason: with_reason("on request".to_owned(), reason),
             is_planned: true,
+            keeps_edits,
         });
         Ok(with_reason(format!("move to {to} requested"), reason))
     }
@@ -402,6 +417,7 @@ impl Service {
                         to: heir.to_owned(),
                         reason: state.reason.clone(),
                         is_planned: false,
+                        keeps_edits: false,
                     });
                 }
                 format!("stopped on {node}: {}", state.reason)

@@ -102,6 +102,26 @@ fn a_failing_service_visits_each_node_once() {
 }
 
 #[test]
+fn only_a_forced_move_goes_to_a_node_with_edits() {
+    let mut service = service();
+    service.first_takes_over();
+    service.agent("b").problem = Some("it has edits".to_owned());
+    let forced = Event::Forced(Box::new(move_to("b")));
+    assert!(service.change(&forced).is_err());
+    service.agent("b").can_stand_in = true;
+    assert!(
+        service
+            .change(&move_to("b"))
+            .unwrap_err()
+            .0
+            .contains("--force")
+    );
+    service.apply(&forced);
+    service.report(Step::Released(Release::Move));
+    assert_eq!(service.candidates(), ["b", "a", "c"]);
+}
+
+#[test]
 fn a_move_returns_to_its_origin_and_not_to_the_preferred_node() {
     let mut service = service();
     service.first_takes_over();
