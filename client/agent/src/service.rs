@@ -22,11 +22,11 @@ mod holder;
 mod launcher;
 mod maintenance;
 mod memory;
-
 mod readiness;
 mod standing;
-
+mod systemctl;
 mod unit;
+mod units;
 
 use std::{collections::BTreeMap, fs::File, sync::Arc, time::Duration};
 
@@ -40,7 +40,7 @@ pub use self::guard::run_if_guard;
 pub(crate) use self::{
     address::FloatingAddress,
     readiness::check,
-    unit::{Properties, systemctl},
+    systemctl::{Properties, systemctl},
 };
 use self::{candidate::Candidate, launcher::Launcher, memory::Memory};
 use crate::{agent::Agent, error::CommandError, reconcile::ServiceLink, settings::Settings};

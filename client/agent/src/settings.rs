@@ -69,7 +69,7 @@ pub(crate) use self::{
     file::{FileFormat, FileSettings},
     guard::Guard,
     health::{HealthCheck, HealthSettings},
-    hook::{Action, CheckSettings, HookSettings, PidFileSignal, SignalName},
+    hook::{Action, CheckSettings, HookSettings, PidFileSignal, SignalName, in_start_order},
     http::HttpSettings,
     mode::FileMode,
     node::check_name,
@@ -282,6 +282,7 @@ impl Settings {
                 false => self.sets.push(certificate.into_set()),
             }
         }
+        self.share_service_of_app();
         for mut service in std::mem::take(&mut self.services) {
             if !has_all_sets {
                 service.needs.clear();
@@ -295,6 +296,20 @@ impl Settings {
         #[cfg(windows)]
         errors.extend(crate::windows::settings::check_names(&self.sets));
         errors
+    }
+
+    /// The files of an app and its certificate reach the same service.
+    fn share_service_of_app(&mut self) {
+        let mut sets = self.sets.iter();
+        let Some((more_units, start_timeout)) =
+            sets.find_map(|set| Some((set.app.as_ref()?.more_units.clone(), set.start_timeout)))
+        else {
+            return;
+        };
+        for set in &mut self.sets {
+            set.more_units.clone_from(&more_units);
+            set.start_timeout = set.start_timeout.or(start_timeout);
+        }
     }
 
     /// Names and paths that two tables have.

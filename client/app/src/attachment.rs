@@ -9,7 +9,7 @@ use holdfast_os::guarded_fs;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::{AppError, AppName, Definition, Manifest, Scope, places};
+use crate::{AppError, AppName, Definition, Manifest, Scope, is_socket, places};
 
 /// Each app has an agent of its own, so that its rights cover no other app.
 #[derive(Clone, Debug)]
@@ -47,6 +47,44 @@ pub struct AppSettings {
     /// Whether a service without a unit is restarted after each change.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restart: bool,
+    /// Further units that belong to the service.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more_units: Vec<String>,
+}
+
+/// Who besides root may read the private key of the certificate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyReader {
+    /// Nobody.
+    Nobody,
+    /// This user, who owns the files.
+    User(String),
+    /// The same, and root's group, for a service that starts as root without the right to read every file.
+    UserAfterRoot(String),
+    /// The members of this group.
+    Group(String),
+}
+
+/// The settings of a service with failover that its guard reads only when it starts.
+#[derive(Debug, PartialEq, Eq, Deserialize)]
+pub struct Launch {
+    /// The main unit.
+    pub unit: Option<String>,
+    more_units: Option<Vec<String>>,
+    exec: Option<Vec<String>>,
+    address: Option<Vec<String>>,
+}
+
+impl Launch {
+    /// `None` unless these [settings](Attachment::settings) have failover.
+    pub fn of(settings: &str) -> Option<Self> {
+        #[derive(Deserialize)]
+        struct Settings {
+            service: [Launch; 1],
+        }
+        let Settings { service: [launch] } = toml::from_str(settings).ok()?;
+        Some(launch)
+    }
 }
 
 impl AppSettings {
@@ -73,6 +111,7 @@ impl Attachment {
                     .clone()
                     .filter(|_| definition.reload.is_some() && !cfg!(windows)),
                 restart: definition.restart && definition.unit.is_none(),
+                more_units: definition.more_units.clone(),
             },
             node: node.to_owned(),
             state: places::state(root).join("apps").join(name.as_str()),
@@ -144,40 +183,14 @@ impl Attachment {
         self.state.join(format!("records/{}.json", self.app.name))
     }
 
-    /// The complete settings of the agent. The private key of the certificate belongs to `user`.
+    /// The complete settings of the agent.
     pub fn settings(
         &self,
         definition: &Definition,
-        user: Option<&str>,
+        reader: &KeyReader,
     ) -> Result<String, AppError> {
-        let (name, shell) = (&self.app.name, |command: &String| {
-            json!(holdfast_os::shell(command))
-        });
-        let of_unit = |command: &[&str], unit: &String| json!([command, &[unit]].concat());
-        let reload = definition.reload.as_ref().map(shell);
-        let hook = match (reload, &definition.unit) {
-            (Some(exec), unit) if cfg!(windows) => {
-                Some(json!({ "exec": exec, "while_running": unit }))
-            }
-            (None, Some(unit)) if cfg!(windows) || definition.restart => {
-                Some(json!({ "restart": unit }))
-            }
-            (reload, unit) => reload
-                .or(unit.as_ref().map(|unit| of_unit(&RELOAD_OR_RESTART, unit)))
-                .map(|exec| json!({ "exec": exec })),
-        };
-        let health = definition.health.as_ref().map(|health| match health.split_once("://") {
-            Some(("http" | "https", _)) => json!({ "url": health, "server_name": definition.dns.first().filter(|it| !it.contains('*')), "interval": "2s" }),
-            Some(("tcp", address)) => json!({ "tcp": address, "interval": "2s" }),
-            _ => json!({ "exec": shell(health), "interval": "2s" }),
-        });
-        // With failover, the guard watches the unit. On Windows, it is stopped on a passive node.
-        let unit = definition
-            .unit
-            .as_ref()
-            .filter(|_| !definition.failover && !cfg!(windows));
-        let is_active = |unit| json!({ "exec": of_unit(&IS_ACTIVE, unit), "interval": "2s" });
-        let health = health.or(unit.map(is_active));
+        let name = &self.app.name;
+        let (hook, health) = (hook(definition), health(definition));
         let check = definition
             .check
             .as_ref()
@@ -188,20 +201,32 @@ impl Attachment {
                 "name": name, "prefixes": [name.prefix()], "secrets": true, "app": self.app,
                 // One write changes all files, so there is nothing to wait for.
                 "settle": "1ms",
-                "check": check, "hook": hook, "health": health,
+                "check": check, "hook": hook, "health": health, "start_timeout": definition.start_timeout,
             }],
         });
         let mut needs = vec![name.to_string()];
         if let Some(certificate) = definition.certificate_name(name) {
             let folder = self.certificate_folder();
-            settings["certificate"] = json!([{ "name": certificate.as_str(), "folder": folder.to_str(), "owner": user, "store": cfg!(windows).then_some(true), "hook": hook }]);
+            let (owner, group) = match reader {
+                KeyReader::Nobody => (None, None),
+                KeyReader::User(user) => (Some(user), None),
+                KeyReader::UserAfterRoot(user) => (Some(user), Some("0")),
+                KeyReader::Group(group) => (None, Some(group.as_str())),
+            };
+            settings["certificate"] = json!([{
+                "name": certificate.as_str(), "folder": folder.to_str(), "files": ["pem", "combined"],
+                "owner": owner, "group": group, "key_mode": group.map(|_| "0640"),
+                "store": cfg!(windows).then_some(true), "hook": hook,
+            }]);
             needs.push(format!("certificate:{certificate}"));
         }
         if definition.failover {
-            let addresses = Some(&definition.addresses).filter(|all| !all.is_empty());
+            let list = |all: &[String]| (!all.is_empty()).then(|| json!(all));
             settings["service"] = json!([{
-                "name": name, "unit": definition.unit, "exec": definition.exec.as_ref().map(shell),
-                "needs": needs, "address": addresses, "health": health,
+                "name": name, "unit": definition.unit, "more_units": list(&definition.more_units),
+                "exec": definition.exec.as_deref().map(shell), "needs": needs, "address": list(&definition.addresses),
+                "health": health, "lease": definition.lease, "start_timeout": definition.start_timeout,
+                "grace": definition.grace, "prefer": list(&definition.prefer),
             }]);
         }
         remove_nulls(&mut settings);
@@ -213,7 +238,54 @@ impl Attachment {
     }
 }
 
-/// With a unit after it, the default hook. The agent knows it, and carries out a restart step by step.
+fn hook(definition: &Definition) -> Option<Json> {
+    match (definition.reload.as_deref().map(shell), &definition.unit) {
+        (Some(exec), unit) if cfg!(windows) => Some(json!({ "exec": exec, "while_running": unit })),
+        (Some(exec), _) => Some(json!({ "exec": exec })),
+        (None, Some(unit)) if cfg!(windows) || definition.restart => {
+            Some(json!({ "restart": unit }))
+        }
+        (None, Some(_)) => {
+            let command = RELOAD_OR_RESTART.into_iter().chain(services(definition));
+            Some(json!({ "exec": Vec::from_iter(command) }))
+        }
+        (None, None) => None,
+    }
+}
+
+fn health(definition: &Definition) -> Option<Json> {
+    let mut health = match (&definition.health, &definition.unit) {
+        (Some(health), _) => match health.split_once("://") {
+            Some(("http" | "https", _)) => {
+                let name = definition.dns.first().filter(|it| !it.contains('*'));
+                json!({ "url": health, "server_name": name })
+            }
+            Some(("tcp", address)) => json!({ "tcp": address }),
+            _ => json!({ "exec": shell(health) }),
+        },
+        (None, Some(_)) if definition.listens => {
+            json!({ "listening": Vec::from_iter(services(definition)) })
+        }
+        // With failover, the guard watches the units. On Windows, the service is stopped on a passive node.
+        (None, Some(unit)) if !definition.failover && !cfg!(windows) => {
+            let command = IS_ACTIVE.into_iter().chain([unit.as_str()]);
+            json!({ "exec": Vec::from_iter(command) })
+        }
+        (None, _) => return None,
+    };
+    health["interval"] = json!("2s");
+    Some(health)
+}
+
+fn services(definition: &Definition) -> impl Iterator<Item = &str> {
+    definition.units().filter(|it| !is_socket(it))
+}
+
+fn shell(command: &str) -> Json {
+    json!(holdfast_os::shell(command))
+}
+
+/// With the units after it, the default hook. The agent knows it, and carries out a restart step by step.
 pub const RELOAD_OR_RESTART: [&str; 3] = ["systemctl", "reload-or-restart", "--"];
 /// With a unit after it, the default health check.
 pub const IS_ACTIVE: [&str; 4] = ["systemctl", "is-active", "--quiet", "--"];

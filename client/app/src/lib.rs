@@ -16,6 +16,8 @@
 mod attachment;
 mod error;
 mod install;
+#[cfg(unix)]
+pub mod listening;
 mod manifest;
 pub mod places;
 #[cfg(windows)]
@@ -25,16 +27,17 @@ mod report;
 mod scan;
 mod scope;
 mod store;
+pub mod unit;
 pub mod windows_path;
 
-pub use holdfast_model::app::{AppName, Definition, digest};
+pub use holdfast_model::app::{AppName, Definition, digest, is_socket};
 
 pub use self::{
-    attachment::{AppSettings, Attachment, IS_ACTIVE, RELOAD_OR_RESTART},
+    attachment::{AppSettings, Attachment, IS_ACTIVE, KeyReader, Launch, RELOAD_OR_RESTART},
     error::AppError,
     install::{Owners, install},
     manifest::{Changes, Entry, Kind, Manifest, Merged},
-    report::{LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM},
+    report::{LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM, other_definition_note},
     scan::{Contents, Scan, scan},
     scope::Scope,
     store::{App, Files},

@@ -1,5 +1,7 @@
 //! The items in an agent's report that `kvctl app` reads.
 
+use crate::AppName;
+
 /// Each says what needs attention on the node.
 pub const NOTE_ITEM: &str = "note";
 /// Its result is a [`Loaded`]. Agents of earlier releases lack it.
@@ -8,6 +10,11 @@ pub const LOADED_ITEM: &str = "loaded";
 pub const UNPROVEN_ITEM: &str = "unproven";
 /// The service has saved a change that is not published yet.
 pub const SAVING_ITEM: &str = "saving";
+
+/// The note of a node that has attached another definition than the stored one. Earlier releases have the same text.
+pub fn other_definition_note(name: &AppName) -> String {
+    format!("the definition of {name} has changed; run `kvctl app attach {name}` on this node")
+}
 
 /// What a node knows about its service and the installed files, from the least to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 use holdfast_os::{Directory, DirectoryError, Owner, windows_names::folded};
 
+pub(crate) use holdfast_model::app::is_plain_path as is_plain;
+
 use crate::{
     Definition,
     error::{AppError, require},
@@ -209,13 +211,6 @@ pub(crate) fn split(path: &str) -> (&str, &str) {
 pub(crate) fn is_within(path: &str, folder: &str) -> bool {
     let rest = path.strip_prefix(folder);
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-}
-
-/// Whether a path is absolute, and has one spelling.
-pub(crate) fn is_plain(path: &str) -> bool {
-    let is_name = |name: &str| !["", ".", ".."].contains(&name) && !name.contains(char::is_control);
-    path.strip_prefix('/')
-        .is_some_and(|rest| rest.split('/').all(is_name))
 }
 
 fn overlap(one: &str, other: &str) -> bool {

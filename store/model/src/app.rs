@@ -19,6 +19,6 @@ mod name;
 
 pub use self::{
     contents::{Contents, MANIFEST_FORMAT, digest, may_be_overwritten},
-    definition::{Definition, is_windows_path},
+    definition::{Definition, is_plain_path, is_socket, is_windows_path},
     name::{AppName, Part},
 };

@@ -329,7 +329,7 @@ async fn data_is_named_before_anything_is_stored() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_changed_definition_takes_effect_only_through_attach() {
-    let (_cluster, first, mut second) = attached(&[]).await;
+    let (_cluster, mut first, mut second) = attached(&["--capture"]).await;
     fs::write(first.root.join("etc/other"), "other").unwrap();
     let wider = [
         "/etc/shop",
@@ -338,10 +338,22 @@ async fn a_changed_definition_takes_effect_only_through_attach() {
         "touch $ROOT/new-command",
     ];
     first.app("add", &wider).await.fails(1, &["--replace"]);
-    first
+    let replacing = first
         .app("add", &[&wider[..], &["--replace"]].concat())
-        .await
-        .success();
+        .await;
+    replacing.fails(2, &["this removes --check", "--yes"]);
+    let setting = [
+        &["--add-path"],
+        &wider[1..],
+        &["--unset", "capture", "--yes"],
+    ]
+    .concat();
+    first.app("set", &setting).await.success();
+    first.start();
+    first.until_status("").await;
+    first.app("attach", &[]).await.success();
+    let may_capture = async || first.admin.ok("role list app-shop").await.contains("write");
+    assert!(may_capture().await);
     first.write("a", "2");
     first.app("push", &["--now"]).await.success();
     second.until_file("a", "2").await;
@@ -360,6 +372,8 @@ async fn a_changed_definition_takes_effect_only_through_attach() {
     })
     .await;
     second.until_status("").await;
+    second.app("attach", &[]).await.success();
+    assert!(!may_capture().await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -489,6 +503,7 @@ async fn a_newly_excluded_file_stays_on_nodes_with_the_earlier_definition() {
         "--exclude",
         "b",
         "--replace",
+        "--yes",
         "--no-attach",
     ];
     first.app("add", &narrower).await.success();

@@ -120,45 +120,48 @@ impl Commands {
             return Outcome::Succeeded;
         };
         let _turn = self.wait_for_turn().await;
-        let outcome = unit::reload(hook, self.context.settings.unit(), context).await;
+        let outcome = unit::reload(hook, &self.context.settings.units(), context).await;
         crate::fault::crash_at("hook ran");
         outcome
     }
 
     async fn stop(&mut self, journal: &mut Journal, context: &HookContext) -> Outcome {
         let settings = &self.context.settings;
-        let Some(name) = settings.unit() else {
+        let units = settings.units();
+        if units.is_empty() {
             return Outcome::Succeeded;
-        };
+        }
         let turn = self.wait_for_turn().await;
         // After a failed start, those of the last stop are still waiting.
-        let dependents = unit::dependents(name, context).await;
+        let dependents = dependents(&units, context).await;
         if let Some(dependents) = dependents.filter(|it| *it != journal.record.dependents) {
             journal.record.dependents = dependents;
             journal.try_save().await;
         }
-        let stopped = unit::stop(name, context, restart_limit(settings)).await;
+        for name in units.iter().rev() {
+            if let Err(error) = unit::stop(name, context, restart_limit(settings)).await {
+                return Outcome::Failed(chain(&error));
+            }
+        }
         crate::fault::crash_at("stopped");
-        self.turn = turn.filter(|_| stopped.is_ok());
-        stopped.map_or_else(
-            |error| Outcome::Failed(chain(&error)),
-            |()| Outcome::Succeeded,
-        )
+        self.turn = turn;
+        Outcome::Succeeded
     }
 
     async fn start(&mut self, journal: &Journal, context: &HookContext) -> Outcome {
         let settings = &self.context.settings;
         let _turn = self.turn.take();
-        let Some(name) = settings.unit() else {
+        let (units, limit) = (settings.units(), restart_limit(settings));
+        let Some((last, others)) = units.split_last() else {
             return Outcome::Succeeded;
         };
-        let outcome = unit::start(
-            name,
-            &journal.record.dependents,
-            context,
-            restart_limit(settings),
-        )
-        .await;
+        for name in others {
+            match unit::start(name, &[], context, limit).await {
+                Outcome::Succeeded => {}
+                failure => return failure,
+            }
+        }
+        let outcome = unit::start(last, &journal.record.dependents, context, limit).await;
         crate::fault::crash_at("hook ran");
         outcome
     }
@@ -215,6 +218,16 @@ impl Commands {
         };
         matches!(reports, Ok(Ok(entries)) if entries.iter().any(|entry| rejects(&entry.report)))
     }
+}
+
+/// What else a stop of these units ends. `None` unless they all run.
+async fn dependents(units: &[&str], context: &HookContext) -> Option<Vec<String>> {
+    let mut all = Vec::new();
+    for name in units {
+        all.extend(unit::dependents(name, context).await?);
+    }
+    all.retain(|it| !units.contains(&it.as_str()));
+    Some(all)
 }
 
 pub(super) fn hook_context(

@@ -43,6 +43,8 @@ pub(super) struct Executor {
     shelf: Shelf,
     leftovers: Leftovers,
     commands: Commands,
+    /// Why its units cannot be watched.
+    unit_note: Option<String>,
     /// For an app.
     local: Option<LocalFiles>,
     /// The installed files, if this process has built them.
@@ -94,6 +96,7 @@ impl Executor {
             shelf: Shelf::open(context.clone()).await,
             leftovers: Leftovers::new(context.clone()),
             commands: Commands::new(context.clone(), served),
+            unit_note: super::unit::note(&context.settings).await,
             local: LocalFiles::of(&context),
             installed: None,
             vetted: None,
@@ -408,7 +411,8 @@ impl Executor {
 
     fn notes(&self) -> Vec<String> {
         let of_files = self.local.iter().flat_map(LocalFiles::notes);
-        self.source.note().into_iter().chain(of_files).collect()
+        let of_settings = [self.source.note(), self.unit_note.clone()];
+        of_settings.into_iter().flatten().chain(of_files).collect()
     }
 
     fn describe(&mut self, event: Option<Event>) {

@@ -1,8 +1,8 @@
-//! Looks at the unit of a set, and runs its health check.
+//! Looks at the units of a set, and runs its health check.
 
 use std::time::SystemTime;
 
-use holdfast_app::{AppError, Manifest, scan};
+use holdfast_app::{AppError, Manifest, is_socket, scan};
 use holdfast_plan::set::{Event, Observation, Unit};
 use tokio::sync::Mutex;
 
@@ -17,8 +17,8 @@ use super::{
 
 pub(super) struct Observer {
     context: Context,
-    /// With the last run that was compared with the files.
-    unit: Option<Mutex<(Tracker, Option<u64>)>>,
+    /// One for each unit, and the last run that was compared with the files.
+    unit: Option<Mutex<(Vec<Tracker>, Option<u64>)>>,
 }
 
 impl Observer {
@@ -48,8 +48,16 @@ impl Observer {
     }
 
     async fn unit(&self, installed_at: Option<SystemTime>) -> Option<Unit> {
-        let (tracker, compared) = &mut *self.unit.as_ref()?.lock().await;
-        let (mut unit, started_at) = tracker.observe(self.context.settings.unit()?).await?;
+        let (trackers, compared) = &mut *self.unit.as_ref()?.lock().await;
+        let names = self.context.settings.units();
+        trackers.resize_with(names.len(), Tracker::default);
+        let (mut states, mut starts) = (Vec::new(), Vec::new());
+        for (name, tracker) in names.into_iter().zip(trackers) {
+            let (state, started_at) = tracker.observe(name).await?;
+            states.push(state);
+            starts.extend((!is_socket(name)).then_some(started_at));
+        }
+        let (mut unit, started_at) = (combine(states)?, starts.into_iter().min()?);
         if let Unit::Running {
             run,
             has_read_files,
@@ -95,4 +103,23 @@ impl Observer {
         let result = service_health::run(&check, &context, health.timeout.get()).await;
         Some(result.map_err(|error| error.to_string()))
     }
+}
+
+/// The worst state of the units of one service. Its run changes with the run of each.
+fn combine(states: Vec<Unit>) -> Option<Unit> {
+    let runs = states.iter().map(|state| match state {
+        Unit::Running { run, .. } | Unit::Ended { run, .. } => *run,
+        Unit::Changing | Unit::Stopped => 0,
+    });
+    let of_all = runs.fold(0, u64::wrapping_add);
+    let mut worst = states.into_iter().max_by_key(|state| match state {
+        Unit::Running { .. } => 0,
+        Unit::Changing => 1,
+        Unit::Stopped => 2,
+        Unit::Ended { .. } => 3,
+    })?;
+    if let Unit::Running { run, .. } | Unit::Ended { run, .. } = &mut worst {
+        *run = of_all;
+    }
+    Some(worst)
 }

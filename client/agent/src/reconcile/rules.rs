@@ -110,7 +110,11 @@ pub(super) fn of_service(
         restarts: service.restarts,
         move_back: service.move_back.map(DurationSetting::get),
         start_timeout: service.start_timeout.map(DurationSetting::get),
-        has_health_check: service.health.is_some(),
+        // Many services listen before they have read all their settings.
+        has_health_check: service
+            .health
+            .as_ref()
+            .is_some_and(|it| it.listening.is_none()),
         health_interval: interval.map_or(SERVICE_HEALTH_INTERVAL, DurationSetting::get),
     }
 }

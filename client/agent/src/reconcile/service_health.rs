@@ -30,6 +30,9 @@ pub(crate) enum HealthError {
     Unreachable(String, Box<dyn Error + Send + Sync>),
     #[error("{0} did not answer within {1:?}")]
     TimedOut(String, Duration),
+    #[cfg(unix)]
+    #[error("{0} listens on no port")]
+    NotListening(String),
 }
 
 /// Checks once.
@@ -56,7 +59,27 @@ pub(crate) async fn run(
             Ok(Err(error)) => Err(HealthError::Unreachable(address.clone(), error.into())),
             Err(_) => Err(HealthError::TimedOut(address.clone(), limit)),
         },
+        #[cfg(unix)]
+        HealthCheck::Listening(units) => match timeout(limit, has_stopped_listening(units)).await {
+            Ok(true) => Err(HealthError::NotListening(units.join(" with "))),
+            Ok(false) | Err(_) => Ok(()),
+        },
     }
+}
+
+/// Where the machine cannot tell, the state of the units alone decides.
+#[cfg(unix)]
+async fn has_stopped_listening(units: &[String]) -> bool {
+    for unit in units {
+        let Ok(state) = crate::service::Properties::state_of(unit).await else {
+            return false;
+        };
+        let listeners = holdfast_app::listening::listeners(state.get("ControlGroup"));
+        if !listeners.is_ok_and(|all| all.is_empty()) {
+            return false;
+        }
+    }
+    true
 }
 
 async fn ask(url: &Uri, name: Option<&str>) -> Result<StatusCode, Box<dyn Error + Send + Sync>> {

@@ -251,12 +251,8 @@ impl Source {
         let Some(app) = &self.context.settings.app else {
             return self.keys.note();
         };
-        let name = &app.name;
-        self.other_definition.is_some().then(|| {
-            format!(
-                "the definition of {name} has changed; run `kvctl app attach {name}` on this node"
-            )
-        })
+        let is_other = self.other_definition.is_some();
+        is_other.then(|| holdfast_app::other_definition_note(&app.name))
     }
 
     /// `layout` replaces that of the settings.

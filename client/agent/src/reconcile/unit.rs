@@ -5,6 +5,10 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use holdfast_app::{
+    is_socket,
+    unit::{WATCH_PROPERTIES, why_unwatchable},
+};
 use holdfast_plan::set::{Outcome, Shared, Unit, UnitKind};
 use rustix::time::{ClockId, clock_gettime};
 
@@ -16,7 +20,7 @@ use super::{
 };
 use crate::{
     service::{Properties, systemctl},
-    settings::HookSettings,
+    settings::{HookSettings, SetSettings},
 };
 
 /// Follows the starts and ends of a unit.
@@ -34,21 +38,38 @@ pub(super) fn kind() -> Option<UnitKind> {
 }
 
 /// Runs the hook.
-pub(super) async fn reload(
-    hook: &HookSettings,
-    unit: Option<&str>,
-    context: &HookContext,
-) -> Outcome {
-    if let Some(unit) = unit.filter(|_| hook.may_restart() && kind().is_some())
-        && let Ok(properties) = Properties::of(unit, "LoadState,ActiveState,CanReload").await
-        && properties.get("LoadState") == "loaded"
-    {
-        let runs = matches!(properties.get("ActiveState"), "active" | "reloading");
-        if !runs || properties.get("CanReload") != "yes" {
-            return Outcome::CannotReload;
+pub(super) async fn reload(hook: &HookSettings, units: &[&str], context: &HookContext) -> Outcome {
+    if hook.may_restart() && kind().is_some() {
+        for unit in units {
+            if needs_restart(unit).await {
+                return Outcome::CannotReload;
+            }
         }
     }
     verdict(hook::run(hook, context).await)
+}
+
+async fn needs_restart(unit: &str) -> bool {
+    let Ok(properties) = Properties::of(unit, "LoadState,ActiveState,CanReload").await else {
+        return false;
+    };
+    let runs = matches!(properties.get("ActiveState"), "active" | "reloading");
+    let can_reload = properties.get("CanReload") == "yes" || is_socket(unit);
+    properties.get("LoadState") == "loaded" && !(runs && can_reload)
+}
+
+/// For an app whose units do not say whether its service runs: why, and what to do.
+pub(super) async fn note(settings: &SetSettings) -> Option<String> {
+    let name = &settings.app.as_ref()?.name;
+    kind()?;
+    let has_health_check = settings.health.is_some() && !settings.is_health_of_unit();
+    for unit in settings.units() {
+        let properties = Properties::of(unit, WATCH_PROPERTIES).await.ok()?;
+        if let Some(why) = why_unwatchable(unit, |it| properties.get(it), has_health_check) {
+            return Some(format!("{why}, with `kvctl app set {name}`"));
+        }
+    }
+    None
 }
 
 /// The active units that a stop ends as well, and that a start would not bring back. `None` if the unit does not run.
@@ -114,7 +135,7 @@ pub(super) async fn shared(_: &Context, _: &Unit) -> Option<Shared> {
 impl Tracker {
     /// The state of the unit, and when it has started. `None` if systemd does not answer.
     pub(super) async fn observe(&mut self, unit: &str) -> Option<(Unit, SystemTime)> {
-        let properties = Properties::of(unit, OBSERVED).await.ok()?;
+        let properties = Properties::state_of(unit).await.ok()?;
         let number = |name: &str| properties.get(name).parse::<u64>().unwrap_or(0);
         let run = number("ExecMainStartTimestampMonotonic");
         let restarts = number("NRestarts");
@@ -161,7 +182,5 @@ impl Tracker {
     }
 }
 
-const OBSERVED: &str = "LoadState,ActiveState,SubState,Job,Result,NRestarts,ExecMainStartTimestampMonotonic,\
-    ExecMainExitTimestampMonotonic,ActiveExitTimestampMonotonic,InactiveExitTimestampMonotonic";
 /// Most services say that they run before they have read their settings.
 const MIN_RUNNING_TIME: Duration = Duration::from_secs(1);

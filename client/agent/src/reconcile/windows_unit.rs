@@ -50,12 +50,8 @@ pub(crate) fn check(set: &SetSettings) -> Option<String> {
 }
 
 /// Runs the hook, unless it is for a service that is stopped. The hook may stop and start it.
-pub(super) async fn reload(
-    hook: &HookSettings,
-    name: Option<&str>,
-    context: &HookContext,
-) -> Outcome {
-    let Some(name) = name else {
+pub(super) async fn reload(hook: &HookSettings, names: &[&str], context: &HookContext) -> Outcome {
+    let Some(&name) = names.first() else {
         return verdict(hook::run(hook, context).await);
     };
     if !is_active(name) {
@@ -64,6 +60,11 @@ pub(super) async fn reload(
     let result = while_marked(name, hook::run(hook, context)).await;
     unmark_unless(name, result.is_err());
     verdict(result)
+}
+
+/// Windows says of each service whether it runs.
+pub(super) async fn note(_: &crate::settings::SetSettings) -> Option<String> {
+    None
 }
 
 /// The resources of a failover cluster that are online in the group of the service. `None` if the service does not run.

@@ -14,7 +14,8 @@ use tokio::{
 };
 
 use super::{
-    Activity, StopSignal, guard::Plan, holder::Holder, launcher::Launcher, memory::Memory, unit,
+    Activity, StopSignal, guard::Plan, holder::Holder, launcher::Launcher, memory::Memory,
+    systemctl,
 };
 use crate::{
     error::chain,
@@ -145,7 +146,7 @@ impl Candidate {
     /// Whether the machine shuts down, as far as systemd tells.
     pub(super) async fn is_shutting_down(&self) -> bool {
         self.launcher.unit().is_some()
-            && timeout(RETRY_DELAY, unit::is_shutting_down()).await == Ok(true)
+            && timeout(RETRY_DELAY, systemctl::is_shutting_down()).await == Ok(true)
     }
 
     async fn grant(&self) -> LeaseId {

@@ -8,7 +8,8 @@ use sd_notify::NotifyState;
 use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 
-use super::{FloatingAddress, address::Assignment, candidate::Session, unit::Unit};
+use super::{FloatingAddress, address::Assignment, candidate::Session, unit::Unit, units::Units};
+use crate::settings::in_start_order;
 
 /// What a guard runs, and what the next agent needs to adopt it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -17,7 +18,9 @@ pub(super) struct Plan {
     pub(super) lease: u64,
     pub(super) token: u64,
     /// Without one, it runs `program`.
-    pub(super) unit: Option<String>,
+    unit: Option<String>,
+    #[serde(default)]
+    more_units: Vec<String>,
     pub(super) program: ProgramPlan,
     /// The first address, which is all that guards of earlier releases read.
     address: Option<FloatingAddress>,
@@ -51,6 +54,7 @@ impl Plan {
             lease: session.lease.get(),
             token,
             unit: settings.unit.clone(),
+            more_units: settings.more_units.clone(),
             program: ProgramPlan {
                 command: settings.exec.iter().flatten().map(Into::into).collect(),
                 variables: variables.collect(),
@@ -61,6 +65,11 @@ impl Plan {
             grace: settings.grace(false),
         }
     }
+
+    pub(super) fn units(&self) -> Units {
+        let names = in_start_order(self.unit.as_deref(), &self.more_units).into_iter();
+        Units(names.map(|name| Unit(name.to_owned())).collect())
+    }
 }
 
 /// If this process was started as a guard: runs it, and returns the exit code.
@@ -69,7 +78,7 @@ pub fn run_if_guard() -> Option<ExitCode> {
 }
 
 async fn run(guard: &mut Guard, plan: Plan) {
-    let reports = guard.reports();
+    let (reports, mut units) = (guard.reports(), plan.units());
     let time = reports.borrow().deadline.expires_at.remaining();
     // First, so that the service can listen on them.
     let addresses = plan.address.into_iter().chain(plan.more_addresses);
@@ -81,7 +90,7 @@ async fn run(guard: &mut Guard, plan: Plan) {
     notify(&[NotifyState::Ready]);
     let supervising = async {
         match plan.unit {
-            Some(unit) => guard.supervise(&mut Unit(unit), plan.grace).await,
+            Some(_) => guard.supervise(&mut units, plan.grace).await,
             None => {
                 guard
                     .supervise(&mut Program::new(plan.program), plan.grace)

@@ -11,16 +11,12 @@ use std::{
     time::Duration,
 };
 
-use holdfast_guard::{Deadline, Family, Guarded, Workload as _};
+use holdfast_guard::{Deadline, Family, Guarded};
 use holdfast_model::service::ServiceName;
 use holdfast_os::{Replacement, modes};
 use tokio::fs;
 
-use super::{
-    candidate::Complaint,
-    guard::Plan,
-    unit::{SystemctlError, Unit},
-};
+use super::{candidate::Complaint, guard::Plan, systemctl::SystemctlError, unit::Unit};
 use crate::settings::ServiceSettings;
 
 /// The place of a service's guard.
@@ -148,22 +144,19 @@ impl Launcher {
         }
     }
 
-    /// After the guard is done: waits for a unit, which systemd may still be killing.
+    /// After the guard is done: waits for the units, which systemd may still be killing.
     pub(super) async fn settle(&self, plan: &Plan) {
-        if let Some(mut unit) = plan.unit.clone().map(Unit)
-            && !unit.is_gone().await
-        {
-            unit.kill().await;
+        for unit in plan.units().0 {
+            if !unit.is_gone().await {
+                unit.kill().await;
+            }
         }
     }
 
     /// Whether it is certain that neither a guard nor the service runs. Without systemd, [`Self::adopt`] has ended its processes.
     pub(super) async fn is_vacant(&self, service: &ServiceSettings) -> bool {
-        for unit in self
-            .unit()
-            .into_iter()
-            .chain(service.unit.clone().map(Unit))
-        {
+        let units = service.units().into_iter().map(str::to_owned).map(Unit);
+        for unit in Vec::from_iter(self.unit().into_iter().chain(units)) {
             if !unit.is_gone().await {
                 return false;
             }

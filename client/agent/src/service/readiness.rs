@@ -34,8 +34,8 @@ pub(super) async fn setup_problems(service: &ServiceSettings, launcher: &Launche
     }
     match launcher.unit() {
         Some(guard) => {
-            if let Some(unit) = service.unit.clone() {
-                problems.extend(Unit(unit).problem(&guard).await);
+            for unit in service.units() {
+                problems.extend(Unit(unit.to_owned()).problem(&guard).await);
             }
             problems.extend(guard.problem_as_guard(!service.addresses.is_empty()).await);
             problems.dedup();

@@ -1,28 +1,16 @@
-//! A service of systemd, through `systemctl`.
+//! One unit of systemd.
 //!
 //! The unit must be bound to its guard's unit. Then nothing starts it on a node that does not hold the service: neither a
 //! boot, nor a hook, nor a person.
 
-use std::{collections::HashMap, io, process::Stdio, time::Duration};
+use std::time::Duration;
 
-use holdfast_guard::{Ending, Workload};
-use tokio::{process::Command, time::sleep};
+use tokio::time::sleep;
+
+use super::systemctl::{Properties, SystemctlError, systemctl};
 
 /// The name of a unit.
 pub(super) struct Unit(pub(super) String);
-
-/// What `systemctl show` says.
-pub(crate) struct Properties(HashMap<String, String>);
-
-/// Why `systemctl` has not succeeded.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum SystemctlError {
-    #[error("could not start systemctl: {0}")]
-    Start(io::Error),
-    /// With its error output.
-    #[error("systemctl: {}", .0.lines().next().unwrap_or("failed"))]
-    Failed(String),
-}
 
 impl Unit {
     /// The unit of a guard.
@@ -54,7 +42,7 @@ impl Unit {
             ("loaded", _) if has_guard("BindsTo") && has_guard("After") => None,
             ("loaded", _) => Some(format!(
                 "{unit} could start without its guard; copy share/holdfast/failover.conf to /etc/systemd/system/{unit}.d/, and \
-                 run `systemctl daemon-reload`"
+                 run `systemctl daemon-reload`. For an app, repeat `kvctl app attach` instead"
             )),
             (state, _) => Some(format!("{unit} is {state}; see `systemctl status {unit}`")),
         }
@@ -116,41 +104,9 @@ impl Unit {
     async fn control(&self, arguments: &[&str]) -> Result<String, SystemctlError> {
         systemctl(&[arguments, &["--", &self.0]].concat()).await
     }
-}
 
-impl Workload for Unit {
-    async fn run(&mut self, tell: impl Fn(Option<Ending>)) {
-        if let Err(error) = self.start(true).await {
-            tell(Some(Ending::NotStarted(error.to_string())));
-            sleep(WATCH_INTERVAL).await;
-        }
-        let mut restarts = None;
-        loop {
-            // If systemd does not answer, nothing is known.
-            if let Ok(properties) = self.show("ActiveState,SubState,Job,Result,NRestarts").await {
-                let now = properties.get("NRestarts").parse::<u32>().unwrap_or(0);
-                let has_restarted = restarts.replace(now).is_some_and(|before| now > before);
-                // Without a job, its main process has ended, and systemd may wait long for the others.
-                let is_ending = properties.get("ActiveState") == "deactivating"
-                    && properties.get("Job").is_empty();
-                if has_restarted
-                    || is_ending
-                    || properties.is_inactive()
-                    || properties.get("SubState") == "auto-restart"
-                {
-                    tell(Some(Ending::Other(match properties.get("Result") {
-                        "success" => format!("{} has ended", self.0),
-                        result => format!("{} has ended with the result {result}", self.0),
-                    })));
-                } else if properties.get("ActiveState") == "active" {
-                    tell(None);
-                }
-            }
-            sleep(WATCH_INTERVAL).await;
-        }
-    }
-
-    async fn stop(&mut self) {
+    /// Asks it to stop, and waits until no process is left.
+    pub(super) async fn stop(&self) {
         // The state shows whether it has worked.
         let _ = self.control(&["stop"]).await;
         loop {
@@ -162,7 +118,7 @@ impl Workload for Unit {
         }
     }
 
-    async fn kill(&mut self) {
+    pub(super) async fn kill(&self) {
         loop {
             // With the order to stop, so that Restart= has no effect. The state shows whether they have worked.
             let _ = tokio::join!(
@@ -177,50 +133,4 @@ impl Workload for Unit {
     }
 }
 
-impl Properties {
-    /// `names` are separated by commas.
-    pub(crate) async fn of(unit: &str, names: &str) -> Result<Self, SystemctlError> {
-        let text = systemctl(&["show", "--property", names, "--", unit]).await?;
-        let pairs = text.lines().filter_map(|line| line.split_once('='));
-        Ok(Self(
-            pairs
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .collect(),
-        ))
-    }
-
-    pub(crate) fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
-    }
-
-    /// In the middle of `systemctl restart`, it has a job.
-    pub(crate) fn is_inactive(&self) -> bool {
-        matches!(self.get("ActiveState"), "inactive" | "failed") && self.get("Job").is_empty()
-    }
-}
-
-/// Whether the machine shuts down.
-pub(super) async fn is_shutting_down() -> bool {
-    let state = systemctl(&["show", "--value", "--property", "SystemState"]).await;
-    state.is_ok_and(|state| state.trim() == "stopping")
-}
-
-pub(crate) async fn systemctl(arguments: &[&str]) -> Result<String, SystemctlError> {
-    let mut command = Command::new("systemctl");
-    command
-        .arg("--no-ask-password")
-        .args(arguments)
-        .stdin(Stdio::null())
-        .kill_on_drop(true);
-    // It would send its own errors there.
-    let output = command.env_remove("NOTIFY_SOCKET").output().await;
-    let output = output.map_err(SystemctlError::Start)?;
-    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(SystemctlError::Failed(text(&output.stderr))),
-    }
-}
-
-const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 const STOP_INTERVAL: Duration = Duration::from_millis(20);

@@ -264,6 +264,7 @@ impl CertificateSettings {
             app: None,
             health: None,
             start_timeout: None,
+            more_units: Vec::new(),
             check: self.check,
             // The result of the probe belongs to a hook, also if there is nothing to run.
             hook: match (self.hook, &self.probe) {

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::{DurationSetting, InvalidField, hook::check_exec};
 
-/// A regular check of the service: exactly one of `exec`, `url` and `tcp`.
+/// A regular check of the service: exactly one of `exec`, `url`, `tcp` and `listening`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HealthSettings {
@@ -20,6 +20,8 @@ pub(crate) struct HealthSettings {
     server_name: Option<String>,
     /// `HOST:PORT`. The service is healthy if it accepts a connection.
     tcp: Option<String>,
+    /// Units of systemd. The service is healthy if one of them listens on a port. `kvctl app attach` writes it.
+    pub(crate) listening: Option<Vec<String>>,
     /// Pause between two checks. Default: 10s for a set, 2s for a service.
     pub(crate) interval: Option<DurationSetting>,
     /// Time limit of a check. Default: 5s.
@@ -34,6 +36,8 @@ pub(crate) enum HealthCheck {
     /// With the name of the site.
     Url(Uri, Option<String>),
     Tcp(String),
+    #[cfg(unix)]
+    Listening(Vec<String>),
 }
 
 impl HealthSettings {
@@ -50,12 +54,14 @@ impl HealthSettings {
             let why = "it needs url, and must be a DNS name such as \"shop.example\"";
             return Err(InvalidField::new("server_name", why));
         }
-        match (&self.exec, &self.url, &self.tcp) {
-            (Some(exec), None, None) => {
+        match (&self.exec, &self.url, &self.tcp, &self.listening) {
+            #[cfg(unix)]
+            (None, None, None, Some(units)) => Ok(HealthCheck::Listening(units.clone())),
+            (Some(exec), None, None, None) => {
                 check_exec(exec)?;
                 Ok(HealthCheck::Exec(exec.clone()))
             }
-            (None, Some(url), None) => match url.parse::<Uri>() {
+            (None, Some(url), None, None) => match url.parse::<Uri>() {
                 Ok(url) if matches!(url.scheme_str(), Some("http" | "https")) => {
                     Ok(HealthCheck::Url(url, self.server_name.clone()))
                 }
@@ -66,7 +72,7 @@ impl HealthSettings {
                     Err(InvalidField::new("url", why))
                 }
             },
-            (None, None, Some(address)) => match address.parse::<Authority>() {
+            (None, None, Some(address), None) => match address.parse::<Authority>() {
                 Ok(parsed) if parsed.port_u16() > Some(0) && !parsed.host().is_empty() => {
                     Ok(HealthCheck::Tcp(address.clone()))
                 }

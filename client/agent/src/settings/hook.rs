@@ -106,8 +106,9 @@ impl HookSettings {
     }
 
     fn app_unit(&self) -> Option<&str> {
-        let (unit, command) = self.exec.as_ref()?.split_last()?;
-        (command == holdfast_app::RELOAD_OR_RESTART).then_some(unit)
+        let default = holdfast_app::RELOAD_OR_RESTART;
+        let (command, units) = self.exec.as_ref()?.split_at_checked(default.len())?;
+        (command == default).then_some(units.first()?)
     }
 
     /// A hook without an action. The settings cannot contain one.
@@ -199,6 +200,13 @@ pub(super) fn check_exec(exec: &[String]) -> Result<(), InvalidField> {
             "the program is missing; specify it with its arguments, such as [\"nginx\", \"-t\"]",
         )),
     }
+}
+
+/// systemd refuses to start a socket while its service runs.
+pub(crate) fn in_start_order<'a>(main: Option<&'a str>, more: &'a [String]) -> Vec<&'a str> {
+    let mut units = Vec::from_iter(main.into_iter().chain(more.iter().map(String::as_str)));
+    units.sort_by_key(|unit| !holdfast_app::is_socket(unit));
+    units
 }
 
 /// Rejects names that `systemctl` would interpret as options.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer, de::Error as _};
 
 use super::{
     Action, DurationSetting, HealthSettings, HookSettings, InvalidField, SetSettings,
-    hook::{check_exec, is_unit},
+    hook::{check_exec, in_start_order, is_unit},
 };
 use crate::service::FloatingAddress;
 
@@ -21,6 +21,9 @@ pub(crate) struct ServiceSettings {
     pub(crate) name: ServiceName,
     /// A service of systemd.
     pub(crate) unit: Option<String>,
+    /// Further services and sockets that run under the guard of `unit`. `kvctl app attach` writes it.
+    #[serde(default)]
+    pub(crate) more_units: Vec<String>,
     /// Program and arguments, without a shell. It must stay in the foreground.
     pub(crate) exec: Option<Vec<String>>,
     /// Sets and certificates (`certificate:NAME`) that must be up to date before this node takes over.
@@ -72,6 +75,11 @@ impl ServiceSettings {
         format!("service[{}]", self.name)
     }
 
+    /// All its units, in the order in which they start.
+    pub(crate) fn units(&self) -> Vec<&str> {
+        in_start_order(self.unit.as_deref(), &self.more_units)
+    }
+
     /// The time between SIGTERM and SIGKILL while the lease is renewed.
     pub(crate) fn grace(&self, has_failed: bool) -> Duration {
         let default = if has_failed {
@@ -116,6 +124,10 @@ impl ServiceSettings {
                     "a service needs exactly one of unit and exec".to_owned(),
                 );
             }
+        }
+        let has_main = self.unit.is_some();
+        if !self.more_units.iter().all(|it| has_main && is_unit(it)) {
+            return invalid("more_units", "it needs unit, and names of units".to_owned());
         }
         for (field, node) in self
             .prefer

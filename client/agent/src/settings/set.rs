@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
 
 use super::{
     CertificateSource, CheckSettings, DurationSetting, FileMode, FileSettings, Guard,
-    HealthSettings, HookSettings, InvalidField,
+    HealthSettings, HookSettings, InvalidField, hook::in_start_order,
 };
 
 /// Files that are built and installed together.
@@ -69,6 +69,9 @@ pub(crate) struct SetSettings {
     /// For the set of a [`super::CertificateSettings`]: what its files are made from.
     #[serde(skip)]
     pub(crate) certificate: Option<CertificateSource>,
+    /// The further units of the app whose service uses the files.
+    #[serde(skip)]
+    pub(super) more_units: Vec<String>,
 }
 
 /// The settings that say which files a set has, and which keys they contain.
@@ -147,6 +150,11 @@ impl SetSettings {
         let of_hook = self.hook.as_ref().and_then(HookSettings::unit);
         let of_health = || self.health.as_ref().filter(|_| self.app.is_some())?.unit();
         of_app.or(of_hook).or_else(of_health)
+    }
+
+    /// That unit and those that belong to it, in the order in which they start.
+    pub(crate) fn units(&self) -> Vec<&str> {
+        in_start_order(self.unit(), &self.more_units)
     }
 
     /// Whether its health check only asks whether that unit is active.

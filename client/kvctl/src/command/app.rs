@@ -8,13 +8,25 @@ mod delivery;
 mod detach;
 pub(crate) mod diff;
 mod discard;
+#[cfg(unix)]
+mod drop_in;
 mod edit;
 mod export;
+#[cfg(unix)]
+mod inspection;
+mod known_units;
+mod local_path;
 mod machine;
+mod options;
 mod publication;
 mod push;
+mod redefinition;
+mod role;
 mod rollback;
+mod set;
 pub(crate) mod status;
+#[cfg(unix)]
+mod systemd;
 #[cfg_attr(windows, path = "app/windows_services.rs")]
 mod units;
 
@@ -34,6 +46,7 @@ pub(crate) struct AppCommand {
 #[derive(Debug, Subcommand)]
 enum Action {
     Add(add::Add),
+    Set(set::Set),
     Attach(attach::Attach),
     Token(attach::Token),
     /// Show all apps
@@ -56,6 +69,7 @@ impl AppCommand {
     pub(super) fn run(self, session: &Session) -> Running<'_> {
         match self.action {
             Action::Add(command) => boxed(command.run(session)),
+            Action::Set(command) => boxed(command.run(session)),
             Action::Attach(command) => boxed(command.run(session)),
             Action::Token(command) => boxed(command.run(session)),
             Action::List => boxed(status::list(session)),

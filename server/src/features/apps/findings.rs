@@ -21,9 +21,7 @@ pub(super) fn of(keys: &Keys, state: &State, name: &AppName) -> Option<Finding> 
     } else if let Some(ca) = definition::certificate_of(state, name)
         && definition::check_no_ca(state, &ca).is_err()
     {
-        let solution = format!(
-            "kvctl app add {name} PATH --replace # with its options except --dns; then replace the CA {ca}"
-        );
+        let solution = format!("kvctl app set {name} --unset dns --yes # then replace the CA {ca}");
         (
             format!("its agents get the private key of the CA {ca}"),
             solution,

@@ -1,6 +1,6 @@
 //! What an app consists of.
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use holdfast_pki::CertificateChain;
 use holdfast_proto::{Value, access::Rule};
@@ -9,7 +9,9 @@ use serde::{Deserialize, Serialize};
 use super::{AppName, digest};
 use crate::{
     certificate::{self, CertificateName, CertificatePurpose},
+    duration,
     record::{Violation, require},
+    service::ServiceName,
 };
 
 /// The same for all nodes. It takes effect on a node when the app is attached there.
@@ -44,6 +46,27 @@ pub struct Definition {
     /// An existing certificate that it uses instead of one for [`Self::dns`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub certificate: Option<String>,
+    /// Further services and sockets of systemd, which start and stop with [`Self::unit`].
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub more_units: Vec<String>,
+    /// Who reads the private key, if the service changes to that user by itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
+    /// Without [`Self::health`]: whether the service is healthy only while it listens on a port.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub listens: bool,
+    /// The time after which another node takes over from a silent one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lease: Option<String>,
+    /// The time for the service to become healthy.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_timeout: Option<String>,
+    /// The time for the service to stop in a move.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub grace: Option<String>,
+    /// The nodes that take over first, in this order.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub prefer: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -61,7 +84,7 @@ impl Definition {
             let why = "the definition of the app is damaged; roll it back, or use `kvctl app add --replace`";
             Violation(why.to_owned())
         })?;
-        require((FORMAT..=CERTIFICATE_FORMAT).contains(&format), || {
+        require((FIRST_FORMAT..=FORMAT).contains(&format), || {
             format!("the definition of the app has the newer format {format}; update this program")
         })?;
         definition.check().map(|()| definition)
@@ -70,13 +93,35 @@ impl Definition {
     /// As it is stored.
     pub fn to_value(&self) -> Value {
         let stored = Stored {
-            format: match self.certificate {
-                Some(_) => CERTIFICATE_FORMAT,
-                None => FORMAT,
-            },
+            format: self.format(),
             definition: self.clone(),
         };
         Value::Json(serde_json::to_string(&stored).expect("it has only text and flags"))
+    }
+
+    /// Earlier releases ignore unknown fields, so they get only what is safe without them.
+    fn format(&self) -> u32 {
+        let has_unguarded_unit = |unit: &String| self.failover || !is_socket(unit);
+        let has_key_options = self.certificate.is_some() || self.user.is_some();
+        let needs_newer = has_key_options
+            || self.has_failover_options()
+            || self.start_timeout.is_some()
+            || self.more_units.iter().any(has_unguarded_unit);
+        if needs_newer { FORMAT } else { FIRST_FORMAT }
+    }
+
+    fn has_failover_options(&self) -> bool {
+        self.lease.is_some() || self.grace.is_some() || !self.prefer.is_empty()
+    }
+
+    /// All its units, the main one first.
+    pub fn units(&self) -> impl Iterator<Item = &str> {
+        self.unit.iter().chain(&self.more_units).map(String::as_str)
+    }
+
+    /// Whether its service gets a certificate.
+    pub fn has_certificate(&self) -> bool {
+        self.certificate.is_some() || !self.dns.is_empty()
     }
 
     /// Tells definitions apart.
@@ -152,6 +197,13 @@ impl Definition {
         require(!self.paths.is_empty(), || {
             "an app needs a path; name a file or a folder".to_owned()
         })?;
+        for path in &self.paths {
+            require(is_plain_path(path), || {
+                format!(
+                    "{path:?} is not an absolute path below /; write it without `..`, as in /etc/shop"
+                )
+            })?;
+        }
         if let Some(name) = &self.certificate {
             let is_name = name.parse::<CertificateName>().is_ok();
             require(is_name && self.dns.is_empty(), || {
@@ -164,8 +216,15 @@ impl Definition {
             &self.check,
             &self.reload,
             &self.health,
+            &self.user,
         ];
-        let lists = [&self.paths, &self.exclude, &self.dns, &self.addresses];
+        let lists = [
+            &self.paths,
+            &self.exclude,
+            &self.dns,
+            &self.addresses,
+            &self.prefer,
+        ];
         for text in commands
             .into_iter()
             .flatten()
@@ -180,16 +239,11 @@ impl Definition {
         require(!self.restart || can_restart, || {
             "--restart needs --unit or --exec, and replaces --reload".to_owned()
         })?;
+        self.check_failover_options()?;
         if self.is_for_windows() {
             return self.check_for_windows();
         }
-        if let Some(unit) = &self.unit {
-            let is_allowed = |c: char| c.is_ascii_alphanumeric() || ":-_.@".contains(c);
-            let is_unit = unit.ends_with(".service") && !unit.starts_with(['-', '.']);
-            require(is_unit && unit.chars().all(is_allowed), || {
-                format!("{unit:?} is not a service of systemd; use a name such as nginx.service")
-            })?;
-        }
+        self.check_units()?;
         for address in &self.addresses {
             let is_address = address.split_once('/').is_some_and(|(ip, length)| {
                 let bits = ip
@@ -216,7 +270,46 @@ impl Definition {
         )
     }
 
+    fn check_units(&self) -> Result<(), Violation> {
+        require(self.unit.is_some() || self.more_units.is_empty(), || {
+            "a socket needs its service; name that with another --unit".to_owned()
+        })?;
+        for (index, unit) in self.units().enumerate() {
+            let is_allowed = |c: char| c.is_ascii_alphanumeric() || ":-_.@".contains(c);
+            let has_suffix = unit.ends_with(".service") || (index > 0 && is_socket(unit));
+            let is_name = !unit.starts_with(['-', '.']) && unit.chars().all(is_allowed);
+            require(has_suffix && is_name, || {
+                format!("{unit:?} is not a service of systemd; use a name such as nginx.service")
+            })?;
+        }
+        Ok(())
+    }
+
+    fn check_failover_options(&self) -> Result<(), Violation> {
+        require(self.failover || !self.has_failover_options(), || {
+            "--lease, --grace and --prefer are only for a service with failover".to_owned()
+        })?;
+        for (option, text, least, most) in [
+            ("lease", &self.lease, 5, 300),
+            ("start-timeout", &self.start_timeout, 1, 3_600),
+            ("grace", &self.grace, 1, 3_600),
+        ] {
+            let allowed = Duration::from_secs(least)..=Duration::from_secs(most);
+            let is_allowed =
+                |text: &String| duration::parse(text).is_some_and(|it| allowed.contains(&it));
+            require(text.iter().all(is_allowed), || {
+                format!("--{option} needs a time from {least}s to {}m", most / 60)
+            })?;
+        }
+        let any_service: ServiceName = "app".parse().expect("it is a name");
+        let mut nodes = self.prefer.iter();
+        nodes.try_for_each(|node| any_service.node_keys(node).map(drop))
+    }
+
     fn check_for_windows(&self) -> Result<(), Violation> {
+        require(self.more_units.is_empty(), || {
+            "an app on Windows has one service; name only one --unit".to_owned()
+        })?;
         require(
             !self.failover && self.exec.is_none() && self.addresses.is_empty(),
             || {
@@ -233,12 +326,74 @@ impl Definition {
     }
 }
 
+/// Whether a path is absolute, is not `/`, and has no empty, `.` or `..` parts.
+pub fn is_plain_path(path: &str) -> bool {
+    let is_name = |name: &str| !["", ".", ".."].contains(&name) && !name.contains(char::is_control);
+    path.strip_prefix('/')
+        .is_some_and(|rest| rest.split('/').all(is_name))
+}
+
 /// Whether a stored path begins with a drive or with the registry.
 pub fn is_windows_path(path: &str) -> bool {
     let first = path.strip_prefix('/').and_then(|it| it.split('/').next());
     first.is_some_and(|it| it == "HKLM:" || matches!(it.as_bytes(), [b'A'..=b'Z', b':']))
 }
 
-const FORMAT: u32 = 1;
-/// Earlier releases refuse it. They would attach the app without its certificate.
-const CERTIFICATE_FORMAT: u32 = 2;
+/// Whether a unit of systemd is a socket.
+pub fn is_socket(unit: &str) -> bool {
+    unit.ends_with(".socket")
+}
+
+const FIRST_FORMAT: u32 = 1;
+/// Earlier releases refuse it.
+const FORMAT: u32 = 2;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(fields: &str) -> Definition {
+        serde_json::from_str(&format!(
+            r#"{{"paths":["/etc/a"],"unit":"a.service"{fields}}}"#
+        ))
+        .unwrap()
+    }
+
+    #[test]
+    fn earlier_releases_refuse_only_what_they_cannot_follow() {
+        for (fields, format) in [
+            ("", 1),
+            (r#","listens":true,"failover":true"#, 1),
+            (r#","more_units":["a.socket"]"#, 1),
+            (r#","more_units":["a.socket"],"failover":true"#, 2),
+            (r#","more_units":["b.service"]"#, 2),
+            (r#","user":"a""#, 2),
+            (r#","start_timeout":"2m""#, 2),
+            (r#","grace":"2s","failover":true"#, 2),
+        ] {
+            assert_eq!(parse(fields).format(), format, "{fields}");
+        }
+        let released = r#"{"format":1,"paths":["/etc/a"],"exclude":[],"unit":"a.service","exec":null,"check":null,"reload":null,"health":null,"dns":[],"addresses":[],"failover":false,"capture":false}"#;
+        assert_eq!(parse("").to_value().as_str(), Some(released));
+    }
+
+    #[test]
+    fn failover_options_have_limits() {
+        assert!(
+            parse(r#","failover":true,"lease":"5m","grace":"1s","prefer":["n1"]"#)
+                .check()
+                .is_ok()
+        );
+        for wrong in [
+            r#","lease":"10s""#,
+            r#","failover":true,"lease":"4s""#,
+            r#","failover":true,"lease":"301s""#,
+            r#","failover":true,"grace":"10""#,
+            r#","failover":true,"prefer":["a/b"]"#,
+            r#","start_timeout":"0s""#,
+            r#","more_units":["b.timer"]"#,
+        ] {
+            assert!(parse(wrong).check().is_err(), "{wrong}");
+        }
+    }
+}

@@ -78,6 +78,10 @@ async fn an_administrator_alone_defines_an_app_and_destroys_what_it_no_longer_us
     ] {
         owner.refused(&line, "admin:policy").await;
     }
+    let escaping = definition.replace("/etc/shop", "/etc/../root");
+    admin
+        .refused(&format!("put {DEFINITION} {escaping}"), "absolute path")
+        .await;
     owner
         .refused("put holdfast/apps/shop/notes 1", "only agents and")
         .await;
@@ -192,7 +196,7 @@ async fn add_leaves_alone_what_belongs_to_others() {
     admin
         .ok("certificate issue web --dns a.test --dns b.test")
         .await;
-    for options in [" --dns a.test", " --dns c.test --replace"] {
+    for options in [" --dns a.test", " --dns c.test --replace --yes"] {
         add(&cluster, &admin, "web", options).await.success();
     }
     let shown = admin.json("certificate show web").await;
@@ -274,13 +278,12 @@ async fn what_the_fourth_release_has_damaged_is_repaired_and_its_kvctl_keeps_wor
     let finding = admin
         .finding("record-invalid", "holdfast/apps/service-ca/")
         .await;
+    let advice = "app set service-ca --unset dns --yes";
     assert!(
-        finding["solution"].as_str().unwrap().contains("--replace"),
+        finding["solution"].as_str().unwrap().contains(advice),
         "{finding}"
     );
-    admin
-        .ok(&format!("{} --no-attach --replace", add("service-ca")))
-        .await;
+    admin.ok(advice).await;
     assert!(
         !admin
             .ok("role list app-service-ca")

@@ -1,11 +1,15 @@
 //! The Debian package and the tarball, built from the debug programs.
 
+mod adjusting;
 mod apps;
 mod build;
+mod cluster;
 mod failover;
 mod guides;
+mod idle_apps;
 mod lifecycle;
 mod machine;
+mod stock;
 mod tpm;
 
 use std::{

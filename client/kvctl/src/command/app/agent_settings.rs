@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use holdfast_app::{Attachment, Definition};
+use holdfast_app::{Attachment, Definition, KeyReader};
 use holdfast_client::guarded_fs;
 use holdfast_os::{modes, replace_file};
 
@@ -18,10 +18,12 @@ pub(super) fn write_settings(
     definition: &Definition,
     file: &Path,
 ) -> Result<(), CommandError> {
-    let (earlier, settings) = (
-        guarded_fs::read(file).ok(),
-        attachment.settings(definition, attachment.app.account.as_deref())?,
-    );
+    let account = attachment.app.account.clone();
+    let settings = attachment.settings(
+        definition,
+        &account.map_or(KeyReader::Nobody, KeyReader::User),
+    )?;
+    let earlier = guarded_fs::read(file).ok();
     write_file(file, settings.as_bytes(), SETTINGS_MODE)?;
     check_settings(file, None)
         .inspect_err(|_| restore_file(file, earlier.as_deref(), SETTINGS_MODE))

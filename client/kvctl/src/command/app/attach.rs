@@ -14,7 +14,7 @@ use holdfast_model::rollout::NOT_RUN;
 use holdfast_os::modes;
 use serde_json::{Value as Json, json};
 
-use super::{Named, agent_settings::write_settings, diff, machine::Machine, status, units};
+use super::{Named, agent_settings::write_settings, diff, machine::Machine, role, status, units};
 use crate::{
     command::kv::edit::file_error,
     convert::{arguments::parse_identity, time},
@@ -41,7 +41,7 @@ pub(super) struct Attach {
     setup: Setup,
 }
 
-/// The options that `add` and `attach` share.
+/// The options that `add`, `set` and `attach` share.
 #[derive(Debug, clap::Args)]
 pub(super) struct Setup {
     #[command(flatten)]
@@ -224,6 +224,9 @@ impl Setup {
             ));
         }
         drop(fs::remove_file(Attachment::detached_file(&file)));
+        if grants {
+            role::update(app).await?;
+        }
         if definition.certificate_name(name).is_some() {
             let folder = attachment.certificate_folder().join("current");
             let also = if cfg!(windows) {
@@ -232,7 +235,7 @@ impl Setup {
                 ""
             };
             session.output.info(format_args!(
-                "the certificate is {also}fullchain.pem and key.pem in {}",
+                "the certificate is {also}fullchain.pem and key.pem in {}; combined.pem has both",
                 folder.display()
             ));
         }

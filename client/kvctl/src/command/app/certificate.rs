@@ -1,7 +1,10 @@
 //! The certificate that `app add` gives to an app.
 
 use holdfast_app::{App, Definition};
-use holdfast_client::certificates::{CertificateName, IssueCertificate, KeyAlgorithm};
+use holdfast_client::certificates::{
+    CertificateName, IssueCertificate, KeyAlgorithm, StoredCertificate,
+};
+use holdfast_model::record::Violation;
 
 use crate::{error::CommandError, session::Session};
 
@@ -28,7 +31,6 @@ pub(super) async fn plan(
             "there is no certificate {name}; nothing was stored. `kvctl certificate list` shows all, and --dns issues one"
         )));
     }
-    let settings = found.as_ref().and_then(|it| it.settings.as_ref().ok());
     let chain = found
         .as_ref()
         .and_then(|it| it.chain.as_ref()?.as_ref().ok());
@@ -38,8 +40,7 @@ pub(super) async fn plan(
     if earlier_names.is_some() {
         required.dns.clear();
     }
-    required
-        .check_certificate(&name, settings.map(|it| it.purpose), chain)
+    check(&required, &name, found.as_ref())
         .map_err(|why| CommandError::failed(format!("{why}; nothing was stored")))?;
     let has_other_names =
         definition.certificate.is_none() && earlier_names.is_some_and(|it| *it != definition.dns);
@@ -58,6 +59,17 @@ pub(super) async fn plan(
         true => Plan::Issue(name, names),
         false => Plan::Keep(name),
     })
+}
+
+/// Fails unless an app with this definition may have the key of that certificate.
+pub(super) fn check(
+    definition: &Definition,
+    name: &CertificateName,
+    found: Option<&StoredCertificate>,
+) -> Result<(), Violation> {
+    let settings = found.and_then(|it| it.settings.as_ref().ok());
+    let chain = found.and_then(|it| it.chain.as_ref()?.as_ref().ok());
+    definition.check_certificate(name, settings.map(|it| it.purpose), chain)
 }
 
 impl Plan {

@@ -4,7 +4,7 @@ use std::{process::ExitCode, time::Duration};
 
 use holdfast_app::{
     App, AppName, Definition, LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM,
-    windows_path::shown,
+    other_definition_note, windows_path::shown,
 };
 use holdfast_client::{
     Entry, FleetEntry, HistoryOptions, ReadError, ReportState, Standing, services::ServiceError,
@@ -79,6 +79,12 @@ pub(crate) struct Node {
 impl Node {
     pub(super) fn is_silent(&self) -> bool {
         self.state == Standing::Stale.as_str()
+    }
+
+    /// Whether it is known to have attached the definition that the store has now.
+    pub(super) fn has_stored_definition(&self, name: &AppName) -> bool {
+        let has_other = self.problems.contains(&other_definition_note(name));
+        self.is_current && !self.is_silent() && !has_other
     }
 
     /// Whether the service is meant to run there now.
@@ -176,7 +182,7 @@ impl Status {
             if !unproven.is_empty() {
                 let advice = match definition.unit.is_some() || definition.exec.is_some() {
                     true => format!(
-                        "`kvctl app push {} --restart` starts it with them",
+                        "`kvctl app push {} --restart` starts it with them, which proves them after ten minutes",
                         self.name
                     ),
                     false => "with --check or --unit, the agent could find that out".to_owned(),
@@ -259,7 +265,7 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
             Vec::from_iter(definition.paths.iter().map(|it| shown(it))).join(", "),
         ),
         ("exclude", definition.exclude.join(", ")),
-        ("unit", text(&definition.unit)),
+        ("unit", Vec::from_iter(definition.units()).join(", ")),
         ("exec", text(&definition.exec)),
         ("check", text(&definition.check)),
         (
@@ -270,11 +276,30 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
                 text(&definition.reload)
             },
         ),
-        ("health", text(&definition.health)),
+        (
+            "health",
+            if definition.listens {
+                "while it listens on a port".to_owned()
+            } else {
+                text(&definition.health)
+            },
+        ),
+        (
+            "start",
+            definition
+                .start_timeout
+                .iter()
+                .map(|it| format!("within {it}"))
+                .collect(),
+        ),
         ("dns", definition.dns.join(", ")),
         ("certificate", text(&definition.certificate)),
+        ("key for", text(&definition.user)),
         ("address", definition.addresses.join(", ")),
         ("runs", runs.to_owned()),
+        ("prefer", definition.prefer.join(", ")),
+        ("lease", text(&definition.lease)),
+        ("grace", text(&definition.grace)),
         ("changes", changes.to_owned()),
     ];
     all.into_iter()

@@ -6,7 +6,7 @@ use holdfast_app::{AppName, Attachment, Definition};
 use holdfast_os::{Owner, services::Service};
 
 use super::agent_settings::{kvagent, output_of, write_settings};
-use crate::error::CommandError;
+use crate::{error::CommandError, session::Session};
 
 /// Fails unless this process can change services, and that of the app exists.
 pub(super) fn check(_: &AppName, definition: &Definition) -> Result<(), CommandError> {
@@ -28,6 +28,16 @@ pub(super) fn check(_: &AppName, definition: &Definition) -> Result<(), CommandE
             "{unit} runs as {account}, which Windows cannot find now; nothing was changed, check the connection to the domain"
         ))
     })
+}
+
+/// A service of Windows has one name.
+pub(super) fn resolve_aliases(_: &Session, _: &mut Definition) -> Result<(), CommandError> {
+    Ok(())
+}
+
+/// Each node finds the account of the service by itself.
+pub(super) fn inspect(_: &Session, _: &mut Definition, _: bool) -> Result<(), CommandError> {
+    Ok(())
 }
 
 /// That of the service, as an identifier, so that the agent needs no domain controller when it starts.

@@ -1,0 +1,164 @@
+//! The ports on which the processes of a control group listen.
+//!
+//! The kernel names the control group of each socket (`sock_diag(7)`, since Linux 5.8). Unlike a search in `/proc`, that needs no
+//! right to inspect the processes of other users.
+
+use std::{
+    fs, io,
+    net::SocketAddr,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+use netlink_packet_core::{
+    NLM_F_DUMP, NLM_F_REQUEST, NetlinkHeader, NetlinkMessage, NetlinkPayload, Nla as _,
+};
+use netlink_packet_sock_diag::{
+    AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage,
+    inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags},
+};
+use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
+
+/// A socket that waits for clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Listener {
+    /// Its own address.
+    pub address: SocketAddr,
+    /// Otherwise it is TCP.
+    pub is_udp: bool,
+}
+
+/// The listeners of a control group, as systemd names it, and of the groups below it. Fails if this machine cannot tell.
+pub fn listeners(control_group: &str) -> io::Result<Vec<Listener>> {
+    let root = Path::new("/sys/fs/cgroup");
+    // Only the second version of control groups has this file.
+    fs::metadata(root.join("cgroup.controllers"))?;
+    let groups = match control_group.trim_start_matches('/') {
+        "" => return Ok(Vec::new()),
+        below => ids(root.join(below)),
+    };
+    of_groups(|group| groups.contains(&group))
+}
+
+fn of_groups(is_wanted: impl Fn(u64) -> bool) -> io::Result<Vec<Listener>> {
+    let first_client_port = first_client_port()?;
+    let mut listeners = Vec::new();
+    for protocol in [IPPROTO_TCP, IPPROTO_UDP] {
+        for socket in [dump(AF_INET, protocol)?, dump(AF_INET6, protocol)?].concat() {
+            let id = &socket.header.socket_id;
+            let is_udp = protocol == IPPROTO_UDP;
+            // A client of UDP, such as a resolver, looks the same but for its port.
+            let is_client = is_udp && id.source_port >= first_client_port;
+            if is_wanted(group_of(&socket)?) && !is_client {
+                let address = SocketAddr::new(id.source_address, id.source_port);
+                listeners.push(Listener { address, is_udp });
+            }
+        }
+    }
+    Ok(listeners)
+}
+
+/// The id of a group is the inode number of its folder. A group can vanish at any time.
+fn ids(folder: PathBuf) -> Vec<u64> {
+    let (mut ids, mut unseen) = (Vec::new(), vec![folder]);
+    while let Some(folder) = unseen.pop() {
+        ids.extend(folder.metadata().map(|it| it.ino()));
+        let entries = folder.read_dir().into_iter().flatten().flatten();
+        let folders = entries.filter(|it| it.file_type().is_ok_and(|it| it.is_dir()));
+        unseen.extend(folders.map(|it| it.path()));
+    }
+    ids
+}
+
+fn group_of(socket: &InetResponse) -> io::Result<u64> {
+    let mut id = [0; 8];
+    let mut attributes = socket.nlas.iter();
+    let attribute = attributes.find(|it| it.kind() == CGROUP_ID && it.value_len() == id.len());
+    attribute
+        .ok_or(io::ErrorKind::Unsupported)?
+        .emit_value(&mut id);
+    Ok(u64::from_ne_bytes(id))
+}
+
+fn first_client_port() -> io::Result<u16> {
+    let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range")?;
+    let first = range.split_whitespace().next().unwrap_or_default();
+    let first: u16 = first.parse().map_err(io::Error::other)?;
+    // Some machines give almost all ports to clients.
+    Ok(first.max(USUAL_FIRST_CLIENT_PORT))
+}
+
+/// The sockets without a peer. The kernel writes each part of its answer before `recv` returns, so this does not block.
+fn dump(family: u8, protocol: u8) -> io::Result<Vec<InetResponse>> {
+    let socket = net::socket_with(
+        AddressFamily::NETLINK,
+        SocketType::RAW,
+        SocketFlags::CLOEXEC,
+        Some(netlink::SOCK_DIAG),
+    )?;
+    net::send(&socket, &request(family, protocol), SendFlags::empty())?;
+    let (mut sockets, mut buffer) = (Vec::new(), vec![0; MAX_PART_BYTES]);
+    loop {
+        let (length, _) = net::recv(&socket, &mut buffer[..], RecvFlags::DONTWAIT)?;
+        let mut rest = &buffer[..length];
+        while !rest.is_empty() {
+            let message = NetlinkMessage::deserialize(rest).map_err(io::Error::other)?;
+            rest = rest
+                .get(message.header.length as usize..)
+                .unwrap_or_default();
+            match message.payload {
+                NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(it)) => {
+                    sockets.push(*it)
+                }
+                NetlinkPayload::Done(done) if done.code == 0 => return Ok(sockets),
+                _ => return Err(io::ErrorKind::Unsupported.into()),
+            }
+        }
+    }
+}
+
+fn request(family: u8, protocol: u8) -> Vec<u8> {
+    let request = InetRequest {
+        family,
+        protocol,
+        extensions: ExtensionFlags::empty(),
+        states: match protocol {
+            IPPROTO_TCP => StateFlags::LISTEN,
+            _ => StateFlags::CLOSE,
+        },
+        socket_id: match family {
+            AF_INET => SocketId::new_v4(),
+            _ => SocketId::new_v6(),
+        },
+    };
+    let mut header = NetlinkHeader::default();
+    header.flags = NLM_F_REQUEST | NLM_F_DUMP;
+    let mut message = NetlinkMessage::new(header, SockDiagMessage::InetRequest(request).into());
+    message.finalize();
+    let mut bytes = vec![0; message.buffer_len()];
+    message.serialize(&mut bytes);
+    bytes
+}
+
+/// `INET_DIAG_CGROUP_ID`.
+const CGROUP_ID: u16 = 21;
+const USUAL_FIRST_CLIENT_PORT: u16 = 32_768;
+const MAX_PART_BYTES: usize = 32 << 10;
+
+#[cfg(test)]
+mod tests {
+    use std::net::{TcpListener, UdpSocket};
+
+    use super::*;
+
+    #[test]
+    fn a_server_is_found_in_its_group_and_a_client_of_udp_is_not() {
+        let server = TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = UdpSocket::bind("127.0.0.1:0").unwrap();
+        let all = of_groups(|_| true).unwrap();
+        let has = |address, is_udp| all.contains(&Listener { address, is_udp });
+        assert!(has(server.local_addr().unwrap(), false));
+        assert!(!has(client.local_addr().unwrap(), true));
+        assert_eq!(of_groups(|group| group == 0).unwrap(), []);
+    }
+}
