@@ -277,6 +277,7 @@ impl Set {
             if self.versions.rejection().is_none() && self.agenda.is_free() {
                 self.uptake.note_lasting(installed);
             }
+            self.edits.note_success();
             if self.uptake.is_over() {
                 self.edits.leave_aside();
             }

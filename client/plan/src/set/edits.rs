@@ -113,6 +113,8 @@ pub(super) struct Edits {
     /// Whether an installation has left edits that no inspection has listed since.
     are_unlisted: bool,
     is_package_manager_running: bool,
+    /// Whether the service has worked since edits were last set aside.
+    has_worked_without: bool,
     /// When a program has touched the files after the last inspection began.
     touched_at: Option<Time>,
     /// When to look again, apart from the regular inspections.
@@ -268,12 +270,19 @@ impl Edits {
 
     /// Returns whether there are edits to set aside.
     pub(super) fn set_aside(&mut self) -> bool {
-        let can = self.exist() && !self.memory.are_aside && !self.is_package_manager_running;
+        let is_tried = self.memory.are_aside && !self.has_worked_without;
+        let can = self.exist() && !is_tried && !self.is_package_manager_running;
         if can {
+            self.has_worked_without = false;
             self.order = Some(Order::SetAside);
             self.memory.are_aside = true;
         }
         can
+    }
+
+    /// The service works, so edits that appear from now on are a new mistake.
+    pub(super) fn note_success(&mut self) {
+        self.has_worked_without |= !self.exist();
     }
 
     pub(super) fn bring_back(&mut self) {

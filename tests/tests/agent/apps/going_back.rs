@@ -70,9 +70,11 @@ async fn a_mistake_in_a_captured_file_costs_no_earlier_save() {
     assert_eq!(crash(&first).await, "2");
 
     // Going back was no change, and the check holds the next mistake back.
-    save("3").await;
-    first.write("a", "bad");
-    assert_eq!(crash(&first).await, "3");
+    for content in ["3", "3 again"] {
+        save(content).await;
+        first.write("a", "bad");
+        assert_eq!(crash(&first).await, content);
+    }
     assert!(first.kept().await.iter().any(|it| it.1 == "bad"));
 
     // The next one is captured only when the service is down already.
