@@ -229,7 +229,9 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
         .newest
         .built()
         .filter(|_| wanted.source == Source::Newest);
-    let is_own_save = newest.is_some_and(|built| built.is_own_save);
+    // Files that return after a failure were built while they were still installed.
+    let is_retry = set.versions.fallback.has_tried(wanted.files.digest);
+    let is_own_save = newest.is_some_and(|built| built.is_own_save) && !is_retry;
     let is_change = newest.is_some() && is_other && !is_own_save;
     let is_save = is_own_save && set.versions.rejection().is_none();
     let is_trial_save = is_save && set.uptake.doubt() == Doubt::OnTrial;
