@@ -288,6 +288,13 @@ impl Service {
         }
     }
 
+    /// Why the target of a move could not take over now.
+    pub fn obstacle_to(&self, moving: &Move) -> Option<&str> {
+        let can_stand_in = self.readiness(&moving.to).is_some_and(|it| it.can_stand_in);
+        let is_excused = moving.keeps_edits && can_stand_in;
+        self.obstacle(&moving.to).filter(|_| !is_excused)
+    }
+
     /// The nodes that are ready, in the order in which they try to take over.
     pub fn successors(&self) -> Vec<&str> {
         let mut nodes = self.candidates();
@@ -309,7 +316,7 @@ impl Service {
         nodes.sort_by_key(|&node| {
             let is_ready = self.obstacle(node).is_none();
             (
-                moving.is_none_or(|moving| moving.to != node || !(is_ready || moving.keeps_edits)),
+                moving.is_none_or(|moving| moving.to != node || self.obstacle_to(moving).is_some()),
                 moving.is_none_or(|moving| moving.from.as_deref() != Some(node)),
                 state.failed.contains_key(node),
                 !is_ready,
@@ -342,7 +349,7 @@ impl Service {
             _ if self.state.is_stopped => "stopped",
             _ if self.state.maintenance.is_some() => "maintenance",
             _ if self.state.is_paused => "paused",
-            _ if moving.is_some_and(|moving| self.obstacle(&moving.to).is_none()) => "moving",
+            _ if moving.is_some_and(|moving| self.obstacle_to(moving).is_none()) => "moving",
             _ if self.holder.is_none() => "down",
             Phase::Stopped | Phase::Starting => "starting",
             Phase::Running => "running",

@@ -433,7 +433,7 @@ impl Tenure {
             .moving
             .as_ref()
             .filter(|it| it.to != facts.rules.node)?;
-        if service.obstacle(&moving.to).is_none() {
+        if service.obstacle_to(moving).is_none() {
             return Some((Stop::Planned, Release::Move));
         }
         if self.unanswered(facts).is_some() {

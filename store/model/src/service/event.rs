@@ -386,7 +386,7 @@ impl Service {
             Step::Staying => {
                 let moving = state
                     .moving
-                    .take_if(|moving| moving.to != node && self.obstacle(&moving.to).is_some());
+                    .take_if(|moving| moving.to != node && self.obstacle_to(moving).is_some());
                 let to = moving.map(|moving| moving.to).unwrap_or_default();
                 format!("stays on {node}: {to} is no longer ready")
             }

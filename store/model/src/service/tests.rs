@@ -117,6 +117,7 @@ fn only_a_forced_move_goes_to_a_node_with_edits() {
             .contains("--force")
     );
     service.apply(&forced);
+    assert_eq!(service.condition(), "moving");
     service.report(Step::Released(Release::Move));
     assert_eq!(service.candidates(), ["b", "a", "c"]);
 }
