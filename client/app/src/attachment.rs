@@ -263,8 +263,8 @@ fn health(definition: &Definition) -> Option<Json> {
             Some(("tcp", address)) => json!({ "tcp": address }),
             _ => json!({ "exec": shell(health) }),
         },
-        (None, Some(_)) if definition.listens => {
-            json!({ "listening": Vec::from_iter(services(definition)) })
+        (None, Some(_)) if !definition.listening.is_empty() => {
+            json!({ "listening": definition.listening })
         }
         // With failover, the guard watches the units. On Windows, the service is stopped on a passive node.
         (None, Some(unit)) if !definition.failover && !cfg!(windows) => {

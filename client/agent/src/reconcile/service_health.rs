@@ -60,26 +60,25 @@ pub(crate) async fn run(
             Err(_) => Err(HealthError::TimedOut(address.clone(), limit)),
         },
         #[cfg(unix)]
-        HealthCheck::Listening(units) => match timeout(limit, has_stopped_listening(units)).await {
-            Ok(true) => Err(HealthError::NotListening(units.join(" with "))),
-            Ok(false) | Err(_) => Ok(()),
-        },
+        HealthCheck::Listening(units) => {
+            for unit in units {
+                if timeout(limit, has_stopped_listening(unit)).await == Ok(true) {
+                    return Err(HealthError::NotListening(unit.clone()));
+                }
+            }
+            Ok(())
+        }
     }
 }
 
-/// Where the machine cannot tell, the state of the units alone decides.
+/// Where the machine cannot tell, the state of the unit alone decides.
 #[cfg(unix)]
-async fn has_stopped_listening(units: &[String]) -> bool {
-    for unit in units {
-        let Ok(state) = crate::service::Properties::state_of(unit).await else {
-            return false;
-        };
-        let listeners = holdfast_app::listening::listeners(state.get("ControlGroup"));
-        if !listeners.is_ok_and(|all| all.is_empty()) {
-            return false;
-        }
-    }
-    true
+async fn has_stopped_listening(unit: &str) -> bool {
+    let Ok(state) = crate::service::Properties::state_of(unit).await else {
+        return false;
+    };
+    let listeners = holdfast_app::listening::listeners(state.get("ControlGroup"));
+    listeners.is_ok_and(|all| all.is_empty())
 }
 
 async fn ask(url: &Uri, name: Option<&str>) -> Result<StatusCode, Box<dyn Error + Send + Sync>> {

@@ -20,7 +20,7 @@ pub(crate) struct HealthSettings {
     server_name: Option<String>,
     /// `HOST:PORT`. The service is healthy if it accepts a connection.
     tcp: Option<String>,
-    /// Units of systemd. The service is healthy if one of them listens on a port. `kvctl app attach` writes it.
+    /// Units of systemd. The service is healthy if each of them listens on a port. `kvctl app attach` writes it.
     pub(crate) listening: Option<Vec<String>>,
     /// Pause between two checks. Default: 10s for a set, 2s for a service.
     pub(crate) interval: Option<DurationSetting>,

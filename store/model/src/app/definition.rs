@@ -52,9 +52,9 @@ pub struct Definition {
     /// Who reads the private key, if the service changes to that user by itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Without [`Self::health`]: whether the service is healthy only while it listens on a port.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub listens: bool,
+    /// Without [`Self::health`]: the units that are healthy only while they listen on a port.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub listening: Vec<String>,
     /// The time after which another node takes over from a silent one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lease: Option<String>,
@@ -274,6 +274,10 @@ impl Definition {
         require(self.unit.is_some() || self.more_units.is_empty(), || {
             "a socket needs its service; name that with another --unit".to_owned()
         })?;
+        let is_own = |unit: &String| self.units().any(|it| it == unit);
+        require(self.listening.iter().all(is_own), || {
+            "only units of the app can be required to listen".to_owned()
+        })?;
         for (index, unit) in self.units().enumerate() {
             let is_allowed = |c: char| c.is_ascii_alphanumeric() || ":-_.@".contains(c);
             let has_suffix = unit.ends_with(".service") || (index > 0 && is_socket(unit));
@@ -363,7 +367,7 @@ mod tests {
     fn earlier_releases_refuse_only_what_they_cannot_follow() {
         for (fields, format) in [
             ("", 1),
-            (r#","listens":true,"failover":true"#, 1),
+            (r#","listening":["a.service"],"failover":true"#, 1),
             (r#","more_units":["a.socket"]"#, 1),
             (r#","more_units":["a.socket"],"failover":true"#, 2),
             (r#","more_units":["b.service"]"#, 2),

@@ -48,7 +48,7 @@ const FUNCTIONS: &str = r#"
 "#;
 
 /// With the index of their machine.
-const STEPS: [(usize, &str); 12] = [
+const STEPS: [(usize, &str); 13] = [
     (0, A_WRAPPER_IS_REFUSED_OR_REPORTED),
     (0, A_DYNAMIC_USER_READS_THE_KEY),
     (1, "kvctl app attach shop --yes"),
@@ -70,6 +70,7 @@ const STEPS: [(usize, &str); 12] = [
     ),
     (0, THE_EARLIER_DEFINITION_KEEPS_RUNNING),
     (1, THE_LAST_NODE_ENDS_THE_EARLIER_RIGHTS),
+    (1, A_UNIT_THAT_LEAVES_RUNS_ONLY_WHERE_IT_SHOULD),
 ];
 
 const A_WRAPPER_IS_REFUSED_OR_REPORTED: &str = r#"
@@ -147,4 +148,15 @@ const THE_LAST_NODE_ENDS_THE_EARLIER_RIGHTS: &str = r#"
     eventually kvctl app status shop
     kvctl check >said || :
     fails grep service- said
+"#;
+
+/// `front` is behind a wrapper.
+const A_UNIT_THAT_LEAVES_RUNS_ONLY_WHERE_IT_SHOULD: &str = r#"
+    kvctl app set shop --failover
+    kvctl app set shop --unit back --yes 2>&1 | grep 'front.service then stops'
+    fails systemctl start front
+    kvctl app add shop /etc/shop --replace --yes
+    systemctl is-enabled back
+    eventually serves 127.0.0.1 value two
+    systemctl is-active back
 "#;

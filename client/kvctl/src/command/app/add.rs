@@ -106,8 +106,8 @@ impl Add {
             // The service may run on another node.
             if definition.unit == earlier.unit {
                 definition.user.clone_from(&earlier.user);
-                definition.listens = earlier.listens;
             }
+            definition.listening.clone_from(&earlier.listening);
         }
         if change.exists() && !self.replace {
             return Err(CommandError::failed(format!(
@@ -126,7 +126,7 @@ impl Add {
     fn repeats(&self, typed: &Definition, earlier: &Definition) -> bool {
         let mut same = Definition {
             user: earlier.user.clone(),
-            listens: earlier.listens,
+            listening: earlier.listening.clone(),
             ..typed.clone()
         };
         let sockets = earlier.units().filter(|it| is_socket(it));

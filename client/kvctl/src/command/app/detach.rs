@@ -101,7 +101,8 @@ impl Detach {
                         "{unit} runs here without failover; if it had a floating address, assign that yourself"
                     )),
                     false => session.output.info(format_args!(
-                        "{unit} stays stopped here, because another node may run it"
+                        "{unit} stays stopped here, because another node may run it. To run it here nevertheless, {}",
+                        units::how_to_start(&unit, name)
                     )),
                 }
             }

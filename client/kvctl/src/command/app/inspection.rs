@@ -79,8 +79,13 @@ struct Inspection<'a> {
 
 impl Inspection<'_> {
     fn check_watchable(&self) -> Result<(), CommandError> {
-        let has_health_check = self.definition.health.is_some() || self.definition.listens;
-        let why = |unit: &Unit| why_unwatchable(&unit.name, |it| unit.get(it), has_health_check);
+        let Definition {
+            health, listening, ..
+        } = &*self.definition;
+        let why = |unit: &Unit| {
+            let has_health_check = health.is_some() || listening.contains(&unit.name);
+            why_unwatchable(&unit.name, |it| unit.get(it), has_health_check)
+        };
         match self.services.iter().find_map(why) {
             Some(why) => Err(CommandError::usage(format!("{why}. Nothing was stored"))),
             None => Ok(()),
@@ -108,19 +113,17 @@ impl Inspection<'_> {
     }
 
     fn find_ports(&mut self) {
-        let mut all = Vec::new();
+        let mut listening = Vec::new();
         for service in &self.services {
             let found = listeners(service.get("ControlGroup")).unwrap_or_default();
             self.warn_of_udp(service, &found);
-            all.extend(found);
+            if !found.is_empty() && self.definition.health.is_none() {
+                let (name, ports) = (&service.name, ports(&found));
+                self.info(format!("{name} listens on {ports}; it counts as healthy only while it listens somewhere"));
+                listening.push(name.clone());
+            }
         }
-        self.definition.listens = !all.is_empty() && self.definition.health.is_none();
-        if self.definition.listens {
-            let ports = ports(&all);
-            self.info(format!(
-                "the service listens on {ports}; it counts as healthy only while it listens somewhere"
-            ));
-        }
+        self.definition.listening = listening;
     }
 
     fn warn_of_udp(&self, service: &Unit, listeners: &[Listener]) {

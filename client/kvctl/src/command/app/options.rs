@@ -152,9 +152,10 @@ pub(super) fn set_units(definition: &mut Definition, units: impl IntoIterator<It
 
 /// Forgets what was found out for options that the definition no longer has.
 pub(super) fn drop_unused_findings(definition: &mut Definition) {
-    let has_unit = definition.unit.is_some();
-    definition.listens &= has_unit && definition.health.is_none();
-    if !has_unit || !definition.has_certificate() {
+    let mut listening = std::mem::take(&mut definition.listening);
+    listening.retain(|unit| definition.health.is_none() && definition.units().any(|it| it == unit));
+    definition.listening = listening;
+    if definition.unit.is_none() || !definition.has_certificate() {
         definition.user = None;
     }
 }

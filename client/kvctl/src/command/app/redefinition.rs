@@ -120,6 +120,14 @@ impl<'a> Redefinition<'a> {
                 .output
                 .notice(format_args!("this removes {}", escape(what)));
         }
+        let had_failover = self.earlier.iter().filter(|it| it.failover);
+        for unit in had_failover.flat_map(Definition::units) {
+            if definition.unit.is_some() && definition.units().all(|it| it != unit) {
+                session
+                    .output
+                    .notice(format_args!("{unit} then stops, and no node starts it"));
+            }
+        }
         if removed.is_empty() || setup.dry_run || setup.yes {
             return Ok(());
         }

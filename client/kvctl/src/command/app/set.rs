@@ -87,12 +87,19 @@ impl Set {
             false => format!("{name} is changed; run `kvctl app attach {name}` on each other node"),
         });
         match attachment.map(|it| it.app.definition) {
-            Some(attached) if attached != definition.digest() => {
-                // What others have changed before still needs the approval of this machine.
-                self.setup.yes |= attached == earlier.digest();
+            Some(attached) if attached == definition.digest() => attach::report(session, result),
+            Some(attached) if attached == earlier.digest() || self.setup.yes => {
+                self.setup.yes = true;
                 self.setup.attach(session, &app, &definition, true).await
             }
-            _ => attach::report(session, result),
+            // What others have changed before still needs the approval of this machine.
+            Some(_) => {
+                session.output.warn(format_args!(
+                    "this node has missed an earlier change, so run `kvctl app attach {name}` here too"
+                ));
+                attach::report(session, result)
+            }
+            None => attach::report(session, result),
         }
     }
 
@@ -112,7 +119,7 @@ impl Set {
         if needs_a_look && self.setup.machine.uses_units() {
             units::resolve_aliases(session, &mut definition)?;
             if definition.unit != earlier_unit {
-                (definition.user, definition.listens) = (None, false);
+                definition.user = None;
             }
             units::inspect(session, &mut definition, false)?;
         }

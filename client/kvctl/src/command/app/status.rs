@@ -278,10 +278,9 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
         ),
         (
             "health",
-            if definition.listens {
-                "while it listens on a port".to_owned()
-            } else {
-                text(&definition.health)
+            match definition.listening.is_empty() {
+                true => text(&definition.health),
+                false => format!("a port of {}", definition.listening.join(" and of ")),
             },
         ),
         (

@@ -94,11 +94,12 @@ pub(super) fn attach(
     if let Some(launch) = outdated {
         stop_agent_and_guard(name, launch.unit)?;
     }
-    for unit in drop_in::units_of(name) {
-        if texts.iter().all(|(wanted, _)| *wanted != unit) {
-            drop_in::remove(&unit, name)?;
-        }
-    }
+    let mut dropped = drop_in::units_of(name);
+    dropped.retain(|unit| texts.iter().all(|(wanted, _)| wanted != unit));
+    // An app without any unit runs on all its nodes. Otherwise other units have taken the place of these.
+    let is_replaced = definition.unit.is_some() || definition.failover;
+    release(name, &dropped, !is_replaced)?;
+    reset_owner(&attachment.certificate_folder(), &reader);
     if definition.failover {
         order("disable", definition.units())?;
         order("stop", unbound)?;
@@ -161,7 +162,8 @@ fn write_checked(
 /// The agent ends first, so that it does not take the end of the service for a failure.
 fn stop_agent_and_guard(name: &AppName, main: Option<String>) -> Result<(), CommandError> {
     let main = main.unwrap_or_else(|| format!("exec:{name}.service"));
-    order("stop", [agent_unit(name).as_str()])?;
+    // A unit that starts meanwhile would otherwise cancel that.
+    systemctl(&["stop", "--job-mode=replace-irreversibly", &agent_unit(name)])?;
     order("stop", [format!("{GUARD}{main}").as_str()])
 }
 
@@ -190,13 +192,53 @@ pub(super) fn detach(name: &AppName, keeps_service: bool) -> Result<Vec<String>,
         // While the guard runs, it would end the service with its lease.
         systemctl(&["stop", unit, &format!("{GUARD}{unit}")])?;
     }
-    for unit in &units {
-        drop_in::remove(unit, name)?;
-    }
-    if keeps_service {
-        enable(bound.clone())?;
-    }
+    release(name, &units, keeps_service)?;
     Ok(bound.into_iter().map(str::to_owned).collect())
+}
+
+/// Removes the app's drop-ins. The units that had failover either run here from now on, or stay stopped.
+fn release(name: &AppName, units: &[String], runs_here: bool) -> Result<(), CommandError> {
+    let bound = Vec::from_iter(
+        units
+            .iter()
+            .map(String::as_str)
+            .filter(|it| is_bound(it, name)),
+    );
+    for unit in units {
+        let must_stay_stopped = !runs_here && bound.contains(&unit.as_str());
+        // Its wrapper would start it at the next boot.
+        if !(must_stay_stopped && is_wrapped(unit)) {
+            drop_in::remove(unit, name)?;
+        }
+    }
+    enable(if runs_here { bound } else { Vec::new() })
+}
+
+fn is_wrapped(unit: &str) -> bool {
+    !is_socket(unit) && Unit::show(unit).is_ok_and(|it| !it.get("PartOf").is_empty())
+}
+
+/// For a unit that stays stopped: how to run it here.
+pub(super) fn how_to_start(unit: &str, name: &AppName) -> String {
+    match is_bound(unit, name) {
+        true => format!(
+            "delete {}, and run `systemctl daemon-reload`",
+            drop_in::path(unit, name).display()
+        ),
+        false => format!("run `systemctl enable --now {unit}`"),
+    }
+}
+
+/// The agent refuses a folder that belongs to an earlier reader of the key.
+fn reset_owner(folder: &Path, reader: &KeyReader) {
+    let user = match reader {
+        KeyReader::User(user) | KeyReader::UserAfterRoot(user) => user.as_str(),
+        KeyReader::Nobody | KeyReader::Group(_) => "0",
+    };
+    if let Ok(owner) = holdfast_os::Owner::resolve(Some(user), None) {
+        // If the folder exists and this fails, the agent reports it.
+        drop(std::os::unix::fs::lchown(folder, Some(owner.uid), None));
+    }
 }
 
 /// Also starts them. systemd refuses to start a socket while its service runs.

@@ -66,6 +66,11 @@ pub(super) fn start_service(_: &Definition) -> Result<(), CommandError> {
     Ok(())
 }
 
+/// No service is stopped by `detach`.
+pub(super) fn how_to_start(_: &str, _: &AppName) -> String {
+    String::new()
+}
+
 /// Stops the agent and deletes its service. No service has had failover.
 pub(super) fn detach(name: &AppName, _keeps_service: bool) -> Result<Vec<String>, CommandError> {
     output_of(kvagent().args(["uninstall", "--app", name.as_str()])).map(|_| Vec::new())
