@@ -290,7 +290,8 @@ async fn one_rule_lets_a_person_change_one_app_and_no_capture_ends_the_trial() {
     // A push that ends a trial has its own files in the history.
     let ending = async {
         first.until_file("a", "3").await;
-        first.app("rollback", &["--now"]).await.fails(1, &["--to"]);
+        let rollback = first.admin.run("app rollback shop --now").await;
+        rollback.fails(1, &["--to"]);
         edit("s/1/4/", "b --now").await.success();
     };
     let (ended, ()) = tokio::join!(edit("s/1/3/", "a --wait 1m"), ending);

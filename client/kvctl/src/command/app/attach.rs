@@ -5,7 +5,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use holdfast_app::{App, AppName, Attachment, Definition, Kind, Manifest, Owners, scan};
+use holdfast_app::{
+    App, AppName, Attachment, Definition, Kind, Manifest, Owners, other_definition_note, scan,
+};
 use holdfast_client::{
     Client, Context, FleetEntry, ReportState, Standing,
     identity::{Enrolment, TokenOptions},
@@ -433,8 +435,10 @@ async fn until_installed(
         let is_own = |it: &&FleetEntry| {
             it.report.node.as_ref() == Some(&attachment.node) && it.heard_at >= began
         };
-        let own = reports.iter().find(is_own);
-        if let Some(report) = own.map(|entry| &entry.report) {
+        // The earlier agent may have reported once more.
+        let outdated = other_definition_note(name);
+        let own = reports.iter().find(is_own).map(|entry| &entry.report);
+        if let Some(report) = own.filter(|it| it.items.iter().all(|item| item.result != outdated)) {
             let failed = report
                 .items
                 .iter()
