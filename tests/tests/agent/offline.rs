@@ -325,8 +325,10 @@ async fn older_contents_are_installed_neither_from_a_cache_nor_from_a_lone_node(
     .await
     .unwrap();
     cluster.kill(1);
-    both(&client, 11).await;
-    until("the third", || installed(&agent) == Some(11)).await;
+    let third = both(&client, 11).await;
+    // The files are in place before the agent has recorded them.
+    let is_recorded = format!("installed a set set=pair revision={third}");
+    until("the third", || agent.log().contains(&is_recorded)).await;
     assert!(
         agent.log().contains("the cache cannot be written"),
         "{}",

@@ -65,8 +65,10 @@ async fn a_mistake_in_a_captured_file_costs_no_earlier_save() {
         second.until_file("a", content).await;
         until("the capture", || installations() > before).await;
     };
+    save("earlier").await;
     save("2").await;
-    save("typo").await;
+    // It is captured when the service is down already.
+    first.write("a", "typo");
     assert_eq!(crash(&first).await, "2");
 
     // Going back was no change, and the check holds the next mistake back.
@@ -76,11 +78,6 @@ async fn a_mistake_in_a_captured_file_costs_no_earlier_save() {
         assert_eq!(crash(&first).await, content);
     }
     assert!(first.kept().await.iter().any(|it| it.1 == "bad"));
-
-    // The next one is captured only when the service is down already.
-    save("4").await;
-    first.write("a", "typo 2");
-    assert_eq!(crash(&first).await, "4");
     first.admin.ok("service stop shop").await;
 }
 

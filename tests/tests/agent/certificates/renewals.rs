@@ -152,8 +152,13 @@ async fn no_handshake_fails_while_leaders_and_agents_are_killed() {
         ),
     );
     let mut service = Command::new(binaries::example("tls_service"));
+    // The first node is killed before the service may have learned of the others.
+    let with_all_nodes = context.with_file_name("service.toml");
+    std::fs::copy(&context, &with_all_nodes).unwrap();
+    let endpoints = cluster.context().unwrap().endpoints;
+    holdfast_client::Context::set_endpoints(&with_all_nodes, &endpoints).unwrap();
     service
-        .env("HOLDFAST_CONTEXT", &context)
+        .env("HOLDFAST_CONTEXT", &with_all_nodes)
         .arg("web")
         .arg(cluster.folder().join("cache"))
         .arg(format!("127.0.0.1:{service_port}"));
