@@ -429,16 +429,21 @@ async fn until_installed(
     began: holdfast_client::Timestamp,
 ) -> Result<(), CommandError> {
     let (name, deadline) = (app.name(), Instant::now() + START_TIMEOUT);
-    let mut problem = "it has not reported".to_owned();
+    let mut problem = "it has not reported the stored files".to_owned();
     while Instant::now() < deadline {
         let reports = status::reports(app).await?;
         let is_own = |it: &&FleetEntry| {
             it.report.node.as_ref() == Some(&attachment.node) && it.heard_at >= began
         };
-        // The earlier agent may have reported once more.
+        // The earlier agent may have reported once more, and the new one begins with its cache.
         let outdated = other_definition_note(name);
-        let own = reports.iter().find(is_own).map(|entry| &entry.report);
-        if let Some(report) = own.filter(|it| it.items.iter().all(|item| item.result != outdated)) {
+        let is_current = |it: &&FleetEntry| {
+            let is_behind =
+                it.report.state == ReportState::Applied && it.report.revision < it.newest;
+            !is_behind && it.report.items.iter().all(|item| item.result != outdated)
+        };
+        let own = reports.iter().find(is_own).filter(is_current);
+        if let Some(report) = own.map(|entry| &entry.report) {
             let failed = report
                 .items
                 .iter()

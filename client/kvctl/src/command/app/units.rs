@@ -222,7 +222,7 @@ fn is_wrapped(unit: &str) -> bool {
 pub(super) fn how_to_start(unit: &str, name: &AppName) -> String {
     match is_bound(unit, name) {
         true => format!(
-            "delete {}, and run `systemctl daemon-reload`",
+            "delete {}, and run `systemctl daemon-reload && systemctl start {unit}`",
             drop_in::path(unit, name).display()
         ),
         false => format!("run `systemctl enable --now {unit}`"),
