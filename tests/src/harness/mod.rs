@@ -22,6 +22,7 @@ pub mod ports;
 pub mod process;
 pub mod program;
 pub mod reaper;
+mod reservation;
 pub mod small_disk;
 pub mod syncs;
 pub mod vm;

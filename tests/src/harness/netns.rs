@@ -4,6 +4,7 @@
 //! for an unused address: packets are sent and never arrive, and no kernel module is needed.
 
 use std::{
+    ops::Range,
     path::{Path, PathBuf},
     process::Command,
     sync::atomic::{AtomicU32, Ordering},
@@ -11,7 +12,7 @@ use std::{
 
 use anyhow::bail;
 
-use super::reaper;
+use super::{reaper, reservation::Reservation};
 
 /// Namespaces of some nodes, removed when dropped.
 #[derive(Debug)]
@@ -19,7 +20,7 @@ pub struct Namespaces {
     /// Part of every name, so that concurrent tests do not conflict.
     tag: String,
     /// The third byte of the addresses.
-    network: u8,
+    network: Reservation,
     nodes: usize,
 }
 
@@ -30,7 +31,11 @@ impl Namespaces {
         let pid = std::process::id();
         let number = NEXT.fetch_add(1, Ordering::Relaxed);
         let tag = format!("{:x}{number:x}", pid % 0xf_ffff);
-        let network = u8::try_from(16 + (pid + number) % 200)?;
+        // Each begins elsewhere, because the clients of a test that has just ended may still call its addresses.
+        let networks = NETWORKS
+            .cycle()
+            .skip((pid + number) as usize % NETWORKS.len());
+        let network = Reservation::first_free("network", networks.take(NETWORKS.len()))?;
         let namespaces = Self {
             tag,
             network,
@@ -83,12 +88,12 @@ impl Namespaces {
 
     /// The address of a node.
     pub fn address(&self, node: usize) -> String {
-        format!("10.213.{}.{}", self.network, node + 1)
+        format!("10.213.{}.{}", self.network.number, node + 1)
     }
 
     /// The IPv6 address of a node.
     pub fn address_v6(&self, node: usize) -> String {
-        format!("fd00:213:{:x}::{:x}", self.network, node + 1)
+        format!("fd00:213:{:x}::{:x}", self.network.number, node + 1)
     }
 
     /// The file of a node's namespace.
@@ -209,6 +214,7 @@ fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     Ok(())
 }
 
+const NETWORKS: Range<u16> = 16..216;
 /// The address of the test on the bridge.
 const OUTSIDE: usize = 253;
 

@@ -1,16 +1,11 @@
 //! Free ports, below the range that Linux uses for outgoing connections (from 32768).
 
-use std::{
-    io,
-    net::Ipv4Addr,
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{SocketAddr, UnixListener},
-    },
-};
+use std::{io, net::Ipv4Addr};
 
 use parking_lot::Mutex;
 use tokio::net::TcpSocket;
+
+use super::reservation::Reservation;
 
 /// `COUNT` ports of 127.0.0.1 on which nothing listens. None is returned again soon, so a node that is
 /// stopped can start again on its port.
@@ -23,40 +18,25 @@ pub fn free<const COUNT: usize>() -> [u16; COUNT] {
 
 /// Ports that no other test process uses.
 struct Block {
-    first: u16,
+    first: Reservation,
     used: u16,
-    /// The reservation: the system releases the name of the socket when this process ends.
-    _reserved: UnixListener,
 }
 
 impl Block {
     fn reserve() -> io::Result<Self> {
-        let mut last = io::Error::other("there is none");
-        for first in (FIRST..END).step_by(SIZE.into()) {
-            let name = format!("holdfast-tests-ports-{first}");
-            match UnixListener::bind_addr(&SocketAddr::from_abstract_name(name)?) {
-                Ok(reserved) => {
-                    return Ok(Self {
-                        first,
-                        used: 0,
-                        _reserved: reserved,
-                    });
-                }
-                Err(error) => last = error,
-            }
-        }
-        Err(last)
+        let first = Reservation::first_free("ports", (FIRST..END).step_by(SIZE.into()))?;
+        Ok(Self { first, used: 0 })
     }
 
     fn next(&mut self) -> u16 {
         for _ in 0..SIZE {
-            let port = self.first + self.used;
+            let port = self.first.number + self.used;
             self.used = (self.used + 1) % SIZE;
             if probe(port).is_ok() {
                 return port;
             }
         }
-        panic!("no port from {} on is free", self.first);
+        panic!("no port from {} on is free", self.first.number);
     }
 }
 
