@@ -204,7 +204,7 @@ impl Publication {
     ) -> Result<Changes, AppError> {
         let name = app.name();
         if self.restarts {
-            if definition.unit.is_none() && definition.exec.is_none() {
+            if !definition.can_restart() {
                 return Err(AppError::CannotRestart(name.clone()));
             }
             manifest.request_restart();
@@ -296,7 +296,7 @@ async fn confirm(
 }
 
 fn describe(loaded: Loaded, app: &App, definition: &Definition) -> String {
-    let how = match definition.unit.is_some() || definition.exec.is_some() {
+    let how = match definition.can_restart() {
         true => format!(": `kvctl app push {} --restart`", app.name()),
         false => String::new(),
     };

@@ -67,9 +67,8 @@ pub(super) fn solution(state: &State, id: &str, app: &AppName, undo: Option<&Und
 
 /// An outage with another cause may end while the agent tries earlier files.
 fn retry(state: &State, app: &AppName, definition: &Definition) -> Option<String> {
-    let can_restart = definition.unit.is_some() || definition.exec.is_some();
     let newest = state.get(app.manifest_key().as_bytes())?.meta.revision;
-    can_restart.then(|| {
+    definition.can_restart().then(|| {
         format!(
             "; if the files were not the cause: kvctl app rollback {app} --to {newest} --restart"
         )

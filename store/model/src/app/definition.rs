@@ -176,9 +176,14 @@ impl Definition {
             .any(|it| it.is_some())
     }
 
+    /// Whether an agent can restart its service.
+    pub fn can_restart(&self) -> bool {
+        self.unit.is_some() || self.exec.is_some()
+    }
+
     /// Whether an agent can tell if its service runs.
     pub fn is_watched(&self) -> bool {
-        self.unit.is_some() || self.exec.is_some() || self.health.is_some()
+        self.can_restart() || self.health.is_some()
     }
 
     /// The command that shows, on a node, what its commands and its service have written.
@@ -250,8 +255,8 @@ impl Definition {
                 || format!("{text:?} is empty or has a control character; write it in one line"),
             )?;
         }
-        let can_restart = (self.unit.is_some() || self.exec.is_some()) && self.reload.is_none();
-        require(!self.restart || can_restart, || {
+        let allows_restart = self.can_restart() && self.reload.is_none();
+        require(!self.restart || allows_restart, || {
             "--restart needs --unit or --exec, and replaces --reload".to_owned()
         })?;
         self.check_failover_options()?;

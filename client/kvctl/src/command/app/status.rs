@@ -156,7 +156,7 @@ fn show_nodes(
     if unproven.is_empty() {
         return Ok(());
     }
-    let advice = match definition.unit.is_some() || definition.exec.is_some() {
+    let advice = match definition.can_restart() {
         true => format!(
             "`kvctl app push {name} --restart` starts it with them, which proves them after ten minutes"
         ),
