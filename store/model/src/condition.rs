@@ -112,7 +112,7 @@ pub fn assess(facts: &Facts<'_>) -> (Assessment, Vec<Concern>) {
     let (mut active, mut spares) = match facts.service {
         Some(service) => {
             concerns.extend(failover::concerns(facts, service));
-            (Vec::from_iter(service.active()), failover::spares(service))
+            (Vec::from_iter(service.active()), service.spares())
         }
         None => {
             concerns.extend(nodes::availability(facts));

@@ -297,6 +297,13 @@ impl Service {
         self.obstacle(&moving.to).filter(|_| !is_excused)
     }
 
+    /// The [successors](Self::successors) on which it has not failed. The others are only a last resort.
+    pub fn spares(&self) -> Vec<&str> {
+        let mut nodes = self.successors();
+        nodes.retain(|node| !self.state.failed.contains_key(*node));
+        nodes
+    }
+
     /// The nodes that are ready, in the order in which they try to take over.
     pub fn successors(&self) -> Vec<&str> {
         let mut nodes = self.candidates();

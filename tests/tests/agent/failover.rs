@@ -126,6 +126,8 @@ async fn a_move_is_recorded_needs_a_right_and_returns_from_a_broken_target() {
         &["move to n1 has failed", "exit status 3", "running on n2"],
     );
     assert_has(&findings(&site).await, &["service-failed"]);
+    let listed = operator.ok("service list").await;
+    assert!(!listed.contains("n1"), "{listed}");
     operator
         .run("service move web")
         .await

@@ -18,13 +18,6 @@ pub(super) fn concerns(facts: &Facts<'_>, service: &Service) -> impl Iterator<It
     all.into_iter().flatten()
 }
 
-/// A node on which the service has failed is only a last resort.
-pub(super) fn spares(service: &Service) -> Vec<&str> {
-    let mut nodes = service.successors();
-    nodes.retain(|node| !service.state.failed.contains_key(*node));
-    nodes
-}
-
 /// A service stops when its cluster loses the quorum.
 pub(super) fn fragile(facts: &Facts<'_>, service: &Service) -> Option<Concern> {
     let what = format!(

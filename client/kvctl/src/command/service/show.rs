@@ -136,7 +136,7 @@ fn columns(service: &Service, condition: Condition) -> [String; 6] {
                 .map(|holder| time::short(holder.since))
                 .collect(),
         ),
-        or_none(service.successors().join(", ")),
+        or_none(service.spares().join(", ")),
         condition.to_string(),
     ]
 }
