@@ -43,6 +43,9 @@ struct Sent {
     /// That of the ledger when this was recorded.
     #[serde(default)]
     version: u64,
+    /// The description of a move. Its finding lasts for an hour, and another move in that time is news.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    event: Option<String>,
 }
 
 /// The last delivery failed.
@@ -94,9 +97,12 @@ impl Ledger {
                         since_ms: sent.since_ms,
                         ..finding.into()
                     };
+                    let is_selected = rule.selects(finding.id, finding.severity);
                     if finding.severity != sent.severity {
                         alerts.push(alert(Change::SeverityWas(sent.severity)));
-                    } else if rule.selects(finding.id, finding.severity) {
+                    } else if is_selected && sent.is_earlier_event_than(finding) {
+                        alerts.push(alert(Change::Began));
+                    } else if is_selected {
                         is_reminder_due |= has_passed(sent.sent_at_ms, rule.repeat);
                         reminders.push(alert(Change::Continues));
                     }
@@ -176,6 +182,7 @@ impl Ledger {
         }
         self.delivered_at_ms = now_ms;
         for alert in alerts {
+            let event = self.event_of(alert);
             let list = if alert.is_firing() {
                 &mut self.firing
             } else {
@@ -188,6 +195,7 @@ impl Ledger {
                 since_ms: alert.since_ms,
                 sent_at_ms: now_ms,
                 version: self.version,
+                event,
             });
         }
         self.keep_newest();
@@ -214,6 +222,18 @@ impl Ledger {
 
     pub(super) fn to_json(&self) -> String {
         serde_json::to_string(self).expect("a ledger consists of text and numbers")
+    }
+
+    fn event_of(&self, alert: &Alert) -> Option<String> {
+        match alert.change {
+            Change::Resolved => None,
+            // During an outage, a reminder has another description.
+            Change::Continues => {
+                let is_same = |sent: &&Sent| sent.id == alert.id && sent.subject == alert.subject;
+                self.firing.iter().find(is_same)?.event.clone()
+            }
+            _ => (alert.id == "service-moved").then(|| alert.description.clone()),
+        }
     }
 
     fn advance(&mut self, now_ms: u64) {
@@ -259,6 +279,12 @@ impl Ledger {
 }
 
 impl Sent {
+    fn is_earlier_event_than(&self, finding: &Finding) -> bool {
+        self.event
+            .as_ref()
+            .is_some_and(|event| *event != finding.description)
+    }
+
     /// Whether another finding explains its absence. Nothing is known about the disk or the version of a node that is down,
     /// and during an outage the sender may be cut off with an old state.
     fn is_hidden_by(&self, other: &Finding) -> bool {

@@ -8,6 +8,7 @@ struct Receiver {
     is_broken: bool,
     retry_after: Option<Duration>,
     sender: u64,
+    description: &'static str,
 }
 
 impl Receiver {
@@ -15,7 +16,7 @@ impl Receiver {
     fn at(&mut self, second: u64, findings: &[(&'static str, Severity)]) -> Vec<Change> {
         let findings = findings
             .iter()
-            .map(|(id, severity)| Finding::new(id, *severity, "n2", "", ""));
+            .map(|(id, severity)| Finding::new(id, *severity, "n2", self.description, ""));
         let (findings, now_ms) = (findings.collect::<Vec<_>>(), second * 1_000);
         let alerts = self.ledger.due(
             &self.rule,
@@ -58,6 +59,22 @@ fn a_finding_is_sent_once_repeated_and_resolved() {
     assert_eq!(receiver.at(6 * HOUR, &[]), []);
     assert_eq!(receiver.at(6 * HOUR + 60, &[]), [Change::Resolved]);
     assert_eq!(receiver.at(20 * HOUR, &[]), []);
+}
+
+#[test]
+fn each_move_of_a_service_is_sent_but_no_other_new_description() {
+    const MOVED: (&str, Severity) = ("service-moved", Severity::Warning);
+    let mut receiver = Receiver::default();
+    assert_eq!(receiver.at(60, &[MOVED, SLOW]), [Change::Began; 2]);
+    receiver.description = "has moved again";
+    assert_eq!(receiver.at(600, &[MOVED, SLOW]), [Change::Began]);
+    assert_eq!(receiver.at(700, &[MOVED, SLOW]), []);
+    assert_eq!(
+        receiver.at(5 * HOUR, &[MOVED, SLOW]),
+        [Change::Continues; 2]
+    );
+    receiver.description = "has moved back";
+    assert_eq!(receiver.at(6 * HOUR, &[MOVED, SLOW]), [Change::Began]);
 }
 
 #[test]
