@@ -1,6 +1,7 @@
 //! `holdfast.v1.Access`: roles, grants, identities, and test decisions.
 
 mod attempts;
+mod decision;
 mod enrolment;
 mod issue;
 mod renewal;
@@ -11,11 +12,7 @@ use std::sync::Arc;
 
 use holdfast_core::{
     State,
-    access::{
-        APPROVALS, Capability, Decision, EMERGENCY, Rights, Role, RoleChange, Target,
-        check_identity,
-    },
-    lock,
+    access::{Capability, Role, RoleChange, Target, check_identity},
 };
 use holdfast_kernel::{
     access::{Caller, Required},
@@ -30,15 +27,14 @@ use holdfast_model::{
     schema::ConfigSchema,
 };
 use holdfast_proto::{
-    Key, KeyRange,
+    KeyRange,
     log::v1::{self as log, identity_change::Change},
     v1::{self, access_server::Access},
 };
 use tonic::{Request, Response, Status};
 
-use crate::features::apps;
-
-use crate::features::changes::schemas;
+use self::decision::{checked_range, decide};
+use crate::features::{apps, changes::schemas};
 
 /// `holdfast.v1.Access` of one node.
 pub(crate) struct AccessService {
@@ -445,51 +441,6 @@ impl Access for AccessService {
                 .collect(),
         }))
     }
-}
-
-/// Converts a range as the services do: a lock is the range of its contenders.
-fn checked_range(capability: Capability, range: KeyRange) -> Result<KeyRange, Status> {
-    match (capability, range.as_single()) {
-        (Capability::Lock, Some(name)) => {
-            let name = Key::new(name.clone()).map_err(invalid)?;
-            Ok(lock::contenders(&name))
-        }
-        _ => Ok(range),
-    }
-}
-
-/// Decides like [`holdfast_kernel::access::Permit`].
-fn decide<'a>(
-    rights: &'a Rights,
-    capability: Capability,
-    range: Option<&KeyRange>,
-) -> Decision<'a> {
-    let Some(range) = range else {
-        return rights.decide(capability, Target::Cluster);
-    };
-    if let Some(key) = range.as_single() {
-        return match (
-            capability,
-            key.strip_prefix(APPROVALS),
-            key.strip_prefix(EMERGENCY),
-        ) {
-            (Capability::Reveal, ..) => rights.decide(
-                capability,
-                Target::Key(holdfast_model::secret::final_key(key)),
-            ),
-            (Capability::Write, Some(key), _) => rights.decide_approval(capability, key),
-            (Capability::Write, _, Some(key)) => rights.decide_emergency(capability, key),
-            _ => rights.decide(capability, Target::Key(key)),
-        };
-    }
-    let decision = rights.decide(capability, Target::Range(range));
-    if capability == Capability::Read && decision.allowed {
-        let listing = rights.decide(Capability::List, Target::Range(range));
-        if !listing.allowed {
-            return listing;
-        }
-    }
-    decision
 }
 
 fn body_of(change: Change) -> Body {
