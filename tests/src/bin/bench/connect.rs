@@ -1,33 +1,56 @@
-//! CPU time of a program that connects, reads one key and ends.
+//! What a program costs that connects, reads or writes one key, and ends.
 
-use std::{fs, process::Command};
+use std::{fs, process::Command, time::Instant};
 
 use anyhow::Context as _;
-use holdfast_tests::harness::{Cluster, binaries};
+use holdfast_tests::harness::{Cluster, binaries, cluster::succeed};
 
-use crate::report;
+use crate::{fill, report};
 
-/// The average of many runs of `kvctl get`.
 pub(crate) async fn measure(rounds: usize) -> anyhow::Result<()> {
     let cluster = Cluster::start().await?;
-    cluster
-        .client()
-        .await?
-        .put("shop/greeting", "hello")
-        .await?;
+    let client = cluster.client().await?;
+    client.put(LONE_KEY, "hello").await?;
+    gets(&cluster, rounds)?;
+    fill::fill(&client, 0..NEIGHBOURS, 16).await?;
+    puts(&cluster, rounds)
+}
+
+fn gets(cluster: &Cluster, rounds: usize) -> anyhow::Result<()> {
     let before = children_ms()?;
     for _ in 0..rounds {
-        let mut command = Command::new(binaries::kvctl());
-        command.args(["get", "shop/greeting"]);
-        let output = command
-            .env("HOLDFAST_CONTEXT", cluster.context_file())
-            .output()?;
-        anyhow::ensure!(output.status.success(), "kvctl failed: {output:?}");
+        kvctl(cluster, &["get", LONE_KEY])?;
     }
     let average = (children_ms()? - before) / rounds as f64;
-    let name = "CPU time of `kvctl get`";
-    report::add(name, average, "ms");
+    report::add("CPU time of `kvctl get`", average, "ms");
     Ok(())
+}
+
+/// `put` looks for other spellings of a new key, which must not cost more in a large folder.
+fn puts(cluster: &Cluster, rounds: usize) -> anyhow::Result<()> {
+    let (mut empty, mut large) = (report::histogram(), report::histogram());
+    for round in 0..rounds as u64 {
+        let neighbour = fill::key(round * NEIGHBOURS / rounds as u64);
+        for (times, key) in [
+            (&mut empty, format!("folder{round:08}/new")),
+            (&mut large, format!("{neighbour}/new")),
+        ] {
+            let began = Instant::now();
+            kvctl(cluster, &["put", &key, "hello"])?;
+            times.record(began.elapsed().as_micros().try_into()?)?;
+        }
+    }
+    for (place, times) in [("in an empty folder", empty), ("among 100,000 keys", large)] {
+        let name = format!("`kvctl put` of a new key {place}: median");
+        report::add(name, report::quantile_ms(&times, 0.5), "ms");
+    }
+    Ok(())
+}
+
+fn kvctl(cluster: &Cluster, arguments: &[&str]) -> anyhow::Result<String> {
+    let mut command = Command::new(binaries::kvctl());
+    command.env("HOLDFAST_CONTEXT", cluster.context_file());
+    succeed(command.args(arguments))
 }
 
 /// CPU time of all child processes that have ended.
@@ -40,5 +63,7 @@ fn children_ms() -> anyhow::Result<f64> {
     Ok(ticks * 1_000.0 / TICKS_PER_SECOND)
 }
 
+const LONE_KEY: &str = "shop/greeting";
+const NEIGHBOURS: u64 = 100_000;
 /// On all Linux systems that Rust supports.
 const TICKS_PER_SECOND: f64 = 100.0;
