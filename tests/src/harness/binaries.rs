@@ -13,6 +13,8 @@ use std::{
 
 use anyhow::{Context as _, bail};
 
+use super::cluster::succeed;
+
 /// The server.
 pub fn kvd() -> PathBuf {
     folder().join("kvd")
@@ -54,7 +56,7 @@ pub fn example(name: &str) -> PathBuf {
 /// A folder with all programs that `.ci/package` needs.
 pub fn for_packages() -> &'static Path {
     if std::env::var_os("HOLDFAST_BIN_DIR").is_none() {
-        build(&["--bin", "holdfast-manuals"]).expect("holdfast-manuals builds");
+        build_programs(&["--bin", "holdfast-manuals"]).expect("holdfast-manuals builds");
     }
     folder()
 }
@@ -65,9 +67,22 @@ fn folder() -> &'static Path {
         Some(folder) => folder.into(),
         None => {
             let programs = ["--bin", "kvd", "--bin", "kvctl", "--bin", "kvagent"];
-            build(&programs).expect("kvd, kvctl and kvagent build")
+            build_programs(&programs).expect("kvd, kvctl and kvagent build")
         }
     })
+}
+
+/// Optimised programs are measured, so they are built as for users, without the features of the tests.
+fn build_programs(which: &[&str]) -> anyhow::Result<PathBuf> {
+    let folder = profile_folder();
+    match folder.parent() {
+        Some(target) if folder.ends_with("release") => {
+            let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../.ci/programs");
+            succeed(Command::new(script).env("CARGO_TARGET_DIR", target))?;
+            Ok(folder)
+        }
+        _ => build(which),
+    }
 }
 
 /// Builds what `which` names, of any package. Returns the profile's folder.

@@ -81,7 +81,7 @@ enum Bench {
     Elections,
     /// Watches, mirrors and typed configurations.
     Clients,
-    /// Memory of kvagent and CPU time of kvctl.
+    /// Memory of kvagent and the time that kvctl takes.
     Programs,
     /// Import and export.
     Files,
@@ -181,7 +181,7 @@ async fn measure(arguments: Arguments) -> anyhow::Result<()> {
         stalls::measure(keys).await?;
     }
     if what.contains(&Bench::Services) {
-        services::measure(rounds / 2).await?;
+        services::measure(rounds.div_ceil(4)).await?;
     }
     if what.contains(&Bench::Vault) {
         vault::measure(seconds).await?;

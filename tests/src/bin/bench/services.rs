@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use crate::report;
 
 pub(crate) async fn measure(rounds: usize) -> anyhow::Result<()> {
-    report::title("A client's gap at a floating address");
+    report::title("Failover of a service");
     holdfast(rounds).await?;
     keepalived(rounds).await
 }
