@@ -41,7 +41,10 @@ reload_units
 
 %preun
 %include %{holdfast_scripts}
-[ "$1" != 0 ] || stop_units systemctl
+if [ "$1" = 0 ]; then
+    stop_units systemctl
+    name_bound_services
+fi
 
 %postun
 %include %{holdfast_scripts}

@@ -29,3 +29,11 @@ stop_units() {
     has_systemd || return 0
     "$1" stop 'kvagent@*.service' holdfast-console.service kvagent.service kvagent-handover.target holdfast.service || true
 }
+
+# The drop-ins stay at a removal, because another node may run the service.
+name_bound_services() {
+    grep -ls '^BindsTo=.*kvagent-guard@' "${DPKG_ROOT:-}"/etc/systemd/system/*.d/*.conf | while read -r file; do
+        echo "$(basename "$(dirname "$file")" .d) has failover, and cannot start without Holdfast."
+        echo "If no other node runs it, delete $file and run: systemctl daemon-reload"
+    done
+}

@@ -68,10 +68,15 @@ const THE_SERVICE_HAS_OUTLASTED_ITS_AGENT: &str = r#"
 "#;
 
 const REMOVAL_STOPS_AND_KEEPS_DATA: &str = r#"
-    rpm --erase holdfast
+    rpm --erase holdfast >said
     for path in /usr/bin/kvd /usr/share/{,doc/}holdfast; do test ! -e $path; done
     fails systemctl is-active holdfast kvagent kvagent@shop kvagent-handover.target
     eventually fails systemctl is-active shop
+    fails systemctl start shop
+    rm "$(grep -o '/etc/systemd/[^ ]*' said)"
+    systemctl daemon-reload
+    systemctl start shop
+    systemctl stop shop
     mv /etc/default/holdfast{.rpmsave,}
     install_revision 2
     sha256sum --check settings.sha256
