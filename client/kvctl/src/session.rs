@@ -106,7 +106,10 @@ impl Session {
     /// members and new certificates from its node instead.
     pub(crate) fn client_of(&self, context: &Context) -> Result<Client, CommandError> {
         let client = Client::lazy(context, self.options())?;
-        if let Ok(node @ Source::Node(_)) = self.source() {
+        // Root also uses the context files of agents, which must not turn into its own identity.
+        if context.file.is_none()
+            && let Ok(node @ Source::Node(_)) = self.source()
+        {
             client.renew_with(move || node.load().map_err(|error| error.to_string()));
         } else {
             let beside = context.file.as_ref().map(|file| file.with_file_name(""));

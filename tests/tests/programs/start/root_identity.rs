@@ -56,6 +56,31 @@ async fn root_administers_under_the_name_of_its_node_after_the_first_node_is_los
 
 #[tokio::test]
 #[ignore = "ci: needs root"]
+async fn attach_does_not_take_the_identity_of_root_for_that_of_an_agent() {
+    let ((mut old, _), (new, _)) = tokio::join!(Machine::first(), Machine::first());
+    for machine in [&old, &new] {
+        machine
+            .ok("install -D /etc/passwd root/etc/shop/users")
+            .await;
+        machine.ok("kvctl app add shop /etc/shop --root root").await;
+    }
+    old.node = None;
+    let root = old.at("root");
+    let attach = format!("kvctl app attach shop --root {}", root.display());
+    let identity = "var/lib/kvagent/apps/shop/identity";
+    // A restored cluster answers at the old address.
+    let (from, to) = (&old.address, &new.address);
+    let moved = format!("sed -i s/{from}/{to}/ root/{identity}/context.toml");
+    old.ok(&moved).await;
+    new.run(&attach)
+        .await
+        .fails(1, &["enrol it again", identity]);
+    fs::remove_dir_all(root.join(identity)).unwrap();
+    new.ok(&attach).await;
+}
+
+#[tokio::test]
+#[ignore = "ci: needs root"]
 async fn contexts_take_precedence() {
     let (n1, _) = Machine::first().await;
     let who = async |prelude: &str| {

@@ -383,7 +383,7 @@ async fn give_identity(
             .await
         {
             Ok(_) => return Ok(()),
-            Err(error @ holdfast_client::ReadError::Unreachable { .. }) => return Err(error.into()),
+            // The cluster has just answered. If this context reaches none, it may be that of an earlier cluster.
             Err(error) => {
                 return Err(CommandError::from(error).context(format_args!(
                     "the agent's identity does not work here; to enrol it again, move {} away",
