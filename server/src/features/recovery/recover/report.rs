@@ -43,7 +43,8 @@ impl fmt::Display for Recovery {
             "\nMay be missing: writes after {last}. If a node that does not answer\n\
              can be started, start it and run this again. Agents and services keep later versions\n\
              of encryption keys, and `kvctl fleet return-keys` brings them back. Agents of earlier\n\
-             releases drop them; see docs/guides/lost-keys.md."
+             releases drop them; see docs/guides/lost-keys.md.\n\
+             If most nodes still run elsewhere, switch them off: a service with failover would run twice."
         )?;
         if let Some(later) = self.generations.get(1) {
             writeln!(
