@@ -9,8 +9,9 @@ use holdfast_client::{
     Capability, Client, ClientKey, ClientOptions, Key, Report, Reporter, Secret, Subject,
     identity::{Enrolment, EnrolmentError},
 };
-use holdfast_proto::v1;
+use holdfast_proto::{Backoff, v1};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::sync::Mutex;
 
 struct Machine {
     name: String,
@@ -18,6 +19,7 @@ struct Machine {
     id: String,
     client: Client,
     reporter: Reporter,
+    calling: Mutex<()>,
 }
 
 pub(crate) async fn run(token: &str, numbers: Range<usize>) -> anyhow::Result<()> {
@@ -34,7 +36,7 @@ pub(crate) async fn run(token: &str, numbers: Range<usize>) -> anyhow::Result<()
         let calls = machines
             .iter()
             .cloned()
-            .map(|machine| tokio::spawn(async move { while machine.look().await.is_err() {} }));
+            .map(|machine| tokio::spawn(async move { machine.look_until_answered().await }));
         join_all(calls).await;
         println!("called");
     }
@@ -78,6 +80,7 @@ impl Machine {
             name,
             id: format!("{:016X}", rand::random::<u64>()),
             client,
+            calling: Mutex::default(),
         });
         let key = Key::try_from(format!("escrow/{}/disk/{}", machine.name, machine.id))?;
         while machine.deposit(&key).await.is_err() {}
@@ -85,7 +88,7 @@ impl Machine {
         tokio::spawn(async move {
             loop {
                 tokio::time::sleep(POLL_INTERVAL).await;
-                drop(polling.look().await);
+                polling.look_until_answered().await;
             }
         });
         Ok(machine)
@@ -117,6 +120,17 @@ impl Machine {
         Ok(response.header.unwrap_or_default().revision)
     }
 
+    /// Like an agent, it makes one call at a time, and pauses longer after each failure.
+    async fn look_until_answered(&self) {
+        let Ok(_calling) = self.calling.try_lock() else {
+            return drop(self.calling.lock().await);
+        };
+        let mut pauses = RETRIES.pauses();
+        while self.look().await.is_err() {
+            tokio::time::sleep(pauses()).await;
+        }
+    }
+
     async fn look(&self) -> anyhow::Result<()> {
         let revision = self.check_in(&self.id).await?;
         let subject = Subject::set("escrow", format!("escrow/{}/disk/", self.name));
@@ -127,3 +141,4 @@ impl Machine {
 
 const AT_ONCE: usize = 32;
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
+const RETRIES: Backoff = Backoff::new(Duration::from_millis(250), POLL_INTERVAL);
