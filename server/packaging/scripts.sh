@@ -33,7 +33,8 @@ stop_units() {
 # The drop-ins stay at a removal, because another node may run the service.
 name_bound_services() {
     grep -ls '^BindsTo=.*kvagent-guard@' "${DPKG_ROOT:-}"/etc/systemd/system/*.d/*.conf | while read -r file; do
-        echo "$(basename "$(dirname "$file")" .d) has failover, and cannot start without Holdfast."
-        echo "If no other node runs it, delete $file and run: systemctl daemon-reload"
+        unit=$(basename "$(dirname "$file")" .d)
+        echo "$unit has failover, so it stops within seconds and cannot start without Holdfast."
+        echo "If no other node runs it, then delete $file and run: systemctl daemon-reload; systemctl enable --now $unit"
     done
 }
