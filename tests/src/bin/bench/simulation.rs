@@ -123,6 +123,7 @@ impl Machine {
     /// Like an agent, it makes one call at a time, and pauses longer after each failure.
     async fn look_until_answered(&self) {
         let Ok(_calling) = self.calling.try_lock() else {
+            // The answer to the running call counts for this one, too.
             return drop(self.calling.lock().await);
         };
         let mut pauses = RETRIES.pauses();
