@@ -162,12 +162,20 @@ impl Guarded {
         let (orders, mut given) = mpsc::unbounded_channel();
         let (reports, report) = watch::channel(first);
         let mut tasks = JoinSet::new();
+        // One task owns both halves. If the sender ended first, the guard would hang up, and be taken for dead.
         tasks.spawn(async move {
-            while let Some(order) = given.recv().await
-                && sender.send(&order).await.is_ok()
-            {}
+            let ordering = async {
+                while let Some(order) = given.recv().await
+                    && sender.send(&order).await.is_ok()
+                {}
+                std::future::pending().await
+            };
+            tokio::select! {
+                biased;
+                () = ordering => {}
+                () = watch_over(receiver, pid, reports) => {}
+            }
         });
-        tasks.spawn(watch_over(receiver, pid, reports));
         Self {
             pid,
             orders,
@@ -223,3 +231,37 @@ const CONNECT_INTERVAL: Duration = Duration::from_millis(2);
 /// Each renewal brings a report, and with it a scan, before this time is over.
 const SCAN_INTERVAL: Duration = Duration::from_millis(600);
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{Read as _, Write as _},
+        os::unix::net::UnixStream,
+    };
+
+    use super::*;
+    use crate::BootTime;
+
+    /// After a drop, the task may still run on another thread. It must not see the guard hang up, or it kills the service.
+    #[tokio::test]
+    async fn the_connection_stays_open_while_the_guard_is_watched() {
+        let (ours, mut guard) = UnixStream::pair().unwrap();
+        ours.set_nonblocking(true).unwrap();
+        guard.set_nonblocking(true).unwrap();
+        let (receiver, sender) = message::split(ours.try_into().unwrap());
+        let mut report = Report {
+            deadline: Deadline::new(BootTime::now(), Duration::from_secs(60), Duration::ZERO),
+            ..Report::default()
+        };
+        let no_process = i32::MAX;
+        let mut guarded = Guarded::follow(receiver, sender, no_process, report.clone());
+
+        drop(guarded.orders);
+        report.is_running = true;
+        writeln!(guard, "{}", serde_json::to_string(&report).unwrap()).unwrap();
+        guarded.report.wait_for(|it| it.is_running).await.unwrap();
+
+        let read = guard.read(&mut [0]).map_err(|error| error.kind());
+        assert_eq!(read, Err(io::ErrorKind::WouldBlock));
+    }
+}
