@@ -60,6 +60,8 @@ impl Drop for Folder {
         };
         let mut logs: Vec<PathBuf> = entries
             .filter_map(|entry| Some(entry.ok()?.path()))
+            .flat_map(|path| [path.join("agent.log"), path])
+            .filter(|path| path.is_file())
             .filter(|path| path.extension().is_some_and(|extension| extension == "log"))
             .collect();
         logs.sort();
