@@ -245,6 +245,7 @@ async fn an_embedded_replica_is_recovered() {
 
     let recovery = replica().recover().await.unwrap();
     assert!(recovery.to_string().contains("does not answer"));
+    assert!(recovery.to_string().contains("would run twice"));
     recovery.apply().await.unwrap();
     let second = replica().start().await.unwrap();
     second.ready_within(TIMEOUT).await.unwrap();
