@@ -18,6 +18,7 @@ mod own;
 #[doc(hidden)]
 pub mod signature;
 pub mod trust;
+mod turns;
 pub mod verify;
 
 use std::{

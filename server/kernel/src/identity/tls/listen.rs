@@ -5,7 +5,7 @@ use std::{
     net::SocketAddr,
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
 
@@ -23,6 +23,7 @@ use tonic::transport::server::Connected;
 
 use super::{
     CertificateStatus, ClientCertificate, NodeTls, Peer, Trust, TrustSource, Verified, client,
+    turns::Turns,
 };
 use crate::identity::{Identity, public_key_of};
 
@@ -39,11 +40,27 @@ pub struct PeerStream {
     since: Instant,
     /// The member whose removal closes this connection.
     ends_with: Option<NodeId>,
+    turns: Turns,
+    /// A turn lasts until the connection has nothing more to read.
+    has_turn: bool,
 }
 
 impl PeerStream {
     pub(crate) fn certificate(&self) -> Option<&ClientCertificate> {
         self.certificate.as_ref()
+    }
+
+    /// Lets new data of a client wait for its turn. Nodes never wait.
+    fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        if self.has_turn || matches!(self.peer.0, Some(Identity::Node { .. })) {
+            return Poll::Ready(());
+        }
+        let (socket, _) = self.stream.get_ref().get_ref();
+        if socket.poll_read_ready(context).is_ready() {
+            ready!(self.turns.poll_take(context));
+            self.has_turn = true;
+        }
+        Poll::Ready(())
     }
 
     fn check(&mut self) -> io::Result<()> {
@@ -104,6 +121,8 @@ async fn accept(
     sender: mpsc::Sender<io::Result<PeerStream>>,
 ) {
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
+    let listening = sender.clone();
+    let turns = Turns::until(async move { listening.closed().await });
     loop {
         let Ok(permit) = handshakes.clone().acquire_owned().await else {
             return;
@@ -122,10 +141,11 @@ async fn accept(
             }
         };
         let (acceptor, trust, sender) = (acceptor.clone(), trust.clone(), sender.clone());
+        let turns = turns.clone();
         tokio::spawn(async move {
             match tokio::time::timeout(
                 HANDSHAKE_TIMEOUT,
-                handshake(acceptor, trust, stream, address),
+                handshake(acceptor, trust, turns, stream, address),
             )
             .await
             {
@@ -143,6 +163,7 @@ async fn accept(
 async fn handshake(
     acceptor: TlsAcceptor,
     trust: Arc<Trust>,
+    turns: Turns,
     stream: TcpStream,
     address: SocketAddr,
 ) -> io::Result<PeerStream> {
@@ -175,6 +196,8 @@ async fn handshake(
         expiry: client::ConnectionExpiry::new(),
         trust,
         since: Instant::now(),
+        turns,
+        has_turn: false,
     })
 }
 
@@ -230,7 +253,10 @@ impl AsyncRead for PeerStream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         self.check()?;
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        ready!(self.poll_turn(context));
+        let read = Pin::new(&mut self.stream).poll_read(context, buffer);
+        self.has_turn &= read.is_ready();
+        read
     }
 }
 

@@ -1,0 +1,139 @@
+//! Lets clients take turns, so that a burst of requests waits in its sockets.
+//!
+//! Clients and consensus share the threads of a node. If it read thousands of requests at once, each step of a heartbeat
+//! would wait behind their tasks, and the cluster would lose its leader. So it reads from a few connections at a time, in
+//! the order of arrival, and from the next ones when its threads have caught up.
+
+use std::{
+    sync::Arc,
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, Semaphore},
+    task::yield_now,
+};
+use tokio_util::sync::PollSemaphore;
+
+/// The queue of one listener. Each connection has a clone.
+#[derive(Clone)]
+pub(super) struct Turns {
+    /// Permits are used up and not returned, so a client that stalls holds up nobody.
+    free: PollSemaphore,
+    wanted: Arc<Notify>,
+}
+
+impl Turns {
+    /// Gives out turns until `end`. After that, nobody waits.
+    pub(super) fn until(end: impl Future<Output = ()> + Send + 'static) -> Self {
+        let free = Arc::new(Semaphore::new(AT_ONCE));
+        let wanted = Arc::new(Notify::new());
+        let this = Self {
+            free: PollSemaphore::new(free.clone()),
+            wanted: wanted.clone(),
+        };
+        tokio::spawn(async move {
+            tokio::select! {
+                () = refill(&free, &wanted) => {}
+                () = end => free.close(),
+            }
+        });
+        this
+    }
+
+    /// Waits until this connection may read.
+    pub(super) fn poll_take(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let Poll::Ready(permit) = self.free.poll_acquire(context) else {
+            self.wanted.notify_one();
+            return Poll::Pending;
+        };
+        if let Some(permit) = permit {
+            permit.forget();
+        }
+        Poll::Ready(())
+    }
+}
+
+async fn refill(free: &Semaphore, wanted: &Notify) {
+    loop {
+        wanted.notified().await;
+        while free.available_permits() == 0 {
+            catch_up().await;
+            free.add_permits(AT_ONCE);
+        }
+    }
+}
+
+/// Waits until few tasks wait for a thread. The global queue gets those for which the threads' own queues have no room.
+async fn catch_up() {
+    let runtime = Handle::current().metrics();
+    let began = Instant::now();
+    yield_now().await;
+    while runtime.global_queue_depth() > AT_ONCE && began.elapsed() < LONGEST_PAUSE {
+        yield_now().await;
+    }
+}
+
+const AT_ONCE: usize = 64;
+/// Other work may keep the threads busy, and must not shut the clients out.
+const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, poll_fn};
+
+    use futures::FutureExt as _;
+    use tokio::{task::JoinSet, time::timeout};
+
+    use super::*;
+
+    async fn take(turns: &mut Turns) {
+        poll_fn(|context| turns.poll_take(context)).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_burst_leaves_few_requests_in_front_of_other_work() {
+        const CLIENTS: usize = 10_000;
+        let turns = Turns::until(pending());
+        let in_progress = Arc::new(());
+        let burst = async move {
+            let mut clients = JoinSet::new();
+            for _ in 0..CLIENTS {
+                let mut turns = turns.clone();
+                let in_progress = Arc::downgrade(&in_progress);
+                clients.spawn(async move {
+                    take(&mut turns).await;
+                    let _request = in_progress.upgrade();
+                    let steps = JoinSet::from_iter([(); 8].map(std::future::ready));
+                    steps.join_all().await;
+                    in_progress.strong_count()
+                });
+            }
+            clients.join_all().await.into_iter().max()
+        };
+        let most = tokio::spawn(burst).await.unwrap().unwrap();
+        assert!(most < CLIENTS / 4, "{most} requests were in progress");
+    }
+
+    #[tokio::test]
+    async fn clients_that_never_use_their_turn_hold_up_nobody() {
+        let mut turns = Turns::until(pending());
+        let mut stalled = vec![turns.clone(); 4 * AT_ONCE];
+        for turns in &mut stalled {
+            tokio::task::unconstrained(take(turns)).now_or_never();
+        }
+        timeout(TIMEOUT, take(&mut turns)).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn open_connections_go_on_after_the_listener_has_ended() {
+        let mut turns = Turns::until(async {});
+        for _ in 0..4 * AT_ONCE {
+            timeout(TIMEOUT, take(&mut turns)).await.unwrap();
+        }
+    }
+
+    const TIMEOUT: Duration = Duration::from_secs(20);
+}
