@@ -243,6 +243,42 @@ async fn a_ca_rotation_interrupted_by_a_failover_is_completed() {
     cluster.wait_until_converged().await.unwrap();
 }
 
+/// The node once signed its certificate with the CA that was given up, so that no client could connect to it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: slow"]
+async fn a_node_that_returns_with_a_lost_ca_adopts_its_replacement() {
+    let mut cluster = Cluster::start().await.unwrap();
+    let logged = async |cluster: &Cluster, text: &str| {
+        let log = |node| cluster.folder().join(format!("{}.log", cluster.name(node)));
+        let has_it = |node| fs::read_to_string(log(node)).unwrap().contains(text);
+        let any_has_it = || (0..cluster.len()).any(has_it);
+        wait::until_true(text, TIMEOUT, any_has_it).await.unwrap();
+    };
+    // The leader has the key of the next CA, but no node can finish adopting it.
+    let obstacles = [(0, "node.crt.new"), (1, "ca.key.new"), (2, "ca.key.new")]
+        .map(|(node, name)| cluster.dir(node).join("tls/next").join(name));
+    for obstacle in &obstacles {
+        fs::create_dir_all(obstacle).unwrap();
+    }
+    let context = cluster.context_file_through(1).unwrap();
+    let replace = ["ca", "replace", "--yes", "--timeout", "90s"];
+    let (replaced, ()) = tokio::join!(kvctl(&context, &replace), async {
+        logged(&cluster, "sent the CA's key").await;
+        cluster.freeze(0);
+        logged(&cluster, "the key of the next CA is lost").await;
+        for obstacle in &obstacles {
+            fs::remove_dir(obstacle).unwrap();
+        }
+        logged(&cluster, "has adopted the next CA").await;
+        cluster.thaw(0);
+    });
+    replaced.success();
+    let new = fs::read_to_string(context.with_file_name("ca.crt")).unwrap();
+    until_all_have(&cluster, &new).await;
+    assert!(cluster.dir(0).join("tls/ca.key").exists());
+    cluster.wait_until_converged().await.unwrap();
+}
+
 /// Services with their own contexts are cut off only on request. Until then the cluster reports that it trusts
 /// both CAs, and issues nothing to holders of old certificates. A service that gets its new files in time has no
 /// failed request.

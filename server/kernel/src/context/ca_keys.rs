@@ -68,6 +68,14 @@ impl CaKeys {
         ca
     }
 
+    /// Forgets the next CA, unless it has this certificate (DER).
+    pub(crate) fn retain_next(&self, certificate: &[u8]) {
+        let next = self.next.load_full();
+        if next.is_some_and(|next| next.ca.certificate()[..] != *certificate) {
+            self.next.store(None);
+        }
+    }
+
     /// Ends a rotation: the next CA becomes the current one.
     pub(crate) fn promote_next(&self) {
         let next = self.next.swap(None);

@@ -83,6 +83,11 @@ impl NodeDir {
         let next = self.next();
         let pem = to_pem(certificate);
         let tls = self.check_certificates(&next, &pem, now)?;
+        // A voter that lags may have signed it with a CA that was given up.
+        tls.check_issuer().map_err(|source| DirError::Tls {
+            path: next.clone(),
+            source,
+        })?;
         files::write_atomically(&next.join(NODE_CERTIFICATE), pem.as_bytes(), Mode::Private)?;
         Ok(tls)
     }

@@ -330,5 +330,7 @@ fn certificates_of_another_next_ca_are_deleted_and_a_wrong_key_is_rejected() {
     assert!(dir.next_authority().unwrap().is_none());
     assert!(dir.next_tls(now).unwrap().is_none());
     assert!(dir.keep_next_key(first.key()).is_err());
+    let of_first = dir.sign_next(&first, now).unwrap();
+    assert!(dir.keep_next_certificate(&of_first, now).is_err());
     assert!(dir.next_authority().unwrap().is_none());
 }

@@ -180,6 +180,14 @@ impl NodeTls {
         }
     }
 
+    /// Refuses a certificate that another CA has signed.
+    pub(crate) fn check_issuer(&self) -> Result<(), TlsError> {
+        match is_signed_by(&self.own.in_use().cert[0], &self.authority) {
+            true => Ok(()),
+            false => Err(mismatch(rustls::CertificateError::UnknownIssuer.into())),
+        }
+    }
+
     /// The identity of this node.
     pub fn identity(&self) -> &Identity {
         &self.identity
@@ -335,6 +343,14 @@ fn check_clock(
         });
     }
     Ok(())
+}
+
+fn is_signed_by(certificate: &CertificateDer<'_>, authority: &CertificateDer<'_>) -> bool {
+    let Ok((_, authority)) = X509Certificate::from_der(authority) else {
+        return false;
+    };
+    let key = Some(authority.public_key());
+    X509Certificate::from_der(certificate).is_ok_and(|(_, it)| it.verify_signature(key).is_ok())
 }
 
 fn names_host(certificate: &CertificateDer<'_>, host: &str) -> bool {

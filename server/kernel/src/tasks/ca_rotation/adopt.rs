@@ -23,6 +23,8 @@ impl Rotation {
     ) -> Result<(), CertificateError> {
         let generation = newest.generation;
         let certificate = newest.certificate.clone();
+        // While this node was away, a CA whose key only it has may have been replaced by another of the same generation.
+        self.context.ca.retain_next(&certificate);
         self.on_disk(move |dir| match dir.has_next(&certificate) {
             true => Ok(()),
             false => dir.keep_next(&certificate),
