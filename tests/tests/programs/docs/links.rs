@@ -171,11 +171,12 @@ fn anchors(page: &Page) -> String {
 
 /// Whether it names something in the repository.
 fn is_path(span: &str) -> bool {
-    const FOLDERS: [&str; 11] = [
+    const FOLDERS: [&str; 12] = [
         "client/app/",
         "client/formats/",
         ".ci/",
         "client/agent/",
+        "client/guard/",
         "client/kvctl/",
         "client/sdk/",
         "docs/",
