@@ -55,7 +55,7 @@ struct Arguments {
     #[arg(long, hide = true, num_args = 3, value_names = ["TOKEN", "FROM", "TO"])]
     simulate: Vec<String>,
     /// Number of watching clients in `reconnects`.
-    #[arg(long, default_value_t = 5_000)]
+    #[arg(long, default_value_t = 3_000)]
     watchers: usize,
 }
 
