@@ -243,7 +243,7 @@ async fn a_ca_rotation_interrupted_by_a_failover_is_completed() {
     cluster.wait_until_converged().await.unwrap();
 }
 
-/// The node once signed its certificate with the CA that was given up, so that no client could connect to it.
+/// If the node signed its certificate with the CA that was given up, no client could connect to it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: slow"]
 async fn a_node_that_returns_with_a_lost_ca_adopts_its_replacement() {
