@@ -197,7 +197,7 @@ impl EtcdApi {
             leases.try_for_each(|&lease| permit.use_lease(state, lease))
         };
         let renewed = match self.permit(caller, deadline, may).await {
-            Ok(()) => lease::renew(&self.context, &leases, deadline)
+            Ok(()) => lease::renew(&self.context, caller, &leases, deadline)
                 .await
                 .map_err(|status| error::from_native(&status)),
             Err(refusal) => Err(refusal),

@@ -11,6 +11,7 @@ mod audit;
 mod backup;
 mod bandwidth;
 mod blocking;
+mod bursts;
 mod ca_rotation;
 #[cfg(debug_assertions)]
 mod clocks;

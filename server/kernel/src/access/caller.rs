@@ -16,7 +16,9 @@ use crate::{
     context::NodeContext,
     identity::{
         Identity,
-        tls::{CertificateStatus, ClientCertificate, Peer, PeerStream, Trust, Verified},
+        tls::{
+            CertificateStatus, ClientCertificate, Peer, PeerStream, RenewsLeases, Trust, Verified,
+        },
     },
 };
 
@@ -27,6 +29,7 @@ pub struct Caller(Arc<Known>);
 struct Known {
     peer: Peer,
     certificate: Option<ClientCertificate>,
+    renews_leases: RenewsLeases,
     author: Arc<str>,
     /// Cached for the newest policy that a request has used.
     held: ArcSwapOption<CachedRights>,
@@ -35,15 +38,21 @@ struct Known {
 impl Caller {
     /// A caller without a verified certificate.
     fn new(identity: Option<Identity>) -> Self {
-        Self::of_peer(Peer(identity, None, Verified::none()), None)
+        let peer = Peer(identity, None, Verified::none());
+        Self::of_peer(peer, None, RenewsLeases::default())
     }
 
     /// The peer of a TLS connection.
     pub fn of_stream(stream: &PeerStream) -> Self {
-        Self::of_peer(stream.connect_info(), stream.certificate().cloned())
+        let certificate = stream.certificate().cloned();
+        Self::of_peer(stream.connect_info(), certificate, stream.renews_leases())
     }
 
-    fn of_peer(peer: Peer, certificate: Option<ClientCertificate>) -> Self {
+    fn of_peer(
+        peer: Peer,
+        certificate: Option<ClientCertificate>,
+        renews_leases: RenewsLeases,
+    ) -> Self {
         let author = match &peer.0 {
             Some(identity) => identity.to_string().into(),
             None => NOBODY.into(),
@@ -51,6 +60,7 @@ impl Caller {
         Self(Arc::new(Known {
             peer,
             certificate,
+            renews_leases,
             author,
             held: ArcSwapOption::empty(),
         }))
@@ -110,6 +120,11 @@ impl Caller {
     /// The issuer and the public key of the certificate.
     pub fn verified(&self) -> &Verified {
         &self.0.peer.2
+    }
+
+    /// From now on, its connection does not wait behind clients that renew no lease.
+    pub(crate) fn note_renewal(&self) {
+        self.0.renews_leases.set();
     }
 
     /// The caller for the audit log.

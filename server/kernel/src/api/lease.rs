@@ -221,7 +221,7 @@ async fn answer(
     }
     let deadline = Instant::now() + RENEWAL_TIMEOUT;
     let renewed = match may_renew(context, caller, &leases, deadline).await {
-        Ok(()) => renew(context, &leases, deadline).await,
+        Ok(()) => renew(context, caller, &leases, deadline).await,
         Err(refusal) => Err(refusal),
     };
     let mut answers = match renewed {
@@ -259,9 +259,11 @@ pub(crate) async fn may_renew(
 /// Renews leases through the leader. Returns their time to live, 0 for one that does not exist.
 pub async fn renew(
     context: &NodeContext,
+    caller: &Caller,
     leases: &[u64],
     deadline: Instant,
 ) -> Result<Vec<u64>, Status> {
+    caller.note_renewal();
     let ask = |leader| -> BoxFuture<'_, _> {
         Box::pin(async move {
             match leader {

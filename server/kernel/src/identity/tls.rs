@@ -41,6 +41,7 @@ pub use listen::{PeerStream, incoming};
 #[doc(hidden)]
 pub use trust::CertificateStatus;
 pub use trust::{Trust, TrustSource};
+pub(crate) use turns::RenewsLeases;
 
 use self::{
     own::OwnCertificate,

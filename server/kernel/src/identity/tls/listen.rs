@@ -23,7 +23,7 @@ use tonic::transport::server::Connected;
 
 use super::{
     CertificateStatus, ClientCertificate, NodeTls, Peer, Trust, TrustSource, Verified, client,
-    turns::Turns,
+    turns::{Queues, RenewsLeases},
 };
 use crate::identity::{Identity, public_key_of};
 
@@ -40,7 +40,8 @@ pub struct PeerStream {
     since: Instant,
     /// The member whose removal closes this connection.
     ends_with: Option<NodeId>,
-    turns: Turns,
+    queues: Queues,
+    renews_leases: RenewsLeases,
     /// A turn lasts until the connection has nothing more to read.
     has_turn: bool,
 }
@@ -50,6 +51,10 @@ impl PeerStream {
         self.certificate.as_ref()
     }
 
+    pub(crate) fn renews_leases(&self) -> RenewsLeases {
+        self.renews_leases.clone()
+    }
+
     /// Lets new data of a client wait for its turn. Nodes never wait.
     fn poll_turn(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if self.has_turn || matches!(self.peer.0, Some(Identity::Node { .. })) {
@@ -57,7 +62,7 @@ impl PeerStream {
         }
         let (socket, _) = self.stream.get_ref().get_ref();
         if socket.poll_read_ready(context).is_ready() {
-            ready!(self.turns.poll_take(context));
+            ready!(self.queues.choose(&self.renews_leases).poll_take(context));
             self.has_turn = true;
         }
         Poll::Ready(())
@@ -122,7 +127,7 @@ async fn accept(
 ) {
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
     let listening = sender.clone();
-    let turns = Turns::until(async move { listening.closed().await });
+    let queues = Queues::until(async move { listening.closed().await });
     loop {
         let Ok(permit) = handshakes.clone().acquire_owned().await else {
             return;
@@ -141,11 +146,11 @@ async fn accept(
             }
         };
         let (acceptor, trust, sender) = (acceptor.clone(), trust.clone(), sender.clone());
-        let turns = turns.clone();
+        let queues = queues.clone();
         tokio::spawn(async move {
             match tokio::time::timeout(
                 HANDSHAKE_TIMEOUT,
-                handshake(acceptor, trust, turns, stream, address),
+                handshake(acceptor, trust, queues, stream, address),
             )
             .await
             {
@@ -163,7 +168,7 @@ async fn accept(
 async fn handshake(
     acceptor: TlsAcceptor,
     trust: Arc<Trust>,
-    turns: Turns,
+    queues: Queues,
     stream: TcpStream,
     address: SocketAddr,
 ) -> io::Result<PeerStream> {
@@ -196,7 +201,8 @@ async fn handshake(
         expiry: client::ConnectionExpiry::new(),
         trust,
         since: Instant::now(),
-        turns,
+        queues,
+        renews_leases: RenewsLeases::default(),
         has_turn: false,
     })
 }

@@ -3,13 +3,19 @@
 //! Clients and consensus share the threads of a node. If it read thousands of requests at once, each step of a heartbeat
 //! would wait behind their tasks, and the cluster would lose its leader. So it reads from a few connections at a time, in
 //! the order of arrival, and from the next ones when its threads have caught up.
+//!
+//! A burst may last longer than a lease, so the connections that renew leases have a queue of their own.
 
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     task::{Context, Poll},
     time::{Duration, Instant},
 };
 
+use futures::FutureExt as _;
 use tokio::{
     runtime::Handle,
     sync::{Notify, Semaphore},
@@ -17,7 +23,42 @@ use tokio::{
 };
 use tokio_util::sync::PollSemaphore;
 
-/// The queue of one listener. Each connection has a clone.
+/// Whether a connection has renewed a lease. It shares this with its requests.
+#[derive(Clone, Default)]
+pub(crate) struct RenewsLeases(Arc<AtomicBool>);
+
+impl RenewsLeases {
+    pub(crate) fn set(&self) {
+        self.0.store(true, Relaxed);
+    }
+}
+
+/// The queues of one listener. Each connection has a clone.
+#[derive(Clone)]
+pub(super) struct Queues {
+    with_leases: Turns,
+    others: Turns,
+}
+
+impl Queues {
+    /// Gives out turns until `end`. After that, nobody waits.
+    pub(super) fn until(end: impl Future<Output = ()> + Send + 'static) -> Self {
+        let end = end.shared();
+        Self {
+            with_leases: Turns::until(end.clone()),
+            others: Turns::until(end),
+        }
+    }
+
+    pub(super) fn choose(&mut self, renews_leases: &RenewsLeases) -> &mut Turns {
+        match renews_leases.0.load(Relaxed) {
+            true => &mut self.with_leases,
+            false => &mut self.others,
+        }
+    }
+}
+
+/// One queue of connections.
 #[derive(Clone)]
 pub(super) struct Turns {
     /// Permits are used up and not returned, so a client that stalls holds up nobody.
@@ -26,8 +67,7 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    /// Gives out turns until `end`. After that, nobody waits.
-    pub(super) fn until(end: impl Future<Output = ()> + Send + 'static) -> Self {
+    fn until(end: impl Future<Output = ()> + Send + 'static) -> Self {
         let free = Arc::new(Semaphore::new(AT_ONCE));
         let wanted = Arc::new(Notify::new());
         let this = Self {
@@ -69,22 +109,28 @@ async fn refill(free: &Semaphore, wanted: &Notify) {
 /// Waits until few tasks wait for a thread. The global queue gets those for which the threads' own queues have no room.
 async fn catch_up() {
     let runtime = Handle::current().metrics();
-    let began = Instant::now();
-    yield_now().await;
-    while runtime.global_queue_depth() > AT_ONCE && began.elapsed() < LONGEST_PAUSE {
+    let mut fewest = usize::MAX;
+    let mut progress_at = Instant::now();
+    while fewest > FEW_TASKS && progress_at.elapsed() < LONGEST_STANDSTILL {
         yield_now().await;
+        let waiting = runtime.global_queue_depth();
+        if waiting < fewest {
+            fewest = waiting;
+            progress_at = Instant::now();
+        }
     }
 }
 
-const AT_ONCE: usize = 64;
+/// Each of these connections may bring hundreds of requests.
+const AT_ONCE: usize = 8;
+const FEW_TASKS: usize = 64;
 /// Other work may keep the threads busy, and must not shut the clients out.
-const LONGEST_PAUSE: Duration = Duration::from_millis(100);
+const LONGEST_STANDSTILL: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {
     use std::future::{pending, poll_fn};
 
-    use futures::FutureExt as _;
     use tokio::{task::JoinSet, time::timeout};
 
     use super::*;
@@ -95,7 +141,8 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_burst_leaves_few_requests_in_front_of_other_work() {
-        const CLIENTS: usize = 10_000;
+        const CLIENTS: usize = 500;
+        const REQUESTS_OF_EACH: usize = 50;
         let turns = Turns::until(pending());
         let in_progress = Arc::new(());
         let burst = async move {
@@ -105,8 +152,8 @@ mod tests {
                 let in_progress = Arc::downgrade(&in_progress);
                 clients.spawn(async move {
                     take(&mut turns).await;
-                    let _request = in_progress.upgrade();
-                    let steps = JoinSet::from_iter([(); 8].map(std::future::ready));
+                    let _client = in_progress.upgrade();
+                    let steps = JoinSet::from_iter([(); REQUESTS_OF_EACH].map(std::future::ready));
                     steps.join_all().await;
                     in_progress.strong_count()
                 });
@@ -114,7 +161,8 @@ mod tests {
             clients.join_all().await.into_iter().max()
         };
         let most = tokio::spawn(burst).await.unwrap().unwrap();
-        assert!(most < CLIENTS / 4, "{most} requests were in progress");
+        let requests = most * REQUESTS_OF_EACH;
+        assert!(requests < 3_000, "{requests} requests were in progress");
     }
 
     #[tokio::test]
