@@ -168,13 +168,13 @@ async fn accept(
 async fn handshake(
     acceptor: TlsAcceptor,
     trust: Arc<Trust>,
-    queues: Queues,
+    mut queues: Queues,
     stream: TcpStream,
     address: SocketAddr,
 ) -> io::Result<PeerStream> {
     stream.set_nodelay(true)?;
     let retired_before = trust.retired();
-    let stream = acceptor.accept(stream).await?;
+    let stream = queues.pace(acceptor.accept(stream)).await?;
     let certificates = stream.get_ref().1.peer_certificates();
     let (mut peer, mut certificate) = (Peer(None, Some(address), Verified::none()), None);
     if let Some((der, others)) = certificates.and_then(<[_]>::split_first) {

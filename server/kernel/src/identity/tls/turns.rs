@@ -4,14 +4,17 @@
 //! would wait behind their tasks, and the cluster would lose its leader. So it reads from a few connections at a time, in
 //! the order of arrival, and from the next ones when its threads have caught up.
 //!
-//! A burst may last longer than a lease, so the connections that renew leases have a queue of their own.
+//! A burst may last longer than a lease, so the connections that renew leases have a queue of their own. So have
+//! handshakes, which are costly, and may be those of nodes.
 
 use std::{
+    future::poll_fn,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
     time::{Duration, Instant},
 };
 
@@ -36,6 +39,7 @@ impl RenewsLeases {
 /// The queues of one listener. Each connection has a clone.
 #[derive(Clone)]
 pub(super) struct Queues {
+    handshakes: Turns,
     with_leases: Turns,
     others: Turns,
 }
@@ -45,9 +49,20 @@ impl Queues {
     pub(super) fn until(end: impl Future<Output = ()> + Send + 'static) -> Self {
         let end = end.shared();
         Self {
-            with_leases: Turns::until(end.clone()),
-            others: Turns::until(end),
+            handshakes: Turns::until(end.clone(), yield_now),
+            with_leases: Turns::until(end.clone(), catch_up),
+            others: Turns::until(end, catch_up),
         }
+    }
+
+    /// Lets each step of a handshake wait for its turn.
+    pub(super) async fn pace<T>(&mut self, handshake: impl Future<Output = T>) -> T {
+        let mut handshake = pin!(handshake);
+        poll_fn(|context| {
+            ready!(self.handshakes.poll_take(context));
+            handshake.as_mut().poll(context)
+        })
+        .await
     }
 
     pub(super) fn choose(&mut self, renews_leases: &RenewsLeases) -> &mut Turns {
@@ -67,7 +82,11 @@ pub(super) struct Turns {
 }
 
 impl Turns {
-    fn until(end: impl Future<Output = ()> + Send + 'static) -> Self {
+    /// Gives out a few turns after each `pause`.
+    fn until<Pause>(end: impl Future<Output = ()> + Send + 'static, pause: fn() -> Pause) -> Self
+    where
+        Pause: Future<Output = ()> + Send + 'static,
+    {
         let free = Arc::new(Semaphore::new(AT_ONCE));
         let wanted = Arc::new(Notify::new());
         let this = Self {
@@ -76,7 +95,7 @@ impl Turns {
         };
         tokio::spawn(async move {
             tokio::select! {
-                () = refill(&free, &wanted) => {}
+                () = refill(&free, &wanted, pause) => {}
                 () = end => free.close(),
             }
         });
@@ -96,11 +115,15 @@ impl Turns {
     }
 }
 
-async fn refill(free: &Semaphore, wanted: &Notify) {
+async fn refill<Pause: Future<Output = ()>>(
+    free: &Semaphore,
+    wanted: &Notify,
+    pause: fn() -> Pause,
+) {
     loop {
         wanted.notified().await;
         while free.available_permits() == 0 {
-            catch_up().await;
+            pause().await;
             free.add_permits(AT_ONCE);
         }
     }
@@ -129,9 +152,9 @@ const LONGEST_STANDSTILL: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 mod tests {
-    use std::future::{pending, poll_fn};
+    use std::future::pending;
 
-    use tokio::{task::JoinSet, time::timeout};
+    use tokio::{sync::Barrier, task::JoinSet, time::timeout};
 
     use super::*;
 
@@ -143,7 +166,7 @@ mod tests {
     async fn a_burst_leaves_few_requests_in_front_of_other_work() {
         const CLIENTS: usize = 500;
         const REQUESTS_OF_EACH: usize = 50;
-        let turns = Turns::until(pending());
+        let turns = Turns::until(pending(), catch_up);
         let in_progress = Arc::new(());
         let burst = async move {
             let mut clients = JoinSet::new();
@@ -166,8 +189,25 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn handshakes_that_can_all_continue_at_once_let_other_work_in() {
+        const CLIENTS: usize = 200;
+        let queues = Queues::until(pending());
+        let all_connected = Arc::new(Barrier::new(CLIENTS + 1));
+        let mut handshakes = Vec::new();
+        for _ in 0..CLIENTS {
+            let (mut queues, all_connected) = (queues.clone(), all_connected.clone());
+            let handshake = async move { queues.pace(all_connected.wait()).await };
+            handshakes.push(tokio::spawn(handshake));
+        }
+        all_connected.wait().await;
+        let other_work = async move { handshakes.iter().filter(|it| it.is_finished()).count() };
+        let earlier = tokio::spawn(other_work).await.unwrap();
+        assert!(earlier < CLIENTS / 2, "{earlier} handshakes came first");
+    }
+
+    #[tokio::test]
     async fn clients_that_never_use_their_turn_hold_up_nobody() {
-        let mut turns = Turns::until(pending());
+        let mut turns = Turns::until(pending(), catch_up);
         let mut stalled = vec![turns.clone(); 4 * AT_ONCE];
         for turns in &mut stalled {
             tokio::task::unconstrained(take(turns)).now_or_never();
@@ -177,7 +217,7 @@ mod tests {
 
     #[tokio::test]
     async fn open_connections_go_on_after_the_listener_has_ended() {
-        let mut turns = Turns::until(async {});
+        let mut turns = Turns::until(async {}, catch_up);
         for _ in 0..4 * AT_ONCE {
             timeout(TIMEOUT, take(&mut turns)).await.unwrap();
         }
