@@ -101,8 +101,9 @@ pub(crate) async fn measure(machines: usize) -> anyhow::Result<()> {
         (term(&client).await? - first_term) as f64,
         "",
     );
-    cluster.run(follower)?;
-    cluster.wait_until_caught_up(&client).await?;
+    let began = Instant::now();
+    restart(&mut cluster, &client, follower).await?;
+    seconds("that follower has started and caught up", began);
     let leader = cluster.leader(&client).await?;
     let before = term(&client).await?;
     cluster.kill(leader);
@@ -117,9 +118,19 @@ pub(crate) async fn measure(machines: usize) -> anyhow::Result<()> {
         "",
     );
     drop(simulations);
-    cluster.run(leader)?;
-    cluster.wait_until_caught_up(&client).await?;
+    restart(&mut cluster, &client, leader).await?;
     audit_report(&admin, &client).await
+}
+
+/// The node shares the processor with all machines, so its start may take longer than tests allow.
+async fn restart(cluster: &mut Cluster, client: &Client, node: usize) -> anyhow::Result<()> {
+    cluster.run(node)?;
+    let address = cluster.address(node);
+    wait::until("the start of the node", TIMEOUT, || async {
+        client.cluster().status_local(address).await.ok()
+    })
+    .await?;
+    cluster.wait_until_caught_up(client).await
 }
 
 async fn audit_report(admin: &Operator, client: &Client) -> anyhow::Result<()> {
