@@ -16,6 +16,13 @@ fn unread_connections(address: &str) -> usize {
         .count()
 }
 
+fn has_stopped(pid: u32) -> bool {
+    let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
+    threads.flatten().all(|thread| {
+        fs::read_to_string(thread.path().join("status")).is_ok_and(|it| it.contains("(stopped)"))
+    })
+}
+
 #[tokio::test]
 async fn the_holder_of_a_lease_overtakes_a_burst() {
     const CLIENTS: usize = 160;
@@ -37,6 +44,13 @@ async fn the_holder_of_a_lease_overtakes_a_burst() {
     holder.renew_lease(lease.id(), TIMEOUT).await.unwrap();
 
     cluster.freeze(0);
+    // On a busy machine, a thread can still read requests for a moment after the signal.
+    let pid = cluster.process(0).pid();
+    wait::until("the node to stop", TIMEOUT, || async {
+        has_stopped(pid).then_some(())
+    })
+    .await
+    .unwrap();
     let mut puts = Vec::new();
     for client in clients {
         let put = async move { client.put("key", "value").await.unwrap().revision };
