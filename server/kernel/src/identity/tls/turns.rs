@@ -4,8 +4,8 @@
 //! would wait behind their tasks, and the cluster would lose its leader. So it reads from a few connections at a time, in
 //! the order of arrival, and from the next ones when its threads have caught up.
 //!
-//! A burst may last longer than a lease, so the connections that renew leases have a queue of their own. So have
-//! handshakes, which are costly, and may be those of nodes.
+//! A burst may last longer than a lease, so the connections that renew leases have a queue of their own.
+//! Handshakes have a third queue, so that a node that connects does not wait behind the requests of clients.
 
 use std::{
     future::poll_fn,
