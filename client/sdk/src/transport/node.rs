@@ -376,7 +376,12 @@ impl Nodes {
                 // Refresh after the first response and after each change of leader.
                 self.dialer.is_some() && (before != leader || !self.members_known.load(Relaxed))
             }
-            _ => header.term > known,
+            _ if header.term > known => {
+                // The earlier leader may be frozen. Until the new one is known, this node forwards to it.
+                self.leader.store(header.member, Relaxed);
+                true
+            }
+            _ => false,
         };
         has_old_leader || (has_old_list && self.dialer.is_some())
     }

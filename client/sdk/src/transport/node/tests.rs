@@ -113,6 +113,18 @@ async fn an_older_term_does_not_change_the_leader() {
     );
 }
 
+#[tokio::test]
+async fn the_leader_of_an_earlier_term_gets_no_further_writes() {
+    let nodes = three();
+    let all = nodes.all();
+    nodes.apply_header(&all[0], &header(1, 7), Some(1));
+    nodes.apply_header(&all[1], &header(2, 8), None);
+    for _ in 0..3 {
+        let node = nodes.pick(Route::Leader, Needs::Majority, None).unwrap();
+        assert!(Arc::ptr_eq(&node, &all[1]));
+    }
+}
+
 macro_rules! pem {
     ($name:literal) => {
         include_bytes!(concat!("../../../tests/suite/trust/", $name)).to_vec()
