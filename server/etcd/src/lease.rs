@@ -74,6 +74,7 @@ impl Lease for LeaseService {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (api, caller) = (self.0.clone(), Caller::of(&request));
+        caller.note_keep_alive();
         let closing = api.context.closing.clone();
         // Requests that have arrived are renewed in one batch; responses keep their order.
         let answers = request
@@ -197,7 +198,7 @@ impl EtcdApi {
             leases.try_for_each(|&lease| permit.use_lease(state, lease))
         };
         let renewed = match self.permit(caller, deadline, may).await {
-            Ok(()) => lease::renew(&self.context, caller, &leases, deadline)
+            Ok(()) => lease::renew(&self.context, &leases, deadline)
                 .await
                 .map_err(|status| error::from_native(&status)),
             Err(refusal) => Err(refusal),

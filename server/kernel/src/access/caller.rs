@@ -123,7 +123,7 @@ impl Caller {
     }
 
     /// From now on, its connection does not wait behind clients that renew no lease.
-    pub(crate) fn note_renewal(&self) {
+    pub fn note_keep_alive(&self) {
         self.0.renews_leases.set();
     }
 

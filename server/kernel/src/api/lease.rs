@@ -113,6 +113,7 @@ impl Lease for LeaseService {
         request: Request<Streaming<v1::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::KeepAliveStream>, Status> {
         let (context, caller) = (self.context.clone(), Caller::of(&request));
+        caller.note_keep_alive();
         // Requests that have arrived are renewed in one batch; responses keep their order.
         let answers = request
             .into_inner()
@@ -221,7 +222,7 @@ async fn answer(
     }
     let deadline = Instant::now() + RENEWAL_TIMEOUT;
     let renewed = match may_renew(context, caller, &leases, deadline).await {
-        Ok(()) => renew(context, caller, &leases, deadline).await,
+        Ok(()) => renew(context, &leases, deadline).await,
         Err(refusal) => Err(refusal),
     };
     let mut answers = match renewed {
@@ -259,11 +260,9 @@ pub(crate) async fn may_renew(
 /// Renews leases through the leader. Returns their time to live, 0 for one that does not exist.
 pub async fn renew(
     context: &NodeContext,
-    caller: &Caller,
     leases: &[u64],
     deadline: Instant,
 ) -> Result<Vec<u64>, Status> {
-    caller.note_renewal();
     let ask = |leader| -> BoxFuture<'_, _> {
         Box::pin(async move {
             match leader {

@@ -26,7 +26,7 @@ use tokio::{
 };
 use tokio_util::sync::PollSemaphore;
 
-/// Whether a connection has renewed a lease. It shares this with its requests.
+/// Whether a connection has carried a keep-alive for leases. It shares this with its requests.
 #[derive(Clone, Default)]
 pub(crate) struct RenewsLeases(Arc<AtomicBool>);
 
