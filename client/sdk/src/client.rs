@@ -1,5 +1,6 @@
 //! The client handle, and how it makes a call: failover, hedging and retries over the nodes of [`transport`](crate::transport).
 
+mod announcement;
 pub(crate) mod call;
 mod contact;
 mod discovery;
@@ -15,7 +16,7 @@ use std::{
     fmt,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock, atomic::AtomicBool},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use holdfast_proto::v1;
@@ -81,6 +82,8 @@ pub(crate) struct Inner {
     /// The name of the replica in this process, for its client.
     replica: OnceLock<String>,
     refreshing: AtomicBool,
+    /// When the nodes were last told that this client renews leases.
+    announced_at: Mutex<Option<Instant>>,
     earlier_mirrors: EarlierMirrors,
     outage: Mutex<Option<Outage>>,
     /// Reload and renew the certificate, and resolve `srv:` endpoints until the client is dropped.
@@ -227,6 +230,7 @@ impl Client {
             agent: None,
             replica: OnceLock::new(),
             refreshing: AtomicBool::new(false),
+            announced_at: Mutex::default(),
             earlier_mirrors: EarlierMirrors::default(),
             outage: Mutex::default(),
             tasks: OnceLock::new(),

@@ -72,6 +72,8 @@ pub(crate) struct CallResponse<T> {
     pub(crate) origin: Origin,
     /// Upper bound of the time since the data was current.
     pub(crate) age: Duration,
+    /// The start of the attempt that got this response.
+    pub(crate) sent_at: Instant,
 }
 
 /// The response of any method.
@@ -139,12 +141,14 @@ impl Client {
             message,
             origin,
             age,
+            sent_at,
         } = self.make_attempts(call, &attempt).boxed().await?;
         let message = (message as Box<dyn Any>).downcast();
         Ok(CallResponse {
             message: *message.expect("every attempt returns this type"),
             origin,
             age,
+            sent_at,
         })
     }
 
@@ -230,7 +234,7 @@ impl Client {
                     if call.hedge {
                         latency.record(info.started_at.elapsed(), min_hedge);
                     }
-                    return Ok(self.complete(call.needs, &info.node, started, response));
+                    return Ok(self.complete(call.needs, &info, started, response));
                 }
                 Err(status) => {
                     if is_timeout(&status) && info.started_at.elapsed() >= attempt_timeout {
@@ -272,10 +276,11 @@ impl Client {
     fn complete(
         &self,
         needs: Needs,
-        node: &Arc<Node>,
+        attempt: &AttemptInfo,
         started: Instant,
         response: Response<Box<dyn Message>>,
     ) -> CallResponse<Box<dyn Message>> {
+        let node = &attempt.node;
         self.nodes().record_response(node, needs);
         let leader = reason::leader_hint(response.metadata());
         let message = response.into_inner();
@@ -292,6 +297,7 @@ impl Client {
         CallResponse {
             origin: meta.origin,
             age: meta.age.saturating_add(started.elapsed()),
+            sent_at: attempt.started_at,
             message,
         }
     }

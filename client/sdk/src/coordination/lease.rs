@@ -58,6 +58,13 @@ struct LeaseState {
     ended: bool,
 }
 
+/// A renewal that the store has confirmed.
+struct Renewed {
+    ttl: Duration,
+    /// The time to live began after this. Earlier attempts may have waited seconds for a failed leader.
+    sent_at: Instant,
+}
+
 /// The store's information about a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseInfo {
@@ -87,13 +94,12 @@ impl Client {
             .await?
             .message;
         let id = LeaseId::new(response.lease).ok_or(InvalidResponse("lease"))?;
-        let (ttl, granted_at) = (Duration::from_millis(response.ttl_ms), Instant::now());
+        let ttl = Duration::from_millis(response.ttl_ms);
         // Any attempt may have been the one that was applied, so after a long wait only a renewal tells the time left.
-        if granted_at - sent_at > ttl / 3 {
-            let renewed = self.renew(id, ttl.min(self.timeout()), ttl).await;
-            if renewed.is_ok_and(|left| !left.is_zero()) {
-                sent_at = granted_at;
-            }
+        if sent_at.elapsed() > ttl / 3
+            && let Ok(Some(renewed)) = self.renew(id, ttl.min(self.timeout()), ttl).await
+        {
+            sent_at = renewed.sent_at;
         }
         Ok(Lease::start(self, id, ttl, sent_at))
     }
@@ -106,8 +112,8 @@ impl Client {
         id: LeaseId,
         ttl: Duration,
     ) -> Result<Option<Duration>, WriteError> {
-        let granted = self.renew(id, (ttl / 3).min(self.timeout()), ttl).await?;
-        Ok((!granted.is_zero()).then_some(granted))
+        let renewed = self.renew(id, (ttl / 3).min(self.timeout()), ttl).await?;
+        Ok(renewed.map(|renewed| renewed.ttl))
     }
 
     /// Revokes a lease and deletes its keys. Returns the number of deleted keys.
@@ -166,13 +172,13 @@ impl Client {
             .collect())
     }
 
-    /// Renews a lease once. Returns its new time to live, or zero if it does not exist.
+    /// Renews a lease once. `None`: it does not exist.
     async fn renew(
         &self,
         id: LeaseId,
         within: Duration,
         ttl: Duration,
-    ) -> Result<Duration, Failure> {
+    ) -> Result<Option<Renewed>, Failure> {
         let mut call = self.write_call();
         call.timeout = within;
         // Leaves time to ask other nodes before the lease expires. The first attempt goes on meanwhile.
@@ -189,7 +195,14 @@ impl Client {
                 }
             })
             .await?;
-        Ok(Duration::from_millis(response.message.ttl_ms))
+        if response.message.ttl_ms == 0 {
+            return Ok(None);
+        }
+        self.announce_renewals();
+        Ok(Some(Renewed {
+            ttl: Duration::from_millis(response.message.ttl_ms),
+            sent_at: response.sent_at,
+        }))
     }
 }
 
@@ -314,17 +327,16 @@ async fn keep_alive(
         let renew_at = (sent_at + ttl / 6).max(Instant::now() + MIN_RENEWAL_INTERVAL);
         let renewal = async {
             tokio::time::sleep_until(renew_at.into()).await;
-            let now = Instant::now();
-            let left = expires_at.saturating_duration_since(now);
-            (now, client.renew(id, left, ttl).await)
+            let left = expires_at.saturating_duration_since(Instant::now());
+            client.renew(id, left, ttl).await
         };
-        let (sent, renewed) = tokio::select! {
+        let renewed = tokio::select! {
             renewed = renewal => renewed,
             () = is_true(&mut ended) => break,
         };
         match renewed {
-            Ok(granted) if !granted.is_zero() => {
-                (sent_at, ttl) = (sent, granted);
+            Ok(Some(renewed)) => {
+                (sent_at, ttl) = (renewed.sent_at, renewed.ttl);
                 // A lease that has expired locally stays lost, even if a late response renewed it.
                 if expires_at <= Instant::now() {
                     break;
@@ -334,7 +346,7 @@ async fn keep_alive(
                     ended: false,
                 });
             }
-            Ok(_) => break,
+            Ok(None) => break,
             Err(Failure::Refused(status)) => {
                 tracing::warn!(%id, status = status.message(), "the lease no longer exists");
                 break;

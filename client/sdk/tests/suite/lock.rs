@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use holdfast_client::{LockError, LockOptions};
+use holdfast_model::lease::certain_time;
 
 use crate::{
     fake::{Behavior, Cluster},
@@ -42,6 +43,42 @@ async fn a_lease_without_renewals_is_lost_in_time() {
     cluster.nodes[0].restart();
     lease.lost().await;
     assert!(!lease.is_alive(), "a lost lease became valid again");
+}
+
+#[tokio::test]
+async fn a_renewal_after_an_outage_counts_from_the_attempt_that_succeeded() {
+    const TTL: Duration = Duration::from_secs(6);
+    const OUTAGE: Duration = Duration::from_secs(1);
+    let cluster = Cluster::start(1);
+    cluster.shared.state().ttl_ms = TTL.as_millis() as u64;
+    let lease = cluster.client(|_| {}).grant_lease(TTL).await.unwrap();
+    let expiry = || Instant::now() + lease.remaining();
+    cluster.set_all(Behavior::NoQuorum);
+    let first_expiry = expiry();
+    wait_until("renewals have failed for a while", async || {
+        lease.remaining() < certain_time(TTL) - TTL / 6 - OUTAGE
+    })
+    .await;
+
+    let repaired_at = Instant::now();
+    // Slow, so that a second renewal does not hide the result of the first.
+    cluster.set_all(Behavior::Slow(OUTAGE / 4));
+    wait_until("the renewal", async || expiry() > first_expiry + OUTAGE / 2).await;
+    let counted_from = expiry() - certain_time(TTL);
+    assert!(counted_from > repaired_at - OUTAGE / 2);
+}
+
+#[tokio::test]
+async fn every_node_learns_that_the_client_renews_leases() {
+    let cluster = Cluster::start(3);
+    let client = cluster.client(|_| {});
+    client.put("key", "value").await.unwrap();
+    let lease = client.grant_lease(Duration::from_secs(60)).await.unwrap();
+    client.renew_lease(lease.id(), lease.ttl()).await.unwrap();
+    wait_until("a keep-alive at each node", async || {
+        cluster.shared.state().keep_alive_nodes.len() == 3
+    })
+    .await;
 }
 
 #[tokio::test]

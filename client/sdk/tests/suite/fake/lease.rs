@@ -55,6 +55,7 @@ impl v1::lease_server::Lease for Context {
         request: Request<Streaming<v1::LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::KeepAliveStream>, Status> {
         self.apply_behavior().await?;
+        self.shared.state().keep_alive_nodes.insert(self.id);
         let context = self.clone();
         let responses = request.into_inner().map(move |asked| {
             let lease = asked?.lease;

@@ -9,7 +9,7 @@ mod secret;
 mod watch;
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     net::SocketAddr,
     sync::{Arc, Mutex, MutexGuard},
 };
@@ -61,6 +61,8 @@ pub(crate) struct State {
     /// The time to live of all granted leases.
     pub(crate) ttl_ms: u64,
     pub(crate) renewals: u64,
+    /// The nodes that have received a keep-alive, with or without a lease.
+    pub(crate) keep_alive_nodes: BTreeSet<u64>,
     /// Lock requests in order: lease and token.
     pub(crate) lock_queue: Vec<(u64, u64)>,
     /// The values of candidates by lease, with their revision; 0: not published yet.
@@ -140,6 +142,7 @@ impl Cluster {
                 next_lease: 1,
                 ttl_ms: 60_000,
                 renewals: 0,
+                keep_alive_nodes: BTreeSet::new(),
                 lock_queue: Vec::new(),
                 proclaimed: HashMap::new(),
                 plaintexts: BTreeMap::new(),
