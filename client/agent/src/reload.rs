@@ -51,12 +51,17 @@ where
     crate::logging::start();
     let (mut stop, mut requests) = (pin!(stop_signal()), Requests::listen().map_err(failed)?);
     let mut running = Running::start(settings, serve).await?;
+    let mut pause = Duration::ZERO;
     loop {
+        let next_request = async {
+            tokio::time::sleep(pause).await;
+            requests.next().await
+        };
         let request = tokio::select! {
             biased;
             () = &mut stop => return running.stop().await.map(drop),
             ended = &mut running.thread => return ended.map_err(failed)?,
-            request = requests.next() => request,
+            request = next_request => request,
         };
         let refusal;
         (running, refusal) = match next_settings(&running.settings).await {
@@ -75,6 +80,7 @@ where
         }
         running.control.has_refused.send_replace(refusal.is_some());
         request.answer(refusal).await;
+        pause = RELOAD_PAUSE;
     }
 }
 
@@ -141,5 +147,7 @@ fn failed(error: impl std::error::Error) -> CommandError {
     CommandError::new(Exit::Failed, format!("the agent cannot run: {error}"))
 }
 
+/// Between two reloads, the agent must have time to connect and to renew the leases of its services.
+const RELOAD_PAUSE: Duration = Duration::from_millis(500);
 /// For writes to the disk that have begun. No lease is renewed meanwhile.
 const RUNTIME_TIMEOUT: Duration = Duration::from_millis(500);

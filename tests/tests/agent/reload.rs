@@ -1,6 +1,9 @@
 //! New settings are checked, and then applied without stopping a service.
 
-use std::net::TcpListener;
+use std::{
+    net::TcpListener,
+    time::{Duration, Instant},
+};
 
 use holdfast_client::Client;
 use holdfast_tests::harness::{
@@ -125,6 +128,24 @@ async fn a_reload_keeps_the_service_and_refuses_invalid_settings() {
     site.agents[0].process().signal(Signal::HUP);
     installs(&site, "two", "fourth").await;
     finding(&site.operator, "client-troubled", false).await;
+    assert_eq!(site.settled().await.unwrap(), first);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: waits for a whole lease"]
+async fn reloads_without_a_pause_keep_the_service() {
+    const LEASE: Duration = Duration::from_secs(6);
+    let mut site = Site::create(ClusterOptions::default(), 1, "")
+        .await
+        .unwrap();
+    site.configure(0, "", "exec sleep 100000").unwrap();
+    start_as_unit(&mut site.agents[0]);
+    let first = site.settled().await.unwrap();
+    let began = Instant::now();
+    while began.elapsed() < LEASE {
+        site.agents[0].process().signal(Signal::HUP);
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
     assert_eq!(site.settled().await.unwrap(), first);
 }
 
