@@ -11,6 +11,7 @@ pub mod agent;
 pub mod binaries;
 pub mod clock;
 pub mod cluster;
+pub mod connections;
 pub mod etcd;
 pub mod fabric;
 pub mod failover;

@@ -1,27 +1,9 @@
 //! A burst of requests does not hold up the clients that renew leases.
 
-use std::{fs, net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 use futures::future::try_join_all;
-use holdfast_tests::harness::{Cluster, ClusterOptions, wait};
-
-/// The number of connections whose data the server at this address on loopback has not read.
-fn unread_connections(address: &str) -> usize {
-    let port = format!(":{:04X}", address.parse::<SocketAddr>().unwrap().port());
-    let table = fs::read_to_string("/proc/net/tcp").unwrap();
-    let rows = table
-        .lines()
-        .map(|line| line.split_whitespace().collect::<Vec<_>>());
-    rows.filter(|row| row[1].ends_with(&port) && !row[4].ends_with(":00000000"))
-        .count()
-}
-
-fn has_stopped(pid: u32) -> bool {
-    let threads = fs::read_dir(format!("/proc/{pid}/task")).unwrap();
-    threads.flatten().all(|thread| {
-        fs::read_to_string(thread.path().join("status")).is_ok_and(|it| it.contains("(stopped)"))
-    })
-}
+use holdfast_tests::harness::{Cluster, ClusterOptions, connections, wait};
 
 #[tokio::test]
 async fn the_holder_of_a_lease_overtakes_a_burst() {
@@ -44,20 +26,13 @@ async fn the_holder_of_a_lease_overtakes_a_burst() {
     holder.renew_lease(lease.id(), TIMEOUT).await.unwrap();
 
     cluster.freeze(0);
-    // On a busy machine, a thread can still read requests for a moment after the signal.
-    let pid = cluster.process(0).pid();
-    wait::until("the node to stop", TIMEOUT, || async {
-        has_stopped(pid).then_some(())
-    })
-    .await
-    .unwrap();
     let mut puts = Vec::new();
     for client in clients {
         let put = async move { client.put("key", "value").await.unwrap().revision };
         puts.push(tokio::spawn(put));
     }
     wait::until("all requests", TIMEOUT, || async {
-        (unread_connections(cluster.address(0)) >= CLIENTS).then_some(())
+        (connections::unread_clients_of(cluster.address(0)).len() >= CLIENTS).then_some(())
     })
     .await
     .unwrap();

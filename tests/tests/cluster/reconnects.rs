@@ -1,9 +1,9 @@
 //! Clients leave a silent node without a wave of new connections.
 
-use std::{collections::BTreeSet, fs, net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 use holdfast_client::{LockOptions, WatchItem, WatchOptions};
-use holdfast_tests::harness::{Cluster, ClusterOptions, wait};
+use holdfast_tests::harness::{Cluster, ClusterOptions, connections, wait};
 use tokio::{net::TcpStream, time::timeout};
 
 async fn cluster(nodes: usize) -> Cluster {
@@ -13,18 +13,6 @@ async fn cluster(nodes: usize) -> Cluster {
         ..ClusterOptions::default()
     };
     Cluster::start_with(options).await.unwrap()
-}
-
-/// The local addresses of the established connections to an address on loopback.
-fn connections_to(address: &str) -> BTreeSet<String> {
-    let port = format!(":{:04X}", address.parse::<SocketAddr>().unwrap().port());
-    let table = fs::read_to_string("/proc/net/tcp").unwrap();
-    let rows = table
-        .lines()
-        .map(|line| line.split_whitespace().collect::<Vec<_>>());
-    rows.filter(|row| row[2].ends_with(&port) && row[3] == "01")
-        .map(|row| row[1].to_owned())
-        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -48,13 +36,13 @@ async fn a_client_opens_no_new_connection_to_a_silent_node() {
     let watching = tokio::spawn(async move {
         while !matches!(watch.next().await.unwrap(), WatchItem::Events { .. }) {}
     });
-    let before = connections_to(cluster.address(0));
+    let before = connections::clients_of(cluster.address(0));
     cluster.freeze(0);
     client.get("key").await.unwrap_err();
     cluster.thaw(0);
     client.put("key", "value").await.unwrap();
     timeout(TIMEOUT, watching).await.unwrap().unwrap();
-    let after = connections_to(cluster.address(0));
+    let after = connections::clients_of(cluster.address(0));
     assert!(after.is_subset(&before), "{before:?}, then {after:?}");
 }
 
