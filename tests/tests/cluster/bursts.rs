@@ -1,11 +1,12 @@
 //! A burst of requests does not hold up the clients that renew leases.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::try_join_all;
 use holdfast_tests::harness::{Cluster, ClusterOptions, connections, wait};
 
-#[tokio::test]
+// The clients need their own thread, because it takes long to list the connections of a busy machine.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_holder_of_a_lease_overtakes_a_burst() {
     const CLIENTS: usize = 160;
     const HOLDER: usize = 140;
@@ -31,8 +32,11 @@ async fn the_holder_of_a_lease_overtakes_a_burst() {
         let put = async move { client.put("key", "value").await.unwrap().revision };
         puts.push(tokio::spawn(put));
     }
-    wait::until("all requests", TIMEOUT, || async {
-        (connections::unread_clients_of(cluster.address(0)).len() >= CLIENTS).then_some(())
+    // One list can miss connections while other tests close theirs.
+    let mut arrived = BTreeSet::new();
+    wait::until_true("all requests", TIMEOUT, || {
+        arrived.extend(connections::unread_clients_of(cluster.address(0)));
+        arrived.len() >= CLIENTS
     })
     .await
     .unwrap();
