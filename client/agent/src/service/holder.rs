@@ -262,7 +262,12 @@ impl<'a> Holder<'a> {
                 .await;
             let why = report.ending.as_ref().map(ToString::to_string);
             let process = match (report.cause, why) {
-                (Some(Cause::Deadline), _) => Process::Expired,
+                (Some(Cause::Deadline), _) => {
+                    tracing::warn!(
+                        "the guard stops the service, because the lease was not renewed in time"
+                    );
+                    Process::Expired
+                }
                 (Some(Cause::Ordered), _) => Process::Dismissed,
                 (_, why) if is_over(&report) => Process::Unguarded(
                     why.unwrap_or_else(|| "its guard was ended or hung".to_owned()),

@@ -64,7 +64,7 @@ pub enum Event {
     Setup(Option<String>),
     /// The last start on this node, before this agent ran, took this long.
     LastStart(Duration),
-    /// The machine shuts down.
+    /// The machine shuts down, or the agent stops while this node is not the holder.
     Shutdown,
     /// The agent has found the guard of an earlier one.
     Adopted {

@@ -36,7 +36,7 @@ pub(super) fn obstacle(
     is_holder: bool,
 ) -> Option<Obstacle> {
     if facts.is_shutting_down {
-        return Some(Obstacle::hard("the machine shuts down".to_owned()));
+        return Some(Obstacle::hard("its agent is stopping".to_owned()));
     }
     let of_files = || {
         needs
