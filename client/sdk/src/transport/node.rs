@@ -377,7 +377,7 @@ impl Nodes {
                 self.dialer.is_some() && (before != leader || !self.members_known.load(Relaxed))
             }
             _ if header.term > known => {
-                // The earlier leader may be frozen. Until the new one is known, this node forwards to it.
+                // The earlier leader may be frozen. The node that has answered forwards writes to the new one.
                 self.leader.store(header.member, Relaxed);
                 true
             }
