@@ -146,6 +146,12 @@ impl WriteError {
         matches!(self, Self::Unknown { .. })
     }
 
+    /// A write that may have been applied, whatever its last attempt says about itself.
+    pub(crate) fn unknown(waited: Duration, last: &str) -> Self {
+        let last = without_outcome(last);
+        Self::Unknown { waited, last }
+    }
+
     /// A write that began with a read, which failed.
     pub(crate) fn before_writing(error: ReadError) -> Self {
         match error {
@@ -359,7 +365,7 @@ impl From<Failure> for ReadError {
 impl From<Failure> for WriteError {
     fn from(failure: Failure) -> Self {
         match failure {
-            Failure::Unknown { waited, last } => Self::Unknown { waited, last },
+            Failure::Unknown { waited, last } => Self::unknown(waited, &last),
             Failure::Unreachable { waited, last } => Self::Unreachable { waited, last },
             Failure::Untrusted { message } => Self::Unauthorized { message },
             Failure::Refused(status) => {
@@ -420,6 +426,12 @@ fn unless_stated(message: &str) -> &'static str {
     }
 }
 
+/// The cause in a server's message, without its claim that the attempt had no effect. An earlier attempt may have had one.
+pub(crate) fn without_outcome(message: &str) -> String {
+    let cause = message.split("nothing was ").next().unwrap_or_default();
+    cause.trim_end_matches([';', ',', ':', ' ']).to_owned()
+}
+
 fn at(found: &Option<Revision>) -> String {
     match found {
         Some(revision) => format!("at revision {revision}"),
@@ -430,6 +442,25 @@ fn at(found: &Option<Revision>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unknown_outcome_never_says_that_nothing_was_written() {
+        for last in [
+            "n1: no leader was found; nothing was written",
+            "n1: no leader was found; nothing was changed, retry in a moment",
+        ] {
+            let failure = Failure::Unknown {
+                waited: Duration::ZERO,
+                last: last.to_owned(),
+            };
+            let message = WriteError::from(failure).to_string();
+            assert!(
+                message.contains("(last: n1: no leader was found)"),
+                "{message}"
+            );
+            assert!(!message.contains("nothing was"), "{message}");
+        }
+    }
 
     #[test]
     fn a_conflict_reports_the_current_revision() {

@@ -29,6 +29,7 @@ pub use self::{
 use crate::{
     Capability, Client, Condition, Consistency, DestroyOptions, Entry, Expected, FleetEntry,
     KeyRange, Operation, RangeOptions, Secret, SecretPutOptions, Transaction, WriteError,
+    kv::if_absent::create_unless,
 };
 
 /// Manages named keys. Created by [`Client::transit`].
@@ -48,6 +49,12 @@ impl TransitClient {
         self.create_as(name, false, note).await
     }
 
+    /// Creates a key unless it exists, like [`Client::put_if_absent`].
+    pub async fn create_if_absent(&self, name: &TransitName) -> Result<bool, TransitError> {
+        let exists = |consistency| async move { Ok(self.read(name, consistency).await?.exists()) };
+        create_unless(exists, self.create(name, "")).await
+    }
+
     /// Creates a key that encrypts only [with a context](TransitKey::with_context). Earlier releases refuse to use it.
     pub async fn create_derived(&self, name: &TransitName, note: &str) -> Result<(), TransitError> {
         self.create_as(name, true, note).await
@@ -59,7 +66,7 @@ impl TransitClient {
         is_derived: bool,
         note: &str,
     ) -> Result<(), TransitError> {
-        let key = self.read(name).await?;
+        let key = self.read(name, Consistency::Linearizable).await?;
         if key.exists() {
             return Err(TransitError::Exists(name.clone()));
         }
@@ -163,7 +170,7 @@ impl TransitClient {
 
     /// The versions of a key.
     pub async fn get(&self, name: &TransitName) -> Result<KeyVersions, TransitError> {
-        let key = self.read(name).await?;
+        let key = self.read(name, Consistency::Linearizable).await?;
         key.exists()
             .then_some(key)
             .ok_or_else(|| TransitError::Missing(name.clone()))
@@ -217,11 +224,16 @@ impl TransitClient {
         TransitLoader::new(&self.0, name, reason)
     }
 
-    async fn read(&self, name: &TransitName) -> Result<KeyVersions, TransitError> {
-        let page = self
-            .0
-            .range_all(name.range(), RangeOptions::default())
-            .await?;
+    async fn read(
+        &self,
+        name: &TransitName,
+        consistency: Consistency,
+    ) -> Result<KeyVersions, TransitError> {
+        let options = RangeOptions {
+            consistency,
+            ..RangeOptions::default()
+        };
+        let page = self.0.range_all(name.range(), options).await?;
         Ok(KeyVersions::read(
             name.clone(),
             page.entries.iter().map(Entry::stored),

@@ -7,7 +7,7 @@ use std::{error::Error, path::Path};
 
 use holdfast_client::{Client, NewRecovery};
 use holdfast_kernel::dir::files::{self, Mode};
-use holdfast_seal::{Check, Epoch, Lineage, OsRandom, RecoveryKey, SecretBytes, Split};
+use holdfast_seal::{OsRandom, RecoveryKey, SecretBytes, Split};
 
 use crate::features::recovery::restore::Holder;
 
@@ -45,16 +45,5 @@ pub(super) async fn enable_secrets(
         };
         keyring.init_recovery(new).await?;
     }
-    let asked = keyring.challenge_recovery().await?;
-    let epoch = key.open_epoch(
-        &Lineage::new(&asked.lineage).ok_or(UNREADABLE)?,
-        Epoch::new(asked.epoch).ok_or(UNREADABLE)?,
-        &asked.recovery_wrap,
-        &Check::from_bytes(asked.check[..].try_into().map_err(|_| UNREADABLE)?),
-    )?;
-    let challenge = asked.challenge[..].try_into().map_err(|_| UNREADABLE)?;
-    let proof = epoch.escrow_proof(challenge).as_bytes().to_vec();
-    Ok(keyring.verify_recovery(asked.challenge, proof).await?)
+    Ok(keyring.verify_key(&key, None).await?)
 }
-
-const UNREADABLE: &str = "the recovery challenge cannot be read";

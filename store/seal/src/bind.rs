@@ -56,6 +56,7 @@ pub(crate) mod derived {
     pub(crate) const EPOCH_FILES: &str = "holdfast-seal 2026-11 epoch key: keys of files";
     pub(crate) const KEY_FILES: &str = "holdfast-seal 2026-11 key of its own: keys of files";
     pub(crate) const SHARE: &str = "holdfast-seal 2026-11 recovery share: checksum";
+    pub(crate) const RECOVERY: &str = "holdfast-seal 2027-01 recovery secret: seed of the key";
     pub(crate) const CREDENTIAL: &str = "holdfast-seal 2026-11 node key: credential";
 }
 

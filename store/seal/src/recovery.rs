@@ -1,21 +1,23 @@
 //! The recovery key: opens every epoch of a cluster of which only a backup is left.
 //!
-//! The whole key exists only while its shares are created or combined, on an operator's machine. The cluster has the
-//! public key, and wraps every epoch key for it.
+//! The whole key exists only while its shares are created or combined, on an operator's machine, or while a program
+//! with a recovery secret starts. The cluster has the public key, and wraps every epoch key for it.
 //!
 //! A key is split only once, when it is generated, because the shares of an earlier split would remain valid. New
 //! holders need a new key ([`RecoveryKey::split_new`]) and a new epoch.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use rand_core::CryptoRng;
 use vsss_rs::Gf256;
 use zeroize::Zeroizing;
 
+use crate::bind::derived;
 use crate::epoch::{Check, Epoch, EpochError, EpochKey, Lineage, Recipient};
 use crate::hybrid::{KeyPair, PublicKey};
 use crate::secret::SymmetricKey;
-use crate::share::Share;
+use crate::share::{Share, ShareTextError};
 
 /// Most shares of a key.
 pub const MAX_SHARES: u8 = 16;
@@ -173,6 +175,35 @@ impl RecoveryKey {
             .map(|(value, index)| Share::new(set, index, split, value))
             .collect();
         (key, shares)
+    }
+
+    /// Derives the key from a random text, without the white space around it. The error says what is wrong with the text.
+    pub fn of_secret(secret: &str) -> Result<Self, &'static str> {
+        let secret = secret.trim_start_matches('\u{feff}').trim();
+        if secret.chars().count() < 32 {
+            return Err("has fewer than 32 characters");
+        }
+        if secret.chars().collect::<BTreeSet<_>>().len() < 6 {
+            return Err("is not random");
+        }
+        if secret.contains(char::is_control) {
+            return Err("is not one line of text");
+        }
+        if !matches!(Share::parse(secret), Err(ShareTextError::NotAShare)) {
+            return Err("begins like a recovery share");
+        }
+        let seed = SymmetricKey::derive_key(derived::RECOVERY, secret.as_bytes());
+        Ok(Self(KeyPair::from_seed(seed)))
+    }
+
+    /// The whole key as share 1 of 1.
+    pub(crate) fn into_share(self) -> Share {
+        let split = Split {
+            shares: 1,
+            threshold: 1,
+        };
+        let seed = SymmetricKey::from_slice(self.0.seed().expose()).expect("a seed is a key");
+        Share::new(self.set(), 1, split, seed)
     }
 
     /// Combines shares, and verifies the key.

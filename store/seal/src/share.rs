@@ -14,7 +14,7 @@ use zeroize::{Zeroize, Zeroizing};
 
 use crate::base32::{self, GROUP, GROUP_DATA};
 use crate::bind::derived;
-use crate::recovery::{SetId, Split};
+use crate::recovery::{RecoveryKey, SetId, Split};
 use crate::secret::{SecretBytes, SymmetricKey};
 
 /// Groups in the text of a share, after `HFS1`.
@@ -139,6 +139,14 @@ impl Share {
             .map(Zeroizing::new)
             .ok_or(ShareTextError::Checksum)?;
         Self::from_content(&content)
+    }
+
+    /// Like [`Share::parse`], and takes a [recovery secret](RecoveryKey::of_secret) for the only share of its key.
+    pub fn parse_or_derive(text: &str) -> Result<Self, ShareTextError> {
+        match RecoveryKey::of_secret(text) {
+            Ok(key) => Ok(key.into_share()),
+            Err(_) => Self::parse(text),
+        }
     }
 
     fn from_content(bytes: &[u8]) -> Result<Self, ShareTextError> {

@@ -4,7 +4,7 @@
 //! stay with the caller.
 
 use bytes::Bytes;
-use holdfast_proto::{NodeId, Timestamp, v1};
+use holdfast_proto::{NodeId, RequestId, Timestamp, v1};
 
 use crate::{Client, ReadError, WriteError};
 
@@ -168,9 +168,19 @@ impl KeyringClient {
 
     /// Registers a recovery key and creates a new epoch that it can decrypt. Returns the epoch.
     pub async fn init_recovery(&self, new: NewRecovery) -> Result<u64, WriteError> {
+        self.init_recovery_as(new, None).await
+    }
+
+    /// Like [`Self::init_recovery`], with a request id that several clients share.
+    #[doc(hidden)]
+    pub async fn init_recovery_as(
+        &self,
+        new: NewRecovery,
+        id: Option<RequestId>,
+    ) -> Result<u64, WriteError> {
         let write = self.client.begin_write();
         let request = v1::InitRecoveryRequest {
-            request: Some(write.id().into()),
+            request: Some(id.unwrap_or(write.id()).into()),
             set: new.set,
             public_key: new.public_key,
             shares: new.shares,
@@ -214,11 +224,21 @@ impl KeyringClient {
         challenge: impl Into<Bytes>,
         proof: impl Into<Bytes>,
     ) -> Result<(), WriteError> {
+        self.verify_recovery_as(challenge.into(), proof.into(), None)
+            .await
+    }
+
+    pub(super) async fn verify_recovery_as(
+        &self,
+        challenge: Bytes,
+        proof: Bytes,
+        id: Option<RequestId>,
+    ) -> Result<(), WriteError> {
         let write = self.client.begin_write();
         let request = v1::VerifyRecoveryRequest {
-            request: Some(write.id().into()),
-            challenge: challenge.into(),
-            proof: proof.into(),
+            request: Some(id.unwrap_or(write.id()).into()),
+            challenge,
+            proof,
         };
         self.client
             .call(self.client.write_call(), |attempt| {

@@ -1,5 +1,6 @@
 //! Secrets for programs that set up their own cluster: the recovery key in one step.
 
+use holdfast_proto::RequestId;
 use holdfast_seal::{Check, Epoch, EscrowProof, Lineage, OsRandom, RecoveryKey, Split};
 
 use crate::{KeyringClient, NewRecovery, RecoveryChallenge, Secret, WriteError};
@@ -9,10 +10,8 @@ impl KeyringClient {
     /// secrets. Any `threshold` of the returned shares restore the secrets of a backup if all nodes are lost, so store each
     /// of them in another place. Fails if there is a recovery key already.
     ///
-    /// If the verification fails, the shares are lost and the cluster still accepts no secrets. Create another recovery key
-    /// with `kvctl keyring init-recovery --replace`.
-    ///
-    /// `kvctl keyring init-recovery` does the same for operators.
+    /// If the program ends before it has stored the shares, they are lost, and only `kvctl keyring init-recovery --replace`
+    /// helps. So a program with a replica should use `Embedded::recovery_secret`, and an operator `kvctl keyring init-recovery`.
     pub async fn create_recovery(
         &self,
         shares: u8,
@@ -28,21 +27,34 @@ impl KeyringClient {
             replaces: None,
         };
         self.init_recovery(new).await?;
-        let challenge = self.challenge_recovery().await;
-        let challenge = challenge.map_err(|error| WriteError::Unknown {
-            waited: std::time::Duration::ZERO,
-            last: error.to_string(),
-        })?;
-        let proof = prove(&key, &challenge).ok_or_else(|| {
-            invalid(&"the server's challenge is not supported; update this program")
-        })?;
-        self.verify_recovery(challenge.challenge, proof.as_bytes().to_vec())
-            .await?;
+        self.verify_key(&key, None)
+            .await
+            .map_err(|error| match error {
+                // The key was registered.
+                WriteError::Unreachable { waited, last } => WriteError::unknown(waited, &last),
+                error => error,
+            })?;
         let texts = shares.iter().map(|share| {
             let text = share.to_text();
             Secret::new(String::from_utf8_lossy(text.expose()).into_owned())
         });
         Ok(texts.collect())
+    }
+
+    /// Proves that this is the cluster's recovery key, optionally with a request id that several clients share.
+    #[doc(hidden)]
+    pub async fn verify_key(
+        &self,
+        key: &RecoveryKey,
+        id: Option<RequestId>,
+    ) -> Result<(), WriteError> {
+        let challenge = self.challenge_recovery().await;
+        let challenge = challenge.map_err(WriteError::before_writing)?;
+        let proof = prove(key, &challenge)
+            .ok_or_else(|| invalid(&"the cluster has another recovery key"))?;
+        let proof = proof.as_bytes().to_vec().into();
+        self.verify_recovery_as(challenge.challenge, proof, id)
+            .await
     }
 }
 

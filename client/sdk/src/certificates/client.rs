@@ -13,7 +13,11 @@ use super::{
 };
 use crate::{
     Client, Entry, RangeOptions, ReadError, Reason, RevealOptions, WriteError,
-    kv::entry::InvalidResponse, transport::attempt::Attempt,
+    kv::{
+        entry::InvalidResponse,
+        if_absent::{create_unless, key_exists},
+    },
+    transport::attempt::Attempt,
 };
 
 /// Operations on certificates. Created by [`Client::certificates`].
@@ -230,6 +234,21 @@ impl CertificatesClient {
         self.write(request, async |attempt, request| {
             attempt.certificates().issue(request).await
         })
+        .await
+    }
+
+    /// Issues a certificate unless one has this name, like [`Client::put_if_absent`].
+    pub async fn create_if_absent(
+        &self,
+        name: &CertificateName,
+        certificate: IssueCertificate,
+    ) -> Result<bool, WriteError> {
+        let settings = name.key(Part::Settings);
+        let exists = |consistency| key_exists(&self.client, &settings, consistency);
+        create_unless(
+            exists,
+            self.create(name, certificate, CertificateProfile::default()),
+        )
         .await
     }
 

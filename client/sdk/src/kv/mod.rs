@@ -6,6 +6,7 @@
 pub(crate) mod change;
 pub(crate) mod entry;
 pub(crate) mod history;
+pub(crate) mod if_absent;
 pub(crate) mod prefix;
 pub(crate) mod read;
 pub(crate) mod rollback;

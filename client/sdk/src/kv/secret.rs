@@ -28,6 +28,7 @@ use crate::{
     error::Failure,
     kv::{
         entry::InvalidResponse,
+        if_absent::{create_unless, key_exists},
         read,
         write::{self, conflict_or},
     },
@@ -231,6 +232,21 @@ impl SecretsClient {
         let copy = Secret::from(secret.expose().clone());
         let written = self.put_with(key, copy, options).await?;
         Ok((secret, written))
+    }
+
+    /// Generates a secret unless the key exists, like [`Client::put_if_absent`].
+    pub async fn generate_if_absent<K>(&self, key: K, recipe: &Recipe) -> Result<bool, WriteError>
+    where
+        K: TryInto<Key>,
+        K::Error: fmt::Display,
+    {
+        let key = write::parse_key(key)?;
+        let options = SecretPutOptions {
+            expected: Some(crate::Expected::Absent),
+            ..SecretPutOptions::default()
+        };
+        let exists = |consistency| key_exists(&self.client, &key, consistency);
+        create_unless(exists, self.generate(key.clone(), recipe, options)).await
     }
 
     /// Reveals the latest version of a secret. The servers record this in the audit log.

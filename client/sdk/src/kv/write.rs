@@ -9,7 +9,10 @@ use crate::{
     Client, DeleteOptions, Entry, Expected, PutOptions, ReadError, Transacted, Transaction,
     WriteError,
     error::Failure,
-    kv::entry::{InvalidResponse, entries},
+    kv::{
+        entry::{InvalidResponse, entries},
+        if_absent::{create_unless, key_exists},
+    },
     reason::{self, Reason},
 };
 
@@ -41,6 +44,26 @@ impl Client {
         K::Error: fmt::Display,
     {
         self.put_with(key, value, PutOptions::default()).await
+    }
+
+    /// Writes a value unless the key exists, and returns whether it did. Safe when several clients do it at once. Needs no
+    /// quorum if the node that answers has the key.
+    pub async fn put_if_absent<K>(
+        &self,
+        key: K,
+        value: impl Into<Value>,
+    ) -> Result<bool, WriteError>
+    where
+        K: TryInto<Key>,
+        K::Error: fmt::Display,
+    {
+        let key = parse_key(key)?;
+        let options = PutOptions {
+            expected: Some(Expected::Absent),
+            ..PutOptions::default()
+        };
+        let exists = |consistency| key_exists(self, &key, consistency);
+        create_unless(exists, self.put_with(key.clone(), value, options)).await
     }
 
     /// Writes a value with options: an expected version, a lease, a comment.

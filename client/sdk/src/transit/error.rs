@@ -20,7 +20,7 @@ pub enum TransitError {
     Open(#[from] KeptMirrorError),
     /// There is no such key.
     #[error(
-        "there is no key {0}; create it with `kvctl transit create {0}`, or if it was lost, bring it back with `kvctl fleet return-keys` or `kvctl backup restore`"
+        "there is no key {0}; create it with `kvctl transit create {0}` or `create_if_absent`, or if it was lost, bring it back with `kvctl fleet return-keys` or `kvctl backup restore`"
     )]
     Missing(TransitName),
     /// The name is taken.

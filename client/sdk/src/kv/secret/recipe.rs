@@ -82,6 +82,16 @@ impl Recipe {
     }
 }
 
+/// 32 letters and digits.
+impl Default for Recipe {
+    fn default() -> Self {
+        Self {
+            length: 32,
+            alphabet: Alphabet::Alphanumeric,
+        }
+    }
+}
+
 /// Maps a random byte to a character. `None`: rejected, to keep all characters equally likely.
 fn character_for(characters: &[u8], byte: u8) -> Option<u8> {
     let limit = 256 - 256 % characters.len();

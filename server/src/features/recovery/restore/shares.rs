@@ -49,7 +49,7 @@ pub enum HolderError {
 }
 
 impl Holder {
-    /// From shares in a file, one per line; `-` is standard input.
+    /// From shares in a file, one per line, or from a recovery secret; `-` is standard input.
     pub fn of_shares_file(path: &Path) -> Result<Self, HolderError> {
         let mut text = Vec::new();
         let read = match path == Path::new("-") {
@@ -64,8 +64,12 @@ impl Holder {
         })?;
         let mut gathered = ShareCollector::default();
         let lines = text.expose().split(|byte| *byte == b'\n');
-        let lines = lines.filter(|line| !line.trim_ascii().is_empty() && !line.starts_with(b"#"));
-        for (line, number) in lines.zip(1..) {
+        let mut lines: Vec<_> = lines.filter(|line| !line.trim_ascii().is_empty()).collect();
+        // A recovery secret may begin like a comment.
+        if lines.len() > 1 {
+            lines.retain(|line| !line.starts_with(b"#"));
+        }
+        for (line, number) in lines.into_iter().zip(1..) {
             // The parser rejects the empty text.
             let line = std::str::from_utf8(line).unwrap_or_default();
             gathered.add(parse(line, number)?)?;
@@ -107,5 +111,5 @@ impl Holder {
 }
 
 fn parse(text: &str, number: usize) -> Result<Share, HolderError> {
-    Share::parse(text.trim()).map_err(|source| HolderError::Text { number, source })
+    Share::parse_or_derive(text.trim()).map_err(|source| HolderError::Text { number, source })
 }

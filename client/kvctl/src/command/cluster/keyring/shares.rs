@@ -98,7 +98,7 @@ pub(super) fn combine_files(paths: &[PathBuf]) -> Result<RecoveryKey, CommandErr
             ))
         };
         let text = text.text().map_err(|error| wrong(&error))?;
-        let share = Share::parse(text).map_err(|error| wrong(&error))?;
+        let share = Share::parse_or_derive(text).map_err(|error| wrong(&error))?;
         gathered.add(share).map_err(|error| wrong(&error))?;
     }
     combine(gathered)
@@ -115,7 +115,7 @@ pub(super) fn combine_typed(prompt: Prompt, split: Split) -> Result<RecoveryKey,
         };
         let line = prompt.ask_secret(&question)?;
         let text = std::str::from_utf8(&line).unwrap_or_default();
-        let added = Share::parse(text)
+        let added = Share::parse_or_derive(text)
             .map_err(|error| error.to_string())
             .and_then(|share| gathered.add(share).map_err(|error| error.to_string()));
         match added {
