@@ -1,45 +1,42 @@
 //! A web service with an embedded replica. Three of them form a cluster that survives the loss of one:
 //!
 //! ```sh
+//! export CLUSTER_SECRET=$(openssl rand -hex 32) ADDRESSES=127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103
 //! service() { cargo run -p holdfast-server --example embedded_service -- "$@"; }
 //! service /tmp/a 127.0.0.1:8081 127.0.0.1:7101 &
-//! service /tmp/b 127.0.0.1:8082 127.0.0.1:7102 "$(curl -sX POST 127.0.0.1:8081/token)" &
-//! service /tmp/c 127.0.0.1:8083 127.0.0.1:7103 "$(curl -sX POST 127.0.0.1:8081/token)" &
+//! service /tmp/b 127.0.0.1:8082 127.0.0.1:7102 &
+//! service /tmp/c 127.0.0.1:8083 127.0.0.1:7103 &
 //! curl -X PUT -d hello 127.0.0.1:8081/greeting
 //! curl 127.0.0.1:8083/greeting
 //! ```
 
-use std::{env, error::Error, sync::Arc, time::Duration};
+use std::{env, error::Error, sync::Arc};
 
 use axum::{
     Router,
     extract::{Path, State},
     http::StatusCode,
-    routing::{get, post},
+    routing::get,
 };
-use holdfast_server::{
-    Embedded,
-    client::{Client, Role},
-    node::Node,
-};
+use holdfast_server::{Embedded, client::Client, node::Node};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     let arguments: Vec<String> = env::args().skip(1).collect();
-    let [dir, http, listen, rest @ ..] = &arguments[..] else {
-        return Err("usage: embedded_service DIR HTTP_ADDRESS REPLICA_ADDRESS [TOKEN]".into());
+    let [dir, http, listen] = &arguments[..] else {
+        return Err("usage: embedded_service DIR HTTP_ADDRESS REPLICA_ADDRESS".into());
     };
-    let name = listen.replace(['.', ':'], "-");
-    let replica = Embedded::new(dir).name(format!("n-{name}")).listen(listen);
-    let replica = match rest.first() {
-        Some(token) => replica.join(token),
-        None => replica.found("shop"),
-    };
+    tracing_subscriber::fmt()
+        .with_env_filter("holdfast=warn")
+        .init();
+    let replica = Embedded::new(dir).listen(listen).cluster(
+        env::var("CLUSTER_SECRET")?,
+        env::var("ADDRESSES")?.split(','),
+    );
     let node = Arc::new(replica.start().await?);
 
     let service = Router::new()
         .route("/{key}", get(read).put(write))
-        .route("/token", post(token))
         .route("/ready", get(ready).with_state(Arc::clone(&node)))
         .with_state(node.client());
     let listener = tokio::net::TcpListener::bind(http).await?;
@@ -69,13 +66,6 @@ async fn read(State(client): State<Client>, Path(key): Path<String>) -> Answer {
 async fn write(State(client): State<Client>, Path(key): Path<String>, value: String) -> Answer {
     let written = client.put(format!("shop/{key}"), value).await;
     Ok(written.map_err(failed)?.revision.to_string())
-}
-
-/// Whoever has the token can add a replica, so a real service protects this.
-async fn token(State(client): State<Client>) -> Answer {
-    let hour = Duration::from_secs(3600);
-    let token = client.cluster().create_token(Role::Voter, hour, None).await;
-    Ok(token.map_err(failed)?.token)
 }
 
 async fn ready(State(node): State<Arc<Node>>) -> Answer {

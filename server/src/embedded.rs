@@ -1,57 +1,56 @@
 //! A replica in the program that uses it: no separate server, and reads and writes without a network between.
 //!
 //! ```no_run
-//! use std::time::Duration;
-//!
 //! use holdfast_server::Embedded;
 //!
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example(secret: &str, recovery_secret: &str) -> Result<(), Box<dyn std::error::Error>> {
 //! let node = Embedded::new("/var/lib/shop/store")
-//!     .listen("10.0.0.1:7101") // for the other replicas
-//!     .found("shop")           // the others: .join(token)
+//!     .listen("10.0.0.1:7101")
+//!     .cluster(secret, ["10.0.0.1:7101", "10.0.0.2:7101", "10.0.0.3:7101"])
+//!     .recovery_secret(recovery_secret)
 //!     .start()
 //!     .await?;
-//! node.ready_within(Duration::from_secs(30)).await?;
 //!
 //! let client = node.client();
-//! client.put("shop/greeting", "hello").await?;
+//! client.put_if_absent("shop/greeting", "hello").await?;
 //! node.shutdown().await;
 //! # Ok(()) }
 //! ```
 //!
-//! If all replicas are deployed with the same settings, use [`Embedded::bootstrap`] instead of `found` and `join`.
-//!
-//! The settings are stored in the folder, so later starts need only [`Embedded::new`]. A cluster tolerates the loss of one of
-//! three replicas, or two of five.
+//! A cluster tolerates the loss of one of three replicas, or two of five. If one, most or all replicas have lost their folders,
+//! use [`Embedded::replace`], [`Embedded::recover`] or [`Embedded::restore`].
 //!
 //! Logs go to the program's `tracing` subscriber and measurements to its `metrics` recorder. For health checks, use
-//! [`crate::node::Node::health`]. Secrets need a recovery key once: `client.keyring().create_recovery(3, 2)`.
+//! [`crate::node::Node::health`].
 
 mod bootstrap;
+mod error;
+mod founding;
+mod list;
+mod newcomer;
+mod repair;
+mod secrets;
+mod start;
+mod waiting;
 
 use std::{
     fmt,
     path::{Path, PathBuf},
-    time::{Duration, Instant, SystemTime},
+    time::Duration,
 };
-
-use holdfast_proto::{NodeName, NodeNameError};
-use holdfast_seal::{Protector, SecretBytes};
-
-pub use bootstrap::BootstrapError;
-use bootstrap::{Bootstrap, Search};
 
 use holdfast_kernel::{
     dir::{DirError, KeyUnlock, Maker, NodeDir},
-    identity::{JoinToken, TokenError},
+    identity::JoinToken,
+    listed::{Founding, ReplicaList},
 };
+use holdfast_proto::NodeName;
+use holdfast_seal::{Protector, RecoveryKey, SecretBytes};
+use zeroize::Zeroizing;
 
-use crate::{
-    init::{InitError, InitOptions, init, init_with_id},
-    join::{JoinError, JoinOptions, join},
-    node::{IfRemoved, Node, StartError},
-    recover::{RecoverError, Recovery},
-};
+pub use self::error::{BootstrapError, EmbeddedError};
+use self::list::Shared;
+use crate::{init::InitOptions, join::JoinOptions, node::Node};
 
 /// Opens or creates a replica.
 #[derive(Clone)]
@@ -59,10 +58,11 @@ use crate::{
 pub struct Embedded {
     dir: PathBuf,
     name: Option<String>,
-    listen: String,
+    listen: Option<String>,
     advertise: Option<String>,
     etcd: Option<String>,
     passphrase: Option<String>,
+    recovery_secret: Option<Zeroizing<String>>,
     origin: Origin,
 }
 
@@ -73,57 +73,7 @@ enum Origin {
     Founded(String),
     /// With a token.
     Joins(String),
-    /// The secret and the addresses of all replicas.
-    Shared(String, Vec<String>),
-}
-
-/// Why an embedded replica did not start. Nothing is left running.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum EmbeddedError {
-    /// The folder has no replica yet, and it is not known where one would come from.
-    #[error(
-        "there is no replica in {}; call `found` for the first one of a cluster, and `join` for the others",
-        .0.display()
-    )]
-    Missing(PathBuf),
-    /// The name is invalid, or this machine has no usable name.
-    #[error("{name:?} cannot be the name of a replica: {source}; choose one with `name`")]
-    Name {
-        /// The name.
-        name: String,
-        /// The reason.
-        source: NodeNameError,
-    },
-    /// The common settings of the replicas cannot be used.
-    #[error(transparent)]
-    Bootstrap(#[from] BootstrapError),
-    /// No other replica founded the cluster in time.
-    #[error(
-        "none of the other replicas admitted this one within {waited:.1?} ({last}); check that they are running, \
-         with the same list of addresses"
-    )]
-    NoCluster {
-        /// How long this replica tried.
-        waited: Duration,
-        /// The last problem of each replica.
-        last: String,
-    },
-    /// The join token is invalid.
-    #[error(transparent)]
-    Token(#[from] TokenError),
-    /// The folder cannot be used.
-    #[error(transparent)]
-    Dir(#[from] DirError),
-    /// The cluster could not be created.
-    #[error(transparent)]
-    Init(#[from] InitError),
-    /// The cluster could not be joined.
-    #[error(transparent)]
-    Join(#[from] JoinError),
-    /// The replica did not start.
-    #[error(transparent)]
-    Start(#[from] StartError),
+    Listed(Shared),
 }
 
 impl Embedded {
@@ -132,28 +82,30 @@ impl Embedded {
         Self {
             dir: dir.into(),
             name: None,
-            listen: "127.0.0.1:7101".to_owned(),
+            listen: None,
             advertise: None,
             etcd: None,
             passphrase: None,
+            recovery_secret: None,
             origin: Origin::None,
         }
     }
 
-    /// The name of a new replica, unique in its cluster. Default: the name of this machine.
+    /// The name of a new replica, unique in its cluster. Default: with [`Embedded::cluster`] its address, as in
+    /// `10-0-0-1-7101`, and otherwise the name of this machine.
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = Some(name.into());
         self
     }
 
-    /// Where a new replica listens for the others and for clients, `HOST:PORT`. Default: `127.0.0.1:7101`, which only others
+    /// Where the replica listens for the others and for clients, `HOST:PORT`. Default: `127.0.0.1:7101`, which only others
     /// on this machine reach.
     pub fn listen(mut self, address: impl Into<String>) -> Self {
-        self.listen = address.into();
+        self.listen = Some(address.into());
         self
     }
 
-    /// The address at which the others reach a new replica, if it differs from that of [`Embedded::listen`].
+    /// The address at which the others reach the replica, if it differs from that of [`Embedded::listen`].
     pub fn advertise(mut self, address: impl Into<String>) -> Self {
         self.advertise = Some(address.into());
         self
@@ -172,6 +124,35 @@ impl Embedded {
         self
     }
 
+    /// Makes this one of the replicas at these addresses. All get the same addresses, in any order, and the same secret of at
+    /// least 32 random characters.
+    ///
+    /// The lowest address founds the cluster, and only when every listed replica proves the secret, has the same list, and has
+    /// neither a cluster nor a begun join. [`Node::is_new_cluster`] tells whether that has happened. A replica whose address has
+    /// changed keeps its data and its membership; change one at a time.
+    pub fn cluster(
+        mut self,
+        secret: impl Into<String>,
+        addresses: impl IntoIterator<Item = impl Into<String>>,
+    ) -> Self {
+        self.origin = Origin::Listed(Shared {
+            secret: secret.into(),
+            addresses: addresses.into_iter().map(Into::into).collect(),
+            founding: Founding::Unanimous,
+        });
+        self
+    }
+
+    /// Makes secrets work from the first start. The recovery key, which opens backups, is derived from this secret. It has at
+    /// least 32 random characters, differs from the cluster's secret, and is never stored.
+    ///
+    /// If the cluster has another verified recovery key, that key stays, and the start logs a warning. The program also gets
+    /// the role `revealer`, but only once, so an administrator can take it back.
+    pub fn recovery_secret(mut self, secret: impl Into<String>) -> Self {
+        self.recovery_secret = Some(Zeroizing::new(secret.into()));
+        self
+    }
+
     /// If the folder is new, creates a cluster with this display name.
     pub fn found(mut self, cluster: impl Into<String>) -> Self {
         self.origin = Origin::Founded(cluster.into());
@@ -185,8 +166,8 @@ impl Embedded {
         self
     }
 
-    /// For replicas that are all deployed with the same settings: a secret of at least 32 random characters, and the addresses
-    /// of all of them. If the folder is new, the first one founds the cluster and the others join it.
+    /// Prefer [`Embedded::cluster`], which also opens the folders of this call. Here the first address founds a cluster
+    /// whenever it has no folder and finds none, so a second cluster can accept writes until the two meet.
     ///
     /// Whoever knows the secret can add a replica at an address of the list that has never joined, or whose member an
     /// administrator has removed within the last day. So a replica that has lost its folder joins again after `kvctl member remove`.
@@ -195,154 +176,137 @@ impl Embedded {
         secret: impl Into<String>,
         replicas: impl IntoIterator<Item = impl Into<String>>,
     ) -> Self {
-        let replicas = replicas.into_iter().map(Into::into).collect();
-        self.origin = Origin::Shared(secret.into(), replicas);
+        self.origin = Origin::Listed(Shared {
+            secret: secret.into(),
+            addresses: replicas.into_iter().map(Into::into).collect(),
+            founding: Founding::Alone,
+        });
         self
     }
 
-    /// Starts the replica. Returns before there is a leader: see [`Node::ready_within`].
+    /// Starts the replica.
+    ///
+    /// The first start with [`Embedded::cluster`] or [`Embedded::recovery_secret`] waits until the replica is ready, without a
+    /// time limit, and logs a warning that says for whom. Dropping the future ends the wait. Other starts return before there is
+    /// a leader: see [`Node::ready_within`].
     pub async fn start(self) -> Result<Node, EmbeddedError> {
-        let mut dir = match NodeDir::open(&self.dir) {
-            Ok(dir) => dir,
-            Err(DirError::Missing { .. } | DirError::Unfinished { .. }) => self.create().await?,
-            Err(error) => return Err(error.into()),
-        };
-        self.unlock(&mut dir);
-        let bootstrap = self.shared()?;
-        if let Some(bootstrap) = bootstrap
-            .as_ref()
-            .filter(|_| dir.configuration().founder && dir.last_members().len() < 2)
-        {
-            bootstrap
-                .check_is_only_cluster(&dir.configuration().cluster_id)
-                .await?;
-        }
-        let node = Node::start_or(dir, IfRemoved::Fail).await?;
-        if let Some(bootstrap) = bootstrap {
-            node.admit(bootstrap.token_digests());
-        }
-        Ok(node)
-    }
-
-    /// Examines this replica, which must be stopped, after most of the others were lost for good. See [`crate::recover`].
-    pub async fn recover(&self) -> Result<Recovery, RecoverError> {
-        let mut dir = NodeDir::open_to_recover(&self.dir)?;
-        self.unlock(&mut dir);
-        Recovery::examine(dir).await
-    }
-
-    fn unlock(&self, dir: &mut NodeDir) {
-        if let Some(passphrase) = &self.passphrase {
-            let passphrase = SecretBytes::new(passphrase.clone().into_bytes());
-            dir.unlock_with(KeyUnlock::Passphrase(passphrase));
-        }
-    }
-
-    fn shared(&self) -> Result<Option<Bootstrap>, BootstrapError> {
-        let Origin::Shared(secret, replicas) = &self.origin else {
-            return Ok(None);
-        };
-        let own = self.advertise.as_ref().unwrap_or(&self.listen);
-        Bootstrap::new(secret, replicas, own).map(Some)
-    }
-
-    async fn create(&self) -> Result<NodeDir, EmbeddedError> {
-        let key_protector = match self.passphrase {
-            Some(_) => Protector::Passphrase,
-            None => Protector::File,
-        };
-        let name = self.node_name()?;
-        let now = SystemTime::now();
-        let founding = |cluster: &str| InitOptions {
-            dir: self.dir.clone(),
-            name: name.clone(),
-            cluster_name: cluster.to_owned(),
-            listen: self.listen.clone(),
-            advertise: self.advertise.clone(),
-            http: None,
-            etcd: self.etcd.clone(),
-            key_protector,
-        };
-        let joining = |token: JoinToken| JoinOptions {
-            dir: self.dir.clone(),
-            name: name.clone(),
-            listen: self.listen.clone(),
-            advertise: self.advertise.clone(),
-            http: None,
-            etcd: self.etcd.clone(),
-            key_protector,
-            token,
-            patience: JOIN_TIMEOUT,
-        };
-        match &self.origin {
-            Origin::None => Err(EmbeddedError::Missing(self.dir.clone())),
-            Origin::Founded(cluster) => Ok(init(&founding(cluster), now)?),
-            Origin::Joins(token) => Ok(join(&joining(token.parse()?), now).await?),
-            Origin::Shared(..) => {
-                let Some(bootstrap) = self.shared()? else {
-                    return Err(EmbeddedError::Missing(self.dir.clone()));
-                };
-                let deadline = Instant::now() + JOIN_TIMEOUT;
-                loop {
-                    let last = match bootstrap.find().await? {
-                        Search::Found(token) => {
-                            match join(&joining(token), SystemTime::now()).await {
-                                // The other replica has only just started.
-                                Err(JoinError::Refused { reason, .. })
-                                    if reason == "token_invalid" =>
-                                {
-                                    NOT_LISTED.to_owned()
-                                }
-                                joined => return Ok(joined?),
-                            }
-                        }
-                        Search::Nobody(_)
-                            if bootstrap.is_founder() && !self.has_begun_to_join() =>
-                        {
-                            let id = |public_key: &[u8]| bootstrap.cluster_id(public_key);
-                            return Ok(init_with_id(&founding("embedded"), id, now)?);
-                        }
-                        Search::Nobody(problems) => problems,
-                    };
-                    if Instant::now() >= deadline {
-                        let waited = JOIN_TIMEOUT;
-                        return Err(EmbeddedError::NoCluster { waited, last });
-                    }
-                    tokio::time::sleep(RETRY_DELAY).await;
-                }
-            }
-        }
-    }
-
-    /// Whether an earlier start has found the cluster.
-    fn has_begun_to_join(&self) -> bool {
-        matches!(
-            NodeDir::open(&self.dir),
-            Err(DirError::Unfinished {
-                maker: Maker::Join,
-                ..
-            })
-        )
-    }
-
-    fn node_name(&self) -> Result<NodeName, EmbeddedError> {
-        let name = self.name.clone().unwrap_or_else(host_name);
-        name.parse()
-            .map_err(|source| EmbeddedError::Name { name, source })
+        start::start(&self).await
     }
 
     /// The folder of the replica.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
+
+    /// `None` if the folder has no replica yet.
+    fn open(&self) -> Result<Option<NodeDir>, DirError> {
+        match NodeDir::open(&self.dir) {
+            Ok(dir) => Ok(Some(dir)),
+            Err(DirError::Missing { .. }) => Ok(None),
+            Err(DirError::Unfinished { maker, .. }) if maker != Maker::Restore => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// What an earlier start has begun in the folder.
+    fn interrupted(&self) -> Option<Maker> {
+        match NodeDir::open(&self.dir) {
+            Err(DirError::Unfinished { maker, .. }) => Some(maker),
+            _ => None,
+        }
+    }
+
+    fn listen_address(&self) -> &str {
+        self.listen.as_deref().unwrap_or("127.0.0.1:7101")
+    }
+
+    fn own_address(&self) -> &str {
+        self.advertise.as_deref().unwrap_or(self.listen_address())
+    }
+
+    fn list(&self) -> Result<Option<ReplicaList>, BootstrapError> {
+        match &self.origin {
+            Origin::Listed(shared) => shared.list(self.own_address()).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    fn recovery_key(&self) -> Result<Option<RecoveryKey>, EmbeddedError> {
+        let Some(secret) = &self.recovery_secret else {
+            return Ok(None);
+        };
+        if matches!(&self.origin, Origin::Listed(shared) if shared.secret.trim() == secret.trim()) {
+            return Err(EmbeddedError::RecoverySecret(
+                "is also the cluster's secret",
+            ));
+        }
+        let key = RecoveryKey::of_secret(secret);
+        key.map(Some).map_err(EmbeddedError::RecoverySecret)
+    }
+
+    fn node_name(&self) -> Result<NodeName, EmbeddedError> {
+        let name = self.name.clone().unwrap_or_else(|| match &self.origin {
+            Origin::Listed(shared) if shared.founding == Founding::Unanimous => {
+                list::default_name(self.own_address())
+            }
+            _ => host_name(),
+        });
+        name.parse()
+            .map_err(|source| EmbeddedError::Name { name, source })
+    }
+
+    fn key_protector(&self) -> Protector {
+        match self.passphrase {
+            Some(_) => Protector::Passphrase,
+            None => Protector::File,
+        }
+    }
+
+    fn unlock(&self) -> KeyUnlock {
+        match self.passphrase.clone() {
+            Some(passphrase) => KeyUnlock::Passphrase(SecretBytes::new(passphrase.into_bytes())),
+            None => KeyUnlock::Nothing,
+        }
+    }
+
+    fn init_options(&self, cluster: &str) -> Result<InitOptions, EmbeddedError> {
+        Ok(InitOptions {
+            dir: self.dir.clone(),
+            name: self.node_name()?,
+            cluster_name: cluster.to_owned(),
+            listen: self.listen_address().to_owned(),
+            advertise: self.advertise.clone(),
+            http: None,
+            etcd: self.etcd.clone(),
+            key_protector: self.key_protector(),
+        })
+    }
+
+    fn join_options(
+        &self,
+        token: JoinToken,
+        timeout: Duration,
+    ) -> Result<JoinOptions, EmbeddedError> {
+        Ok(JoinOptions {
+            dir: self.dir.clone(),
+            name: self.node_name()?,
+            listen: self.listen_address().to_owned(),
+            advertise: self.advertise.clone(),
+            http: None,
+            etcd: self.etcd.clone(),
+            key_protector: self.key_protector(),
+            token,
+            patience: timeout,
+        })
+    }
 }
 
-/// Without the token and the passphrase.
+/// Without the token, the secrets and the passphrase.
 impl fmt::Debug for Embedded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Embedded")
             .field("dir", &self.dir)
-            .field("listen", &self.listen)
+            .field("listen", &self.listen_address())
             .finish_non_exhaustive()
     }
 }
@@ -352,7 +316,5 @@ fn host_name() -> String {
     name.split('.').next().unwrap_or_default().to_owned()
 }
 
-const NOT_LISTED: &str = "they do not have its address in their list, or run an earlier release";
-const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// Long enough for an election in the cluster.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);

@@ -4044,6 +4044,9 @@ pub struct NodeReport {
     /// nothing takes its backups off its machine
     #[prost(bool, tag = "34")]
     pub backups_stay: bool,
+    /// of an embedded replica: a listed address serves another cluster, or most have not joined
+    #[prost(string, tag = "35")]
+    pub list_problem: ::prost::alloc::string::String,
 }
 /// A client whose certificate was refused in the last minutes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

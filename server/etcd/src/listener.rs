@@ -52,7 +52,7 @@ pub(super) fn connections(
 ) -> impl Stream<Item = io::Result<Connection>> + Send + use<> {
     match access {
         Access::Certificates(tls) => {
-            let incoming = tls::incoming_with(listener, tls, tls.etcd_server_config());
+            let incoming = tls::incoming_with(listener, tls, tls.etcd_server_config(), None);
             Either::Left(incoming.map(|stream| stream.map(Connection::of_peer)))
         }
         Access::Plaintext { cluster } => {

@@ -20,7 +20,7 @@
 //! | | [`feature`] | the trait through which the kernel calls the features |
 //! | bottom | [`keyring`] | the keys for secrets |
 //! | | [`dir`] | the node's folder and `node.toml` |
-//! | | [`identity`] | the cluster CA, certificates, join tokens, TLS |
+//! | | [`identity`], [`listed`] | the cluster CA, certificates, join tokens, TLS; embedded replicas that share a secret |
 //! | | [`status`] | errors as clients see them |
 //!
 //! A module uses only the rows below it, except that the modules of the middle layer use each other: the context holds
@@ -64,5 +64,6 @@ pub mod gate;
 pub mod health;
 pub mod identity;
 pub mod keyring;
+pub mod listed;
 pub mod status;
 pub mod tasks;

@@ -10,6 +10,7 @@ use futures::{Stream, StreamExt as _, stream};
 use holdfast_kernel::{
     access::Caller,
     identity::tls::{self, NodeTls, PeerStream},
+    listed::greeting::Greeter,
 };
 use hyper_util::rt::TokioIo;
 use tokio::{
@@ -36,9 +37,11 @@ pub(super) struct Local {
 pub(super) fn all(
     listener: TcpListener,
     tls: &NodeTls,
+    greeter: Option<Greeter>,
     locals: mpsc::Receiver<Local>,
 ) -> impl Stream<Item = io::Result<Connection>> + Send + use<> {
-    let network = tls::incoming(listener, tls).map(|stream| stream.map(Connection::Network));
+    let network = tls::incoming_with(listener, tls, tls.server_config(), greeter);
+    let network = network.map(|stream| stream.map(Connection::Network));
     let local = ReceiverStream::new(locals).map(|local| Ok(Connection::Local(local)));
     stream::select(network, local)
 }

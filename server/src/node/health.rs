@@ -61,6 +61,7 @@ impl Health {
         if self.context.closing.is_cancelled() {
             return Err("the node is stopping".to_owned());
         }
+        self.context.check_majority_has_joined()?;
         let (id, replica) = (self.context.id, &self.context.replica);
         let Some(role) = self.context.own_role() else {
             return Err("the node does not know yet that it is a member".to_owned());

@@ -12,7 +12,6 @@ mod runtime;
 mod services;
 
 use std::{
-    collections::BTreeMap,
     io,
     net::SocketAddr,
     sync::{Arc, atomic::Ordering},
@@ -20,12 +19,15 @@ use std::{
 };
 
 use holdfast_client::Client;
-use holdfast_core::TokenDigest;
+use holdfast_core::State;
 use holdfast_kernel::{
     access::Caller,
     api::serving::Running,
     audit::{self, Audit},
-    context::{NodeContext, Parts, clocks::Clocks, generation::Generation, instance::Instance},
+    context::{
+        NodeContext, Parts, clocks::Clocks, generation::Generation, instance::Instance,
+        listed::Listed,
+    },
     dir::{DirError, NodeDir, configuration::NodeConfiguration},
     identity::tls::PeerDialer,
     keyring::Keys,
@@ -134,22 +136,30 @@ impl Node {
     /// Starts the node of a folder: opens its files, binds its ports and starts its services. The first node of a cluster
     /// forms the cluster on its first start. Returns before there is a leader; see [`Node::ready`].
     pub async fn start(dir: NodeDir) -> Result<Self, StartError> {
-        Self::start_or(dir, IfRemoved::Report).await
+        Self::start_or(dir, IfRemoved::Report, None).await
     }
 
-    pub(crate) async fn start_or(dir: NodeDir, if_removed: IfRemoved) -> Result<Self, StartError> {
+    pub(crate) async fn start_or(
+        dir: NodeDir,
+        if_removed: IfRemoved,
+        listed: Option<Listed>,
+    ) -> Result<Self, StartError> {
         metric_help::describe();
         let services = |error: &dyn std::fmt::Display| StartError::Services(error.to_string());
         let runtime = NodeRuntime::new(dir.configuration().worker_threads);
         let runtime = runtime.map_err(|error| services(&error))?;
-        let started = runtime.run(Self::start_here(dir, if_removed)).await;
+        let started = runtime.run(Self::start_here(dir, if_removed, listed)).await;
         let mut node = started.map_err(|error| services(&error))??;
         node.runtime = Some(runtime);
         Ok(node)
     }
 
     /// Starts the node in the current runtime.
-    async fn start_here(dir: NodeDir, if_removed: IfRemoved) -> Result<Self, StartError> {
+    async fn start_here(
+        dir: NodeDir,
+        if_removed: IfRemoved,
+        listed: Option<Listed>,
+    ) -> Result<Self, StartError> {
         let configuration = dir.configuration().clone();
         dir.check_not_fenced()?;
         let keys = Keys::of(&dir)?;
@@ -202,6 +212,7 @@ impl Node {
             clocks,
             keys,
             audit,
+            listed,
             etcd_url: etcd
                 .as_ref()
                 .map_or_else(String::new, |(_, address)| configuration.etcd_url(*address)),
@@ -213,7 +224,7 @@ impl Node {
         // Before the first connection, so that members are recognised by their keys.
         context.trust.follow(&context.replica.store().view());
         let (local, locals) = mpsc::channel(MAX_PENDING_LOCAL_CONNECTIONS);
-        let connections = connection::all(listener, &tls, locals);
+        let connections = connection::all(listener, &tls, context.greeter(), locals);
         let serving = Serving::begin(&context, connections);
         let etcd = etcd.map(|(listener, address)| {
             let tls = (!configuration.etcd_plaintext).then_some(&tls);
@@ -261,13 +272,11 @@ impl Node {
         })
     }
 
-    /// Lets the replicas at these addresses join with the tokens that have these digests.
-    pub(crate) fn admit(&self, replicas: BTreeMap<String, TokenDigest>) {
-        self.context.listed_replicas.get_or_init(|| replicas);
+    pub(crate) fn context(&self) -> &NodeContext {
+        &self.context
     }
 
     /// Runs a task that ends with the node.
-    #[cfg(feature = "programs")]
     pub(crate) fn run_in_background<F>(&self, task: impl FnOnce(Arc<NodeContext>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -347,6 +356,25 @@ impl Node {
                 why,
             }),
         }
+    }
+
+    /// Whether the cluster was founded with this start, or nothing was ever written to it. If the program expects data, its
+    /// disks may not be mounted. Waits for a majority only if this replica has no data.
+    pub async fn is_new_cluster(&self) -> bool {
+        let context = &self.context;
+        if context
+            .listed
+            .iter()
+            .any(|listed| !listed.founders.is_empty())
+        {
+            return true;
+        }
+        let is_empty = || context.read(State::revision) == 0;
+        let deadline = || std::time::Instant::now() + BARRIER_TIMEOUT;
+        while is_empty() && context.barrier(deadline()).await.is_err() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        is_empty()
     }
 
     /// Waits until the node stops unexpectedly, and returns the reason.
@@ -444,7 +472,7 @@ fn timing(configuration: &NodeConfiguration) -> Timing {
     }
 }
 
-async fn bind(address: &str) -> Result<(TcpListener, SocketAddr), StartError> {
+pub(crate) async fn bind(address: &str) -> Result<(TcpListener, SocketAddr), StartError> {
     let unbound = |source| StartError::Listen {
         address: address.to_owned(),
         source,
@@ -458,6 +486,7 @@ async fn bind(address: &str) -> Result<(TcpListener, SocketAddr), StartError> {
 
 const MAX_PENDING_LOCAL_CONNECTIONS: usize = 16;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(5);
 const TRANSFER_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Limit for pending requests at shutdown.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

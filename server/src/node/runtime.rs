@@ -25,7 +25,6 @@ impl NodeRuntime {
     }
 
     /// Runs a task on the threads of the node.
-    #[cfg(feature = "programs")]
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         if let Some(runtime) = &self.0 {
             runtime.spawn(task);

@@ -86,6 +86,7 @@ pub const IDS: &[&str] = &[
     "recovery-unverified",
     "ca-rotation",
     "recovered-elsewhere",
+    "replicas-split",
     "ca-key-missing",
     "operator-key-exposed",
     "recovery-kit-on-node",

@@ -13,11 +13,12 @@ struct Service {
 }
 
 impl Service {
-    fn start(folder: &Folder, name: &str, ports: [u16; 2], token: Option<&str>) -> Self {
+    fn start(folder: &Folder, name: &str, ports: [u16; 2], addresses: &str) -> Self {
         let [http, listen] = ports.map(|port| format!("127.0.0.1:{port}"));
         let mut command = Command::new(binaries::example("embedded_service"));
         command.arg(folder.join(name)).arg(&http).arg(listen);
-        command.args(token);
+        command.env("ADDRESSES", addresses);
+        command.env("CLUSTER_SECRET", "a secret of at least 32 characters");
         let log = folder.join(format!("{name}.log"));
         Self {
             process: Process::spawn(&mut command, &log).unwrap(),
@@ -39,13 +40,13 @@ impl Service {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_services_with_embedded_replicas_survive_the_loss_of_one() {
     let folder = Folder::new().unwrap();
-    let [a, b, c, d, e, f] = ports::free();
-    let mut first = Service::start(&folder, "a", [a, b], None);
-    let token = first.request("POST", "/token", "").await;
-    let second = Service::start(&folder, "b", [c, d], Some(&token));
-    second.request("GET", "/ready", "").await;
-    let token = first.request("POST", "/token", "").await;
-    let third = Service::start(&folder, "c", [e, f], Some(&token));
+    let mut ports = ports::free();
+    ports.sort_unstable();
+    let [a, b, c, d, e, f] = ports;
+    let addresses = [b, d, f].map(|port| format!("127.0.0.1:{port}")).join(",");
+    let mut first = Service::start(&folder, "a", [a, b], &addresses);
+    let second = Service::start(&folder, "b", [c, d], &addresses);
+    let third = Service::start(&folder, "c", [e, f], &addresses);
     third.request("GET", "/ready", "").await;
 
     first.request("PUT", "/greeting", "hello").await;
@@ -73,8 +74,7 @@ async fn three_services_with_embedded_replicas_survive_the_loss_of_one() {
     second.request("PUT", "/greeting", "still here").await;
     assert_eq!(third.request("GET", "/greeting", "").await, "still here");
 
-    // Later starts need only the folder: the token was used.
-    let mut again = Service::start(&folder, "a", [a, b], None);
+    let mut again = Service::start(&folder, "a", [a, b], &addresses);
     assert_eq!(again.request("GET", "/greeting", "").await, "still here");
     again.process.signal(Signal::INT);
     assert!(again.process.wait(TIMEOUT).unwrap().success());

@@ -145,17 +145,3 @@ async fn compare_and_set_loses_no_count() {
     let found = bench.client.get("examples/counter").await.unwrap();
     assert_eq!(found.unwrap().value(), &8i64.into());
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn embed_replica_runs_alone_and_cleans_up() {
-    let folder = Folder::new().unwrap();
-    let [port] = ports::free();
-    let mut command = Command::new(binaries::example("embed_replica"));
-    command
-        .arg(format!("127.0.0.1:{port}"))
-        .env("TMPDIR", folder.path());
-    let said = run(&mut command.into()).await.success();
-    assert_eq!(said, "hello, written at revision 1\n");
-    let left: Vec<_> = fs::read_dir(folder.path()).unwrap().collect();
-    assert!(left.is_empty(), "{left:?}");
-}

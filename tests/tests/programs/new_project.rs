@@ -4,6 +4,7 @@
 //! our patch, our settings of Cargo, nor uncommitted code.
 
 mod billing;
+mod embedded;
 
 use std::{
     env, fs,
@@ -12,10 +13,9 @@ use std::{
     time::Duration,
 };
 
-use holdfast_client::Context;
 use holdfast_tests::{
     harness::{
-        Cluster, Folder, Process, binaries, ports,
+        Cluster, Folder, Process, binaries,
         program::{kvctl, kvctl_with_input, run_for},
         wait,
     },
@@ -69,73 +69,23 @@ async fn first_service_of_the_manual_survives_outages() {
     service.wait_for(&line(50)).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "nightly: builds a project with the newest dependencies"]
-async fn first_embedded_replicas_of_the_manual_survive_outages() {
-    let program = build_example("embedding").await;
-    let line = |seconds: u64| format!("{seconds} s, a password of 7 bytes");
-    let folder = Folder::new().unwrap();
-    let addresses = ports::free::<3>().map(|port| format!("127.0.0.1:{port}"));
-    let secret = hex::encode(rand::random::<[u8; 32]>());
-    let mut replicas = Vec::new();
-    for (name, address) in ["n1", "n2", "n3"].into_iter().zip(&addresses) {
-        let mut replica = Instance::new(&program, folder.join(name));
-        replica.command.envs([
-            ("REPLICA_NAME", name),
-            ("REPLICA_ADDRESS", address),
-            ("CLUSTER_SECRET", &secret),
-            ("CLUSTER_ADDRESSES", &addresses.join(",")),
-        ]);
-        replica.start();
-        replicas.push(replica);
-    }
-    wait_for_all(&replicas, "10 s, a password of 0 bytes").await;
-
-    let context = folder.join("n1/store/context/admin.toml");
-    leader_of_three_voters(&context).await;
-    kvctl(&context, &["grant", "add", "embedded", "revealer"])
-        .await
-        .success();
-    store_configuration(&context, &folder).await;
-    wait_for_all(&replicas, &line(30)).await;
-    kvctl(&context, &["put", KEY, "40"]).await.success();
-    wait_for_all(&replicas, &line(40)).await;
-
-    Context::set_endpoints(&context, &addresses).unwrap();
-    let leader = folder.join(leader_of_three_voters(&context).await);
-    replicas.retain(|replica| replica.folder != leader);
-    assert_eq!(replicas.len(), 2);
-    kvctl(&context, &["put", KEY, "50"]).await.success();
-    wait_for_all(&replicas, &line(50)).await;
-
-    // Replicas record a commit with the next write or after a pause. The kill must not come before both.
-    kvctl(&context, &["put", "other", "1"]).await.success();
-
-    // Only its own replica, first without the cache and then with it.
-    replicas.truncate(1);
-    let last = &mut replicas[0];
-    last.kill();
-    last.delete_cache();
-    last.start();
-    last.wait_for(&line(50)).await;
-    last.wait_for_cache().await;
-    last.kill();
-    last.start();
-    last.wait_for(&line(50)).await;
+/// The code of a guide in one language.
+fn code_blocks(guide: &str, language: &str) -> Vec<String> {
+    let page = Page::read(format!("docs/guides/{guide}.md"));
+    let blocks = page::blocks(&page.text).into_iter();
+    let blocks = blocks.filter(|block| block.language.starts_with(language));
+    blocks.map(|block| block.lines.join("\n")).collect()
 }
 
-/// Builds the first example of a page with the page's dependencies, and returns the program.
+/// Builds the first example of a guide, and returns the program.
 async fn build_example(name: &str) -> PathBuf {
-    let page = Page::read(format!("docs/guides/{name}.md"));
-    let blocks = page::blocks(&page.text);
-    let first = |language| {
-        let block = blocks
-            .iter()
-            .find(|block| block.language.starts_with(language));
-        block.unwrap().lines.join("\n")
-    };
+    build_project(name, &code_blocks(name, "rust")[0]).await
+}
+
+/// Builds and tests a program with the dependencies of a guide, and returns the program.
+async fn build_project(name: &str, main: &str) -> PathBuf {
     let source = format!(r#"git = "file://{}""#, page::root().display());
-    let dependencies = first("toml").replace(r#"git = "URL""#, &source);
+    let dependencies = code_blocks(name, "toml")[0].replace(r#"git = "URL""#, &source);
     let manifest = format!("[package]\nname = \"{name}\"\nedition = \"2024\"\n\n{dependencies}\n");
 
     let project = Folder::new().unwrap();
@@ -143,14 +93,19 @@ async fn build_example(name: &str) -> PathBuf {
     assert!(!project.path().starts_with(page::root()));
     fs::write(project.join("Cargo.toml"), manifest).unwrap();
     fs::create_dir(project.join("src")).unwrap();
-    fs::write(project.join("src/main.rs"), first("rust")).unwrap();
+    fs::write(project.join("src/main.rs"), main).unwrap();
 
     let target = binaries::profile_folder().with_file_name("new-projects");
+    for command in ["build", "test"] {
+        run_cargo(command, project.path(), &target).await;
+    }
+    target.join("debug").join(name)
+}
+
+async fn run_cargo(command: &str, project: &Path, target: &Path) {
     let mut cargo = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    cargo.current_dir(project.path());
-    cargo
-        .args(["build", "--quiet", "--target-dir"])
-        .arg(&target);
+    cargo.current_dir(project);
+    cargo.args([command, "--quiet", "--target-dir"]).arg(target);
     // Saves minutes and gigabytes.
     cargo.env("CARGO_PROFILE_DEV_DEBUG", "false");
     // Cargo has passed the variables of our settings to this test.
@@ -161,7 +116,6 @@ async fn build_example(name: &str) -> PathBuf {
     let built = run_for(&mut cargo.into(), BUILD_TIMEOUT).await;
     assert!(!built.stderr.contains("warning"), "{}", built.stderr);
     built.success();
-    target.join("debug").join(name)
 }
 
 /// Imports a settings file with the section `billing`, and adds a secret.
@@ -190,36 +144,28 @@ async fn leader_of_three_voters(context: &Path) -> String {
     leader.await.unwrap()
 }
 
-async fn wait_for_all(instances: &[Instance], line: &str) {
-    for instance in instances {
-        instance.wait_for(line).await;
-    }
-}
-
 /// An example with its working folder. Dropping it kills the process.
 struct Instance {
     command: Command,
     folder: PathBuf,
     process: Option<Process>,
-    starts: usize,
 }
 
 impl Instance {
     fn new(program: &Path, folder: PathBuf) -> Self {
-        fs::create_dir(&folder).unwrap();
+        fs::create_dir_all(&folder).unwrap();
         let mut command = Command::new(program);
         command.current_dir(&folder);
         Self {
             command,
             folder,
             process: None,
-            starts: 0,
         }
     }
 
     fn start(&mut self) {
-        self.starts += 1;
-        let log = self.folder.join(format!("start-{}.log", self.starts));
+        let mut logs = (1..).map(|start| self.folder.join(format!("start-{start}.log")));
+        let log = logs.find(|log| !log.exists()).unwrap();
         self.process = Some(Process::spawn(&mut self.command, &log).unwrap());
     }
 

@@ -116,6 +116,12 @@ impl NodeContext {
         let bytes = Bytes::from(command.encode_to_vec());
         check_size(bytes.len())?;
         let founds = matches!(command.body, Some(Wire::ClusterInit(_)));
+        // The commands of nodes go on, because they let the majority join.
+        if let Err(why) = self.check_majority_has_joined()
+            && !command.author.starts_with("node/")
+        {
+            return Err(Reason::NoQuorum.status(why).into());
+        }
         parse(command)?;
         if !founds {
             self.founded()?;

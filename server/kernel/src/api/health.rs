@@ -16,10 +16,12 @@ pub async fn report(
     set_all(&health, services, ServingStatus::NotServing).await;
     let mut leaderships = context.replica.leadership();
     let mut quorum = context.quorum.subscribe();
+    let mut list_status = context.list_status.subscribe();
     loop {
+        let awaits_majority = list_status.borrow_and_update().awaits_majority;
         let has_quorum = *quorum.borrow_and_update();
         let serves = leaderships.borrow_and_update().leader.is_some() && has_quorum;
-        let status = if serves {
+        let status = if serves && !awaits_majority {
             ServingStatus::Serving
         } else {
             ServingStatus::NotServing
@@ -28,6 +30,7 @@ pub async fn report(
         tokio::select! {
             changed = leaderships.changed() => if changed.is_err() { break },
             changed = quorum.changed() => if changed.is_err() { break },
+            changed = list_status.changed() => if changed.is_err() { break },
             _ = context.fence.raised() => break,
             () = context.closing.cancelled() => break,
         }

@@ -5,6 +5,7 @@ pub const RANGE: &str = "holdfast.v1.Kv/Range";
 pub const APPROVE: &str = "holdfast.v1.Kv/Approve";
 pub const WATCH: &str = "holdfast.v1.Watch/Watch";
 pub const JOIN: &str = "holdfast.v1.Cluster/Join";
+pub const REMOVE: &str = "holdfast.v1.Cluster/Remove";
 pub const SECRET_PUT: &str = "holdfast.v1.Secrets/Put";
 pub const REVEAL: &str = "holdfast.v1.Secrets/Reveal";
 pub const SECRET_DESTROY: &str = "holdfast.v1.Secrets/Destroy";

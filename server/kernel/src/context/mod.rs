@@ -14,6 +14,7 @@ pub mod generation;
 pub(crate) mod in_flight;
 pub mod instance;
 pub mod leader;
+pub mod listed;
 pub(crate) mod outage;
 pub mod peers;
 pub mod range_counts;
@@ -25,15 +26,14 @@ pub(crate) mod stalls;
 pub(crate) mod traffic;
 
 use std::{
-    collections::BTreeMap,
     sync::{
-        Arc, OnceLock,
+        Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
     },
     time::{Duration, Instant, SystemTime},
 };
 
-use holdfast_core::{Role, State, TokenDigest};
+use holdfast_core::{Role, State};
 use holdfast_proto::{NodeId, NodeName, peer::v1::node_client::NodeClient, v1};
 use holdfast_raft::{Leadership, PeerNode, Replica};
 use tokio::sync::watch;
@@ -69,6 +69,7 @@ pub struct NodeContext {
     pub etcd_url: Arc<str>,
     pub instance: Instance,
     pub generation: generation::Generation,
+    pub listed: Option<listed::Listed>,
 
     // Its components.
     pub replica: Replica,
@@ -92,8 +93,6 @@ pub struct NodeContext {
     /// [`Replica::membership_index`], as of a moment ago.
     pub(crate) members_version: AtomicU64,
     pub in_flight: InFlight,
-    /// For replicas that share a secret: the digest of the join token of each address.
-    pub listed_replicas: OnceLock<BTreeMap<String, TokenDigest>>,
 
     // Its health.
     pub fence: Fence,
@@ -101,6 +100,7 @@ pub struct NodeContext {
     pub quorum: watch::Sender<bool>,
     /// Whether the node has looked for a majority in vain. Unlike `quorum`, it tells that from not having looked yet.
     pub lacks_quorum: Arc<AtomicBool>,
+    pub(crate) list_status: watch::Sender<listed::ListStatus>,
     pub outage: Outage,
     pub observed: Observations,
     /// What needed attention a moment ago.
@@ -131,6 +131,7 @@ pub struct Parts {
     pub authority: Option<CertificateAuthority>,
     pub instance: Instance,
     pub generation: generation::Generation,
+    pub listed: Option<listed::Listed>,
     pub clocks: Clocks,
     pub keys: Keys,
     pub audit: Audit,
@@ -140,6 +141,11 @@ pub struct Parts {
 impl NodeContext {
     pub fn new(parts: Parts) -> Self {
         let configuration = parts.dir.configuration();
+        let list_status = parts.listed.as_ref().map(|listed| listed::ListStatus {
+            awaits_majority: parts.dir.awaits_majority(),
+            missing: listed.list.others().cloned().collect(),
+            foreign: Vec::new(),
+        });
         Self {
             cluster: configuration.cluster_id.as_str().into(),
             id: configuration.id,
@@ -162,7 +168,8 @@ impl NodeContext {
             fence: Fence::down(),
             quorum: watch::Sender::new(false),
             lacks_quorum: Arc::default(),
-            listed_replicas: OnceLock::new(),
+            listed: parts.listed,
+            list_status: watch::Sender::new(list_status.unwrap_or_default()),
             outage: Outage::default(),
             members_version: AtomicU64::new(0),
             observed: Observations::default(),

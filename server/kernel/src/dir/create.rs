@@ -83,8 +83,7 @@ impl UnfinishedDir {
         let key = if resumed {
             read_key(&key_path)?
         } else {
-            let note = toml::to_string(&Note { maker }).expect("one word is TOML");
-            write(&path.join(UNFINISHED), note.as_bytes())?;
+            write_note(path, maker)?;
             write_key(path)?
         };
         Ok(Self {
@@ -92,6 +91,19 @@ impl UnfinishedDir {
             lock,
             key,
         })
+    }
+
+    /// Gives up what was interrupted in a folder, so that `maker` begins there with a new key. Leaves other folders alone.
+    #[doc(hidden)]
+    pub fn start_over(path: &Path, maker: Maker) -> Result<(), DirError> {
+        if !matches!(inspect(path)?, Found::Unfinished(_)) {
+            return Ok(());
+        }
+        let _lock = DirLock::take(path)?;
+        for folder in [TLS, CONTEXT, DATA] {
+            remove_folder(&path.join(folder))?;
+        }
+        write_note(path, maker)
     }
 
     /// The node's key, already on disk.
@@ -129,12 +141,7 @@ impl UnfinishedDir {
     #[doc(hidden)]
     pub fn data(&self) -> Result<PathBuf, DirError> {
         let data = self.path.join(DATA);
-        match std::fs::remove_dir_all(&data) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(files::failed("could not empty", &data)(error));
-            }
-            _ => {}
-        }
+        remove_folder(&data)?;
         files::create_private_folder(&data)?;
         Ok(data)
     }
@@ -233,6 +240,20 @@ fn read_note(path: &Path) -> Result<Option<Note>, DirError> {
     toml::from_str(&text)
         .map(Some)
         .map_err(|_| foreign(path, vec![UNFINISHED.to_owned()]))
+}
+
+fn write_note(path: &Path, maker: Maker) -> Result<(), DirError> {
+    let note = toml::to_string(&Note { maker }).expect("one word is TOML");
+    write(&path.join(UNFINISHED), note.as_bytes())
+}
+
+fn remove_folder(path: &Path) -> Result<(), DirError> {
+    match std::fs::remove_dir_all(path) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(files::failed("could not empty", path)(error))
+        }
+        _ => Ok(()),
+    }
 }
 
 fn read_key(path: &Path) -> Result<NodeKey, DirError> {

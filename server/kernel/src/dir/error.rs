@@ -24,7 +24,7 @@ pub enum DirError {
         source: io::Error,
     },
     /// Another process uses it.
-    #[error("{path} is in use by another kvd{}; stop that one first", process(*.pid))]
+    #[error("{path} is in use by another kvd or embedded replica{}; stop that one first", process(*.pid))]
     InUse {
         /// The folder.
         path: PathBuf,
@@ -50,8 +50,8 @@ pub enum DirError {
     },
     /// It already has a node.
     #[error(
-        "{path} already contains node {name} of cluster {cluster}; start it with `kvd run --dir`, \
-         or give another folder"
+        "{path} already contains node {name} of cluster {cluster}; start it with `kvd run --dir` or \
+         `Embedded::start`, or give another folder"
     )]
     Occupied {
         /// The folder.
@@ -64,7 +64,8 @@ pub enum DirError {
     /// The command that creates the folder was interrupted.
     #[error(
         "`kvd {maker}` was interrupted in {path}; run that command again to finish, \
-         or delete the folder and start over"
+         or `Embedded::{}` in a program, or delete the folder and start over",
+        if *maker == Maker::Restore { "restore" } else { "start" }
     )]
     Unfinished {
         /// The folder.
@@ -106,7 +107,7 @@ restore the folder of this node"
     #[error(
         "the data of node {name} is missing in {path}; the node must not start again with id {id}, because it \
          could vote twice in one term. Restore the folder, or run `kvctl member remove {name}` and \
-         `kvd join` with a new folder"
+         `kvd join` with a new folder; a program calls `Embedded::replace` with an empty folder"
     )]
     LostData {
         /// The data folder.

@@ -4,6 +4,7 @@
 //! node.toml           settings and the format version; written last, so it marks a complete folder
 //! peers.toml          only after the cluster has moved: new addresses of its peers
 //! unfinished.toml     only while `kvd init`, `kvd join` or `kvd restore` runs, or after it was interrupted
+//! awaits-majority     only while an embedded replica refuses writes, because most of its list has not joined its cluster
 //! lock                locked by the process that uses the folder
 //! tls/                ca.crt, ca.key, node.crt, node.key; keys under the node's protector. During a rotation of the cluster CA
 //!                     also next/, with the certificates of the next CA
@@ -196,12 +197,34 @@ impl NodeDir {
         !self.data().join(STARTED).exists()
     }
 
+    /// Whether the store has a log. Without one, the node cannot have accepted a write.
+    #[doc(hidden)]
+    pub fn has_log(&self) -> bool {
+        fs::read_dir(self.data().join("log")).is_ok_and(|mut log| log.next().is_some())
+    }
+
     /// Records that the node has served. From now on, missing data means lost data.
     pub fn mark_started(&self) -> Result<(), DirError> {
         if !self.is_first_start() {
             return Ok(());
         }
         files::write_atomically(&self.data().join(STARTED), b"", files::Mode::Private)
+    }
+
+    /// Whether a listed replica refuses writes until a majority of its list has joined its cluster.
+    #[doc(hidden)]
+    pub fn awaits_majority(&self) -> bool {
+        self.path.join(AWAITS_MAJORITY).exists()
+    }
+
+    #[doc(hidden)]
+    pub fn set_awaits_majority(&self, awaits: bool) -> Result<(), DirError> {
+        let path = self.path.join(AWAITS_MAJORITY);
+        if awaits {
+            files::write_atomically(&path, b"", files::Mode::Private)
+        } else {
+            files::remove(&path)
+        }
     }
 
     /// Records that the node's state diverged, so that it does not start again.
@@ -241,8 +264,7 @@ impl NodeDir {
         if self.superseded_by()?.is_none() {
             self.check_not_fenced()?;
         }
-        let log_is_there = fs::read_dir(data.join("log")).is_ok_and(|mut log| log.next().is_some());
-        if !self.is_first_start() && !log_is_there {
+        if !self.is_first_start() && !self.has_log() {
             return Err(lost());
         }
         Ok(())
@@ -340,6 +362,7 @@ const BACKUPS: &str = "backups";
 pub const DATA: &str = "data";
 const DATA_MARK: &str = "node";
 const STARTED: &str = "started";
+const AWAITS_MAJORITY: &str = "awaits-majority";
 const FENCED: &str = "fenced";
 
 #[cfg(test)]

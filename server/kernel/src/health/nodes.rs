@@ -26,6 +26,7 @@ pub(super) fn problems(status: &v1::StatusResponse) -> Vec<Finding> {
     }
     for (member, row) in rows(status) {
         findings.extend(reported(&member.name, row));
+        findings.extend(split(&member.name, row));
         // A fork has a finding of its own.
         if row.report.iter().all(|it| it.forked_from.is_empty()) {
             findings.extend(lagging(member, row, &status.heard));
@@ -114,6 +115,20 @@ fn quorum(status: &v1::StatusResponse) -> Option<Finding> {
         description,
         solution,
     ))
+}
+
+/// Embedded replicas that were meant to be one cluster, and are not.
+fn split(name: &str, row: &v1::MemberStatus) -> Option<Finding> {
+    let problem = &row.report.as_ref()?.list_problem;
+    let description = format!("{name}: {problem}");
+    let finding = Finding::new(
+        "replicas-split",
+        Critical,
+        name,
+        description,
+        "kvctl member list",
+    );
+    (!problem.is_empty()).then_some(finding)
 }
 
 /// A removed member cannot stop the cluster, because its disk may be in the wrong hands.

@@ -30,6 +30,7 @@ pub fn local(context: &NodeContext) -> v1::StatusResponse {
             .then(|| nodes::NO_LEADER.to_owned()),
     );
     problems.extend(context.outage.problem());
+    problems.extend(context.list_status.borrow().problem());
     problems.extend(context.audit.problem());
     problems.extend(descriptions(cluster::problems(
         &state,
@@ -326,6 +327,7 @@ fn own_report(context: &NodeContext) -> v1::NodeReport {
             let now_ms = replica.now_ms();
             context.read(|state| context.observed.refused.own(state, now_ms))
         },
+        list_problem: context.list_status.borrow().problem().unwrap_or_default(),
         exposes_context: dir.exposes_context(),
         reads: context.observed.traffic.reads(),
         writes: context.observed.traffic.writes(),

@@ -14,6 +14,7 @@ pub(crate) mod divergence;
 pub(crate) mod generation;
 pub(crate) mod keyring;
 pub(crate) mod leader;
+pub(crate) mod listed;
 pub mod membership;
 pub(crate) mod monitoring;
 pub(crate) mod quorum;
@@ -38,6 +39,7 @@ pub fn start(context: &Arc<NodeContext>, tls: NodeTls, tasks: &TaskTracker) {
     tasks.spawn(membership::run(context.clone()));
     tasks.spawn(quorum::run(context.clone()));
     tasks.spawn(addresses::run(context.clone(), dir.clone()));
+    tasks.spawn(listed::run(context.clone()));
     tasks.spawn(clocks::run(context.clone()));
     tasks.spawn(keyring::run(context.clone()));
     tasks.spawn(monitoring::run(context.clone()));

@@ -31,8 +31,8 @@ struct BackupKey {
     /// Accept only backups of the cluster with this CA: its ca.crt
     #[arg(long, value_name = "FILE")]
     authority: Option<PathBuf>,
-    /// File with the recovery shares, one per line; - for standard input. Without it, a prompt asks for them if
-    /// they are needed
+    /// File with the recovery shares, one per line, or with the recovery secret of a program; - for standard input.
+    /// Without it, a prompt asks for them if they are needed
     #[arg(long, value_name = "FILE", conflicts_with = "node_dir")]
     shares_file: Option<PathBuf>,
     /// Folder of a node that was a member when the backup was made, instead of shares

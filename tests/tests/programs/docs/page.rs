@@ -46,10 +46,11 @@ pub(crate) fn all() -> Vec<Page> {
     paths.iter().map(Page::read).collect()
 }
 
-/// The pages in `docs/guides`, by name.
+/// The pages in `docs/guides` that use our programs, by name. `new_project` runs the guide about embedding.
 pub(crate) fn guides() -> Vec<Page> {
     let mut guides = all();
     guides.retain(|page| page.path.starts_with("docs/guides"));
+    guides.retain(|page| !page.path.ends_with("embedding.md"));
     guides.sort_by(|one, other| one.path.cmp(&other.path));
     guides
 }

@@ -194,7 +194,7 @@ fn check_name_is_free(
         match others.find(|other| other.name == *name) {
             None => Ok(()),
             Some(other) => Err(Reason::NameTaken.status(format!(
-                "member {} already has the name {name}; choose another name with --name, or remove that member first",
+                "member {} already has the name {name}; choose another name with --name or `Embedded::name`, or remove that member first",
                 other.id
             ))),
         }

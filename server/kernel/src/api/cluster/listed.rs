@@ -1,23 +1,31 @@
 //! Admits embedded replicas that derive their join tokens from a shared secret and a list of addresses.
 //!
-//! Each address joins once, and once more after each ordinary removal of its member. A compromised member knows the secret, so
-//! the secret admits nobody after the cluster CA was replaced.
+//! An address joins if it has no member: at first, after an ordinary removal, and after a recovery or a restore. It replaces its
+//! member only if the replica that answers there asks for it. A compromised member knows the secret, so the secret admits nobody
+//! after the cluster CA was replaced.
 
 use std::{sync::atomic::Ordering, time::Instant};
 
 use bytes::Bytes;
-use holdfast_core::{State, TokenDigest};
+use holdfast_core::{Member, State, TokenDigest};
 use holdfast_proto::{NodeId, log::v1 as log, v1};
 use tonic::Status;
 
+use super::removal;
 use crate::{
     admission::Body,
+    audit::{Entry, action},
     context::NodeContext,
     identity::PublicKey,
+    listed::{
+        Founding, ReplicaList,
+        greeting::{self, Stage},
+    },
     status::{Reason, invalid},
+    tasks::membership,
 };
 
-/// Registers the token of a listed replica that joins for the first time, or says why it cannot join. Ignores other tokens.
+/// Registers the token of a listed replica, or says why it cannot join. Ignores other tokens.
 pub(super) async fn prepare_join(
     context: &NodeContext,
     digest: TokenDigest,
@@ -25,8 +33,11 @@ pub(super) async fn prepare_join(
     key: &PublicKey,
     deadline: Instant,
 ) -> Result<(), Status> {
-    let mut listed = context.listed_replicas.get().into_iter().flatten();
-    let Some((listed_address, _)) = listed.find(|(_, known)| **known == digest) else {
+    let Some(list) = context.listed.as_ref().map(|listed| &listed.list) else {
+        return Ok(());
+    };
+    let has_token = |listed: &&String| list.token_digest(listed) == Some(digest);
+    let Some(listed_address) = list.addresses.iter().find(has_token) else {
         return Ok(());
     };
     if listed_address != address {
@@ -39,27 +50,90 @@ pub(super) async fn prepare_join(
     let state = context.replica.store().view();
     if has_replaced_ca(&state) {
         return Err(Reason::NotPossible.status(
-            "the cluster CA was replaced, so the bootstrap secret admits no replica; join with a token of `kvctl member token`",
+            "the cluster CA was replaced, so the shared secret admits no replica; pass a token of `client.cluster().create_token` or \
+             `kvctl member token` to `Embedded::join`",
         ));
+    }
+    if context.is_removed(key.der()) {
+        return Err(Reason::TokenInvalid.status("the member of this interrupted join was removed"));
     }
     let members = state.members().filter(|it| *it.address == *address);
     let Some(member) = members.max_by_key(|it| (!it.removed, it.id)) else {
         return register(context, digest, FIRST_JOIN_MS, deadline).await;
     };
-    let name = &member.name;
-    match member.removed {
+    if member.public_key == *key.der() {
         // A repeated request.
-        false if member.public_key == *key.der() => Ok(()),
-        false => Err(Reason::NameTaken.status(format!(
-            "{address} is already the member {name}, so this replica has lost its folder, or was started with another one. If the \
-             folder is lost, run `kvctl member remove {name}` and start the program again"
-        ))),
-        true if is_registered(context, digest) => Ok(()),
-        true => Err(Reason::NotPossible.status(format!(
-            "{address} was the member {name}, which was removed. To admit it again, repeat `kvctl member remove {name}`, and \
-             start the program within a day"
-        ))),
+        return Ok(());
     }
+    if member.removed && is_registered(context, digest) {
+        return Ok(());
+    }
+    // Only a recovery and a restore remove members without a record.
+    let was_left_behind = member.removed && member.removal.is_none();
+    if !was_left_behind && !is_given_up(context, list, member).await {
+        return Err(refusal(list, member));
+    }
+    register(context, digest, FIRST_JOIN_MS, deadline).await?;
+    if !member.removed {
+        remove_lost(context, member, deadline).await?;
+    }
+    Ok(())
+}
+
+/// Asks the member's own address, so that the secret alone cannot displace a member.
+async fn is_given_up(context: &NodeContext, list: &ReplicaList, member: &Member) -> bool {
+    if list.founding == Founding::Alone {
+        return false;
+    }
+    let should_vote = !member.removed && member.role.votes();
+    match greeting::ask(list, &member.address).await.stage() {
+        Some(Stage::Replacing) => true,
+        // Its earlier join was never completed, so nothing is lost.
+        Some(Stage::Joining) => {
+            should_vote && !context.replica.status().voters.contains(&member.id)
+        }
+        _ => false,
+    }
+}
+
+async fn remove_lost(
+    context: &NodeContext,
+    member: &Member,
+    deadline: Instant,
+) -> Result<(), Status> {
+    let id = member.id;
+    removal::release_vote(context, id, deadline).await?;
+    let entry = Entry::by(context.author(), action::REMOVE)
+        .target(format!("member {id}"))
+        .reason("the replica at its address has lost its folder");
+    context.audit.record(entry).await?;
+    let body = Body::MemberRemove(log::MemberRemove {
+        id: id.0,
+        heard_at_ms: 0,
+    });
+    context
+        .propose_own(context.author(), String::new(), body, deadline)
+        .await?;
+    context.barrier(deadline).await?;
+    membership::wait_until(context, deadline, |now| !now.voters.contains(&id)).await
+}
+
+fn refusal(list: &ReplicaList, member: &Member) -> Status {
+    let Member { name, address, .. } = member;
+    let call = match list.founding {
+        Founding::Unanimous => "`Embedded::replace` before the start",
+        Founding::Alone => "`client.cluster().remove` on another replica",
+    };
+    if member.removed {
+        return Reason::NotPossible.status(format!(
+            "{address} was the member {name}, which was removed. To admit it again, call {call}, or repeat `kvctl member remove \
+             {name}` and start the program within a day"
+        ));
+    }
+    Reason::NameTaken.status(format!(
+        "{address} is already the member {name}, so this replica has lost its folder, or its disk is not mounted. If the folder \
+         is lost, call {call}, or run `kvctl member remove {name}` and start the program again"
+    ))
 }
 
 /// Precedes the ordinary removal of a member. If its address is listed, a replica with a new folder can then take its place.
@@ -70,11 +144,7 @@ pub(super) async fn allow_return(
 ) -> Result<(), Status> {
     let digest = context.read(|state| {
         let member = state.member(id).filter(|_| !has_replaced_ca(state))?;
-        context
-            .listed_replicas
-            .get()?
-            .get(&*member.address)
-            .copied()
+        context.listed.as_ref()?.list.token_digest(&member.address)
     });
     match digest {
         Some(digest) => register(context, digest, RETURN_MS, deadline).await,

@@ -63,7 +63,7 @@ pub(super) const METHODS: &[Method] = &[
     Method::new(action::JOIN, Required::Open),
     Method::new("holdfast.v1.Cluster/Promote", cluster(AdminMembers)).admin(acts::PROMOTE),
     Method::new("holdfast.v1.Cluster/Demote", cluster(AdminMembers)).admin(acts::DEMOTE),
-    Method::new("holdfast.v1.Cluster/Remove", cluster(AdminMembers))
+    Method::new(action::REMOVE, cluster(AdminMembers))
         .admin(acts::REMOVE)
         .repeatable(),
     Method::new("holdfast.v1.Cluster/TransferLeader", cluster(AdminMembers))

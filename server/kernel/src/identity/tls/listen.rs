@@ -25,7 +25,10 @@ use super::{
     CertificateStatus, ClientCertificate, NodeTls, Peer, Trust, TrustSource, Verified, client,
     turns::{Queues, RenewsLeases},
 };
-use crate::identity::{Identity, public_key_of};
+use crate::{
+    identity::{Identity, public_key_of},
+    listed::greeting::Greeter,
+};
 
 /// A connection with the verified identity of its client.
 ///
@@ -103,19 +106,26 @@ pub fn incoming(
     listener: TcpListener,
     tls: &NodeTls,
 ) -> impl Stream<Item = io::Result<PeerStream>> + Send + use<> {
-    incoming_with(listener, tls, tls.server_config())
+    incoming_with(listener, tls, tls.server_config(), None)
 }
 
-/// Like [`incoming`], with another configuration of the same node.
+/// Like [`incoming`], with another configuration of the same node. A greeter answers the connections that ask for it.
 #[doc(hidden)]
 pub fn incoming_with(
     listener: TcpListener,
     tls: &NodeTls,
     config: Arc<rustls::ServerConfig>,
+    greeter: Option<Greeter>,
 ) -> impl Stream<Item = io::Result<PeerStream>> + Send + use<> {
     let acceptor = TlsAcceptor::from(config);
     let (sender, receiver) = mpsc::channel(BACKLOG);
-    tokio::spawn(accept(listener, acceptor, tls.trust().clone(), sender));
+    tokio::spawn(accept(
+        listener,
+        acceptor,
+        tls.trust().clone(),
+        greeter,
+        sender,
+    ));
     ReceiverStream::new(receiver)
 }
 
@@ -123,6 +133,7 @@ async fn accept(
     listener: TcpListener,
     acceptor: TlsAcceptor,
     trust: Arc<Trust>,
+    greeter: Option<Greeter>,
     sender: mpsc::Sender<io::Result<PeerStream>>,
 ) {
     let handshakes = Arc::new(Semaphore::new(MAX_HANDSHAKES));
@@ -147,7 +158,15 @@ async fn accept(
         };
         let (acceptor, trust, sender) = (acceptor.clone(), trust.clone(), sender.clone());
         let queues = queues.clone();
+        let greeter = greeter.clone();
         tokio::spawn(async move {
+            let stream = match greeter {
+                Some(greeter) => greeter.intercept(stream).await,
+                None => Ok(Some(stream)),
+            };
+            let Ok(Some(stream)) = stream else {
+                return;
+            };
             match tokio::time::timeout(
                 HANDSHAKE_TIMEOUT,
                 handshake(acceptor, trust, queues, stream, address),

@@ -21,7 +21,7 @@ pub enum RecoverError {
     /// The node has never served, or was removed.
     #[error(
         "this node has not received the data yet, or was removed from the cluster; nothing was changed; recover \
-         another survivor, or use `kvd restore --keep-identity`"
+         another survivor, or use `kvd restore --keep-identity` or `Embedded::restore`"
     )]
     NotMember,
     /// The secrets would be lost.
@@ -33,7 +33,7 @@ pub enum RecoverError {
     /// Enough voters are left.
     #[error(
         "the cluster still has a quorum with {answering}, and needs no recovery; nothing was changed; start its \
-         nodes, and remove lost ones with `kvctl member remove`; if they have only just failed, repeat this"
+         nodes, and remove lost ones with `kvctl member remove` or `Embedded::replace`; if they have only just failed, repeat this"
     )]
     QuorumAnswers {
         /// The names of the members that answer.
@@ -42,7 +42,7 @@ pub enum RecoverError {
     /// Another survivor would lose less.
     #[error(
         "{node} answers and has newer data, up to revision {revision}; nothing was changed; stop {node}, and run `kvd \
-         recover` there"
+         recover` or `Embedded::recover` there"
     )]
     NewerLog {
         /// Its name.
@@ -53,7 +53,7 @@ pub enum RecoverError {
     /// A later generation runs.
     #[error(
         "the cluster was recovered on {node} at {at}, and answers; nothing was changed; empty this folder, and join \
-         that cluster with a new token"
+         that cluster with a new token or with `Embedded::cluster`"
     )]
     AlreadyRecovered {
         /// Where.
@@ -64,7 +64,7 @@ pub enum RecoverError {
     /// The log or the snapshot cannot be read.
     #[error(
         "the data of this node cannot be read; nothing was changed; recover another survivor, or use `kvd restore \
-         --keep-identity`"
+         --keep-identity` or `Embedded::restore`"
     )]
     Damaged(#[from] holdfast_raft::StartError),
     /// The new data could not be written.

@@ -1,6 +1,4 @@
-//! Replicas in this process: found, joined, dropped and started again.
-
-#![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
+//! Replicas that start with `found` and `join`, or with `bootstrap`.
 
 use std::{collections::BTreeMap, net::TcpListener, path::Path, time::Duration};
 
@@ -10,12 +8,7 @@ use holdfast_server::{
     node::Node,
 };
 
-const TIMEOUT: Duration = Duration::from_secs(60);
-
-fn free_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    listener.local_addr().unwrap().to_string()
-}
+use crate::site::{SECRET, TIMEOUT, free_address};
 
 async fn first(folder: &Path) -> Node {
     let node = Embedded::new(folder.join("n1"))
@@ -113,7 +106,6 @@ async fn secrets_need_a_recovery_key_and_no_other_program() {
 
 #[tokio::test]
 async fn identically_deployed_replicas_form_one_cluster_and_replace_a_lost_folder() {
-    const SECRET: &str = "a secret of at least 32 characters, random in reality";
     let folder = tempfile::tempdir().unwrap();
     let addresses = [free_address(), free_address(), free_address()];
     let replica = |index: usize| {

@@ -1,0 +1,237 @@
+//! What a listed replica says about itself, also before it has a certificate.
+//!
+//! The caller connects to the replica's port, and sends [`REQUEST`] and a random challenge. The replica answers with its
+//! [`Greeting`], encrypted with the shared secret and bound to the challenge. So an answer proves the secret, cannot be
+//! replayed, and tells a stranger nothing.
+
+use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use holdfast_seal::{OsRandom, SymmetricKey, transit};
+use serde::{Deserialize, Serialize};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::TcpStream,
+    time::timeout,
+};
+
+use super::ReplicaList;
+use crate::identity::tls::{
+    self, dial,
+    verify::{DerivedCluster, Verifier},
+};
+
+/// What a replica says about itself.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Greeting {
+    /// Its own address.
+    pub address: String,
+    /// The addresses of all replicas, according to its settings.
+    pub list: Vec<String>,
+    pub stage: Stage,
+}
+
+/// How far a replica has come.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Stage {
+    /// Its folder has been empty since the start that has this random number.
+    Empty {
+        start: u64,
+    },
+    /// It has begun to join, so a cluster exists or has existed.
+    Joining,
+    /// It has lost its folder, and asks to replace the member at its address.
+    Replacing,
+    Member(Cluster),
+}
+
+/// The cluster of a member.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cluster {
+    pub id: String,
+    pub ca_pin: [u8; 32],
+    /// Whether the member has the key of the CA, and reaches a leader with a majority.
+    pub can_admit: bool,
+    /// The starts of the empty replicas that have agreed to the founding, if the member's own start is one of them.
+    pub founders: Vec<u64>,
+}
+
+/// What was found at an address.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Replica(Greeting),
+    /// A replica or a node that does not prove the secret.
+    Stranger,
+    /// Why there is no answer. That says nothing about the replica.
+    Silent(String),
+}
+
+/// The answers of the other replicas, by address.
+pub type Answers = BTreeMap<String, Answer>;
+
+/// Answers for this replica.
+#[derive(Clone)]
+pub struct Greeter {
+    pub list: ReplicaList,
+    pub stage: Arc<dyn Fn() -> Stage + Send + Sync>,
+}
+
+impl Answer {
+    pub fn stage(&self) -> Option<&Stage> {
+        match self {
+            Self::Replica(greeting) => Some(&greeting.stage),
+            Self::Stranger | Self::Silent(_) => None,
+        }
+    }
+
+    pub fn cluster(&self) -> Option<&Cluster> {
+        match self.stage()? {
+            Stage::Member(cluster) => Some(cluster),
+            Stage::Empty { .. } | Stage::Joining | Stage::Replacing => None,
+        }
+    }
+}
+
+impl Greeter {
+    /// Answers if a new connection asks for a greeting. Returns any other connection unread.
+    pub async fn intercept(&self, mut stream: TcpStream) -> io::Result<Option<TcpStream>> {
+        let mut request = [0; REQUEST.len()];
+        timeout(TIMEOUT, stream.peek(&mut request[..1])).await??;
+        if request[0] != REQUEST[0] {
+            return Ok(Some(stream));
+        }
+        let mut challenge = Challenge::default();
+        timeout(TIMEOUT, stream.read_exact(&mut request)).await??;
+        timeout(TIMEOUT, stream.read_exact(&mut challenge)).await??;
+        let greeting = serde_json::to_vec(&Greeting {
+            address: self.list.own.clone(),
+            list: self.list.addresses.clone(),
+            stage: (self.stage)(),
+        })?;
+        let key = key(&self.list);
+        let sealed = transit::seal(&mut OsRandom, &key, bound_to(&challenge), &greeting);
+        stream.write_all(&[RESPONSE, &sealed].concat()).await?;
+        Ok(None)
+    }
+}
+
+/// Asks all other replicas at once.
+pub async fn ask_others(list: &ReplicaList) -> Answers {
+    let answers = join_all(list.others().map(|address| ask(list, address))).await;
+    list.others().cloned().zip(answers).collect()
+}
+
+/// Finds out what is at an address.
+pub async fn ask(list: &ReplicaList, address: &str) -> Answer {
+    let challenge = rand::random();
+    let response = match timeout(TIMEOUT, exchange(address, &challenge)).await {
+        Ok(Ok(response)) => response,
+        Ok(Err(error)) => return Answer::Silent(error.to_string()),
+        Err(_) => return Answer::Silent(format!("no answer within {TIMEOUT:?}")),
+    };
+    let Some(sealed) = response.strip_prefix(RESPONSE) else {
+        return read_certificate(list, address).await;
+    };
+    transit::open(&key(list), bound_to(&challenge), sealed)
+        .and_then(|greeting| serde_json::from_slice(greeting.expose()).ok())
+        .map_or(Answer::Stranger, Answer::Replica)
+}
+
+async fn exchange(address: &str, challenge: &Challenge) -> io::Result<Vec<u8>> {
+    let mut stream = TcpStream::connect(address).await?;
+    stream.write_all(&[REQUEST, challenge].concat()).await?;
+    let mut response = Vec::new();
+    stream.take(MAX_BYTES).read_to_end(&mut response).await?;
+    Ok(response)
+}
+
+/// Earlier releases and `kvd` know no greeting. The id in their certificate shows whether their founder had the secret, and
+/// only an attempt to join shows the rest.
+async fn read_certificate(list: &ReplicaList, address: &str) -> Answer {
+    let verifier = Arc::new(Verifier::new(DerivedCluster::new(list.secret)));
+    let config = tls::client_builder(verifier.clone()).with_no_client_auth();
+    let probed = dial::probe(address, Arc::new(config)).await;
+    match (verifier.cluster(), probed) {
+        (Some((id, ca_pin)), Ok(())) => Answer::Replica(Greeting {
+            address: address.to_owned(),
+            list: list.addresses.clone(),
+            stage: Stage::Member(Cluster {
+                id,
+                ca_pin: *ca_pin.as_bytes(),
+                can_admit: true,
+                founders: Vec::new(),
+            }),
+        }),
+        (None, _) if verifier.has_met_node() => Answer::Stranger,
+        _ => Answer::Silent("what listens there is no replica".to_owned()),
+    }
+}
+
+fn key(list: &ReplicaList) -> SymmetricKey {
+    SymmetricKey::derive_from("holdfast 1 greeting", &list.secret)
+}
+
+fn bound_to(challenge: &Challenge) -> transit::Context<'_> {
+    transit::Context {
+        name: "greeting",
+        version: 1,
+        associated_data: challenge,
+    }
+}
+
+type Challenge = [u8; 32];
+
+/// No TLS record begins with its first byte.
+const REQUEST: &[u8] = b"holdfast greeting 1?";
+const RESPONSE: &[u8] = b"holdfast greeting 1:";
+const MAX_BYTES: u64 = 64 * 1024;
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::listed::Founding;
+
+    #[tokio::test]
+    async fn only_a_fresh_answer_with_the_same_secret_counts() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let list = |secret| {
+            ReplicaList::new(
+                secret,
+                vec![address.clone()],
+                address.clone(),
+                Founding::Unanimous,
+            )
+        };
+        let greeter = Greeter {
+            list: list("ours"),
+            stage: Arc::new(|| Stage::Joining),
+        };
+        let accept = async || listener.accept().await.unwrap().0;
+        let greet = async || greeter.intercept(accept().await).await.unwrap();
+
+        let (answer, _) = tokio::join!(ask(&greeter.list, &address), greet());
+        assert_eq!(answer.stage(), Some(&Stage::Joining));
+        let other = list("theirs");
+        let (answer, _) = tokio::join!(ask(&other, &address), greet());
+        assert_eq!(answer, Answer::Stranger);
+
+        let (recorded, _) = tokio::join!(exchange(&address, &[7; 32]), greet());
+        let recorded = recorded.unwrap();
+        assert!(!String::from_utf8_lossy(&recorded).contains(&address));
+        let replay = async {
+            let mut stream = accept().await;
+            stream
+                .read_exact(&mut [0; REQUEST.len() + 32])
+                .await
+                .unwrap();
+            stream.write_all(&recorded).await.unwrap();
+        };
+        let (answer, ()) = tokio::join!(ask(&greeter.list, &address), replay);
+        assert_eq!(answer, Answer::Stranger);
+    }
+}

@@ -1,0 +1,128 @@
+//! Why an embedded replica did not start.
+
+use std::{path::PathBuf, time::Duration};
+
+use holdfast_kernel::{dir::DirError, identity::TokenError};
+use holdfast_proto::{NodeNameError, limits};
+
+use crate::{init::InitError, join::JoinError, node::StartError, restore::RestoreError};
+
+/// Why an embedded replica did not start. Nothing is left running.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum EmbeddedError {
+    /// The folder has no replica yet, and it is not known where one would come from.
+    #[error(
+        "there is no replica in {}; call `cluster` with the addresses of all replicas, or `found` for the first one and `join` for the others",
+        .0.display()
+    )]
+    Missing(PathBuf),
+    /// The name is invalid, or this machine has no usable name.
+    #[error("{name:?} cannot be the name of a replica: {source}; choose one with `name`")]
+    Name {
+        /// The name.
+        name: String,
+        /// The reason.
+        source: NodeNameError,
+    },
+    /// The common settings of the replicas cannot be used.
+    #[error(transparent)]
+    Bootstrap(#[from] BootstrapError),
+    /// No other replica founded the cluster in time.
+    #[error(
+        "none of the other replicas admitted this one within {waited:.1?} ({last}); check that they are running, \
+         with the same list of addresses"
+    )]
+    NoCluster {
+        /// How long this replica tried.
+        waited: Duration,
+        /// The last problem of each replica.
+        last: String,
+    },
+    /// The recovery secret cannot be used.
+    #[error("the secret given to `recovery_secret` {0}; generate one with `openssl rand -hex 32`")]
+    RecoverySecret(&'static str),
+    /// The new address of this replica is that of another member.
+    #[error(
+        "this folder is that of the replica at {stored}, and {address} belongs to another member; nothing was changed; give each \
+         replica its own folder and address"
+    )]
+    AddressTaken {
+        /// The new address.
+        address: String,
+        /// The address in the folder.
+        stored: String,
+    },
+    /// A replacement needs the list of the replicas.
+    #[error("`replace` needs the secret and the addresses of the replicas; call `cluster` first")]
+    NoList,
+    /// A restore would create a second cluster beside the one at this address.
+    #[error(
+        "a cluster still runs at {0}; nothing was restored; join it with `Embedded::start` or `Embedded::replace`, or first stop \
+         its replicas and move their folders away"
+    )]
+    ClusterRuns(String),
+    /// The backup could not be restored.
+    #[error(transparent)]
+    Restore(#[from] RestoreError),
+    /// The join token is invalid.
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    /// The folder cannot be used.
+    #[error(transparent)]
+    Dir(#[from] DirError),
+    /// The cluster could not be created.
+    #[error(transparent)]
+    Init(#[from] InitError),
+    /// The cluster could not be joined.
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    /// The replica did not start.
+    #[error(transparent)]
+    Start(#[from] StartError),
+}
+
+/// Why the settings cannot be used.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum BootstrapError {
+    /// The secret could be guessed.
+    #[error("the cluster's secret has {0} characters; use at least 32 random ones")]
+    Short(usize),
+    /// The entry of the list with this number, from 1, is no address.
+    #[error(
+        "entry {0} of the list is no address at which others can reach a replica; write HOST:PORT, like 10.0.0.7:7101"
+    )]
+    Address(usize),
+    /// An address is listed twice.
+    #[error("{0} is listed twice; give each replica its own address")]
+    Repeated(String),
+    /// The list is longer than a cluster can be.
+    #[error("{0} addresses are listed, but a cluster has at most {max} members; let the other instances connect as clients", max = limits::MEMBERS)]
+    TooMany(usize),
+    /// This replica is not in the list.
+    #[error(
+        "{own} is not among the addresses of the replicas ({peers}); pass one of them to `listen` or `advertise`, and use the same list everywhere"
+    )]
+    NotListed {
+        /// Its address.
+        own: String,
+        /// The list.
+        peers: String,
+    },
+    /// A listed address belongs to a cluster that the secret does not identify.
+    #[error(
+        "{peer} serves a cluster that does not match the bootstrap secret; use the same secret everywhere. If the cluster CA was \
+         replaced, pass a token of `client.cluster().create_token` or `kvctl member token` to `Embedded::join` or `kvd join`"
+    )]
+    OtherSecretOrCa {
+        /// Its address.
+        peer: String,
+    },
+    /// This replica is alone in its cluster, and the other addresses serve another one with the same secret.
+    #[error(
+        "this replica has created a second cluster, because it had no folder while the others were unreachable; move its folder \
+         away, and start again"
+    )]
+    SecondCluster,
+}

@@ -1,0 +1,137 @@
+//! Checks the settings that all replicas share.
+
+use std::net::SocketAddr;
+
+use holdfast_kernel::{
+    dir::configuration::is_wildcard,
+    identity::authority::host_of,
+    listed::{Founding, ReplicaList},
+};
+use holdfast_proto::limits;
+
+use super::BootstrapError;
+
+/// The settings as the program gave them.
+#[derive(Clone)]
+pub(super) struct Shared {
+    pub(super) secret: String,
+    pub(super) addresses: Vec<String>,
+    pub(super) founding: Founding,
+}
+
+impl Shared {
+    /// The list of the replica at the address `own`.
+    pub(super) fn list(&self, own: &str) -> Result<ReplicaList, BootstrapError> {
+        if self.secret.len() < MIN_SECRET_CHARACTERS {
+            return Err(BootstrapError::Short(self.secret.len()));
+        }
+        let addresses = match self.founding {
+            Founding::Unanimous => lowest_first(&self.addresses)?,
+            Founding::Alone => self.addresses.clone(),
+        };
+        let own = own.to_owned();
+        if !addresses.contains(&own) {
+            let peers = addresses.join(", ");
+            return Err(BootstrapError::NotListed { own, peers });
+        }
+        Ok(ReplicaList::new(
+            &self.secret,
+            addresses,
+            own,
+            self.founding,
+        ))
+    }
+}
+
+/// Sorts host names as text, and after them IP addresses as numbers.
+fn lowest_first(given: &[String]) -> Result<Vec<String>, BootstrapError> {
+    let mut addresses = Vec::new();
+    for address in given.iter().map(|address| address.trim().to_owned()) {
+        if address.is_empty() {
+            continue;
+        }
+        // Only a replica that is alone can let the system choose its port.
+        let lacks_port = address.ends_with(":0") && given.len() > 1;
+        if host_of(&address).is_none() || is_wildcard(&address) || lacks_port {
+            return Err(BootstrapError::Address(addresses.len() + 1));
+        }
+        if addresses.contains(&address) {
+            return Err(BootstrapError::Repeated(address));
+        }
+        addresses.push(address);
+    }
+    if addresses.len() > limits::MEMBERS {
+        return Err(BootstrapError::TooMany(addresses.len()));
+    }
+    addresses.sort_by_key(|address| (address.parse::<SocketAddr>().ok(), address.clone()));
+    Ok(addresses)
+}
+
+/// A name that is unique in the list: `10-0-0-1-7101` for `10.0.0.1:7101`.
+pub(super) fn default_name(address: &str) -> String {
+    let words = address.split(|letter: char| !letter.is_ascii_alphanumeric());
+    let words: Vec<_> = words.filter(|word| !word.is_empty()).collect();
+    let name = words.join("-").to_ascii_lowercase();
+    if name.len() <= MAX_NAME_LENGTH {
+        return name;
+    }
+    let digest = &blake3::hash(address.as_bytes()).to_hex()[..8];
+    format!("{}{digest}", &name[..MAX_NAME_LENGTH - digest.len()])
+}
+
+const MIN_SECRET_CHARACTERS: usize = 32;
+const MAX_NAME_LENGTH: usize = 63;
+
+#[cfg(test)]
+mod tests {
+    use holdfast_proto::NodeName;
+
+    use super::*;
+
+    fn list(addresses: &str) -> Result<Vec<String>, BootstrapError> {
+        let shared = Shared {
+            secret: "0123456789abcdef0123456789abcdef".to_owned(),
+            addresses: addresses.split(',').map(str::to_owned).collect(),
+            founding: Founding::Unanimous,
+        };
+        Ok(shared.list("10.0.0.9:1")?.addresses)
+    }
+
+    #[test]
+    fn order_and_spaces_do_not_change_a_list() {
+        for given in ["10.0.0.9:1,10.0.0.10:1", "10.0.0.10:1, 10.0.0.9:1,\n"] {
+            assert_eq!(list(given).unwrap(), ["10.0.0.9:1", "10.0.0.10:1"]);
+        }
+    }
+
+    #[test]
+    fn unusable_lists_are_refused() {
+        for second in ["b", "b:0", "0.0.0.0:1", "http://b:1", "b:1 c:1"] {
+            let given = format!("10.0.0.9:1,{second}");
+            assert_eq!(list(&given), Err(BootstrapError::Address(2)));
+        }
+        assert!(matches!(list("a:1,a:1"), Err(BootstrapError::Repeated(_))));
+        assert!(matches!(list("a:1"), Err(BootstrapError::NotListed { .. })));
+        let many: Vec<_> = (0..=limits::MEMBERS)
+            .map(|host| format!("h{host}:1"))
+            .collect();
+        assert_eq!(
+            list(&many.join(",")),
+            Err(BootstrapError::TooMany(many.len()))
+        );
+    }
+
+    #[test]
+    fn each_address_gives_a_valid_name_of_its_own() {
+        let long = "store.".repeat(12);
+        let addresses = [
+            "[::1]:1",
+            "DB_1.example:1",
+            &format!("{long}a:1"),
+            &format!("{long}b:1"),
+        ];
+        let names = addresses.map(|address| default_name(address).parse::<NodeName>().unwrap());
+        assert_eq!(names[1].as_str(), "db-1-example-1");
+        assert_ne!(names[2], names[3]);
+    }
+}

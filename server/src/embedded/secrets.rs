@@ -1,0 +1,164 @@
+//! Prepares a cluster for the secrets of its program: a recovery key, and the right to reveal.
+//!
+//! Each step follows from the replicated state, so any instance continues where another one was killed. A replica that has the
+//! result needs no quorum.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use holdfast_client::{Client, NewRecovery, WriteError};
+use holdfast_core::{
+    Recovery, State,
+    access::{Capability, EMBEDDED, REVEALER, Target},
+};
+use holdfast_kernel::health::DAY_MS;
+use holdfast_proto::{RequestId, SessionId};
+use holdfast_seal::RecoveryKey;
+
+use super::waiting::Waiting;
+use crate::node::{Node, StartError};
+
+/// What remains to be done.
+enum Step {
+    /// Makes the program's key the recovery key, in place of this unverified one.
+    SetKey(Option<Arc<Recovery>>),
+    Verify(Arc<Recovery>),
+    Grant,
+}
+
+/// Returns when secrets work, or when an administrator has decided otherwise.
+pub(super) async fn enable(node: &Node, key: RecoveryKey) -> Result<(), StartError> {
+    let context = node.context();
+    let client = node.client();
+    let next = || context.read(|state| next_step(state, &key));
+    let mut waiting = Waiting::new();
+    while next().is_some() {
+        waiting.until_ready(node).await?;
+        let is_current = context.barrier(Instant::now() + TIMEOUT).await.is_ok();
+        let Some(step) = next().filter(|_| is_current) else {
+            continue;
+        };
+        match take(step, &client, &key).await {
+            Ok(()) => {}
+            Err(error) if !context.read(is_administrator) => {
+                tracing::warn!(%error, "this program may not prepare the cluster for secrets");
+                break;
+            }
+            Err(error) => {
+                waiting
+                    .pause(format!("secrets do not work yet: {error}"))
+                    .await
+            }
+        }
+    }
+    match context.read(|state| state.recovery().cloned()) {
+        Some(recovery) if !is_same(&recovery, &key) => tracing::warn!(
+            "the cluster keeps another recovery key, so the secret given to `Embedded::recovery_secret` does not open its \
+             backups; keep the earlier secret or shares"
+        ),
+        // The start shows that the secret is not lost, which spares the operator the yearly verification.
+        Some(recovery) if is_due(&recovery, context.replica.now_ms()) => {
+            let health = node.health();
+            node.run_in_background(|_| async move {
+                while health.ready().is_err() {
+                    tokio::time::sleep(TIMEOUT).await;
+                }
+                drop(client.keyring().verify_key(&key, None).await);
+            });
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn next_step(state: &State, key: &RecoveryKey) -> Option<Step> {
+    let Some(recovery) = state.recovery() else {
+        return Some(Step::SetKey(None));
+    };
+    if recovery.verified_at.is_none() {
+        if is_same(recovery, key) {
+            return Some(Step::Verify(recovery.clone()));
+        }
+        // With secrets, an earlier key was verified, and an administrator is replacing it.
+        if state.wraps_after(None).next().is_none() {
+            return Some(Step::SetKey(Some(recovery.clone())));
+        }
+    }
+    state
+        .access()
+        .role(GRANTED)
+        .is_none()
+        .then_some(Step::Grant)
+}
+
+async fn take(step: Step, client: &Client, key: &RecoveryKey) -> Result<(), WriteError> {
+    match step {
+        Step::SetKey(unverified) => {
+            let new = NewRecovery {
+                set: Bytes::copy_from_slice(key.set().as_bytes()),
+                public_key: Bytes::copy_from_slice(key.public().as_bytes()),
+                shares: 1,
+                threshold: 1,
+                replaces: unverified.as_ref().map(|it| it.set.clone()),
+            };
+            let id = unverified.as_deref().map(decision_about);
+            client.keyring().init_recovery_as(new, id).await.map(drop)
+        }
+        Step::Verify(own) => {
+            client
+                .keyring()
+                .verify_key(key, Some(decision_about(&own)))
+                .await
+        }
+        Step::Grant => {
+            client
+                .access()
+                .change_grant(EMBEDDED, &[REVEALER], &[])
+                .await?;
+            let rule = UNUSED_RULE.parse().expect("the constant is a rule");
+            client.access().set_role(GRANTED, [rule]).await
+        }
+    }
+}
+
+/// The one request id with which instances verify or replace an unverified key. The cluster applies only the first of these
+/// requests, so an instance with another secret cannot replace a key that was verified since it looked.
+fn decision_about(unverified: &Recovery) -> RequestId {
+    let mut hasher = blake3::Hasher::new_derive_key("holdfast 1 decision about a recovery key");
+    hasher.update(&unverified.set);
+    hasher.update(&unverified.at.as_millis().to_be_bytes());
+    let mut session = [0; 16];
+    hasher.finalize_xof().fill(&mut session);
+    RequestId {
+        session: SessionId::from_bytes(session),
+        sequence: 1,
+        first_incomplete: 1,
+    }
+}
+
+fn is_same(recovery: &Recovery, key: &RecoveryKey) -> bool {
+    recovery.public_key == key.public().as_bytes()
+}
+
+fn is_due(recovery: &Recovery, now_ms: u64) -> bool {
+    recovery
+        .verified_at
+        .is_some_and(|at| at.as_millis() + DAY_MS < now_ms)
+}
+
+fn is_administrator(state: &State) -> bool {
+    let rights = state.access().rights(EMBEDDED);
+    let needed = [Capability::AdminKeyring, Capability::AdminPolicy];
+    needed
+        .into_iter()
+        .all(|capability| rights.allow(capability, Target::Cluster))
+}
+
+/// A role that nobody has. It records the grant, so that a later start does not undo an administrator's withdrawal.
+const GRANTED: &str = "embedded-granted-once";
+/// A role needs a rule.
+const UNUSED_RULE: &str = "deny list:holdfast/embedded/";
+const TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,0 +1,9 @@
+//! Replicas in this process. Dropping one is like a loss of power.
+
+#![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
+
+mod faults;
+mod one_cluster;
+mod secrets;
+mod site;
+mod tokens_and_bootstrap;

@@ -1,0 +1,169 @@
+//! Replicas with one list become one cluster, and stay one.
+
+use std::time::Duration;
+
+use holdfast_server::{
+    client::{Client, ClientOptions, Context, WriteError},
+    embedded::EmbeddedError,
+};
+
+use crate::site::{SECRET, Site, color, free_address, in_time, refusal, start, until};
+
+#[tokio::test]
+async fn replicas_that_list_themselves_first_are_one_cluster_through_lost_folders() {
+    let site = Site::new(3);
+    let run = |index| start(site.replica(index));
+    let (third, second, first) = tokio::join!(run(2), run(1), run(0));
+    first.client().put("color", "red").await.unwrap();
+    for node in [&first, &second, &third] {
+        assert!(node.is_new_cluster().await);
+        assert_eq!(color(node).await, "red");
+    }
+
+    // The founder loses its folder, and starts before the others.
+    drop((first, second, third));
+    site.lose_folder(0);
+    let (why, second, third) = tokio::join!(refusal(site.replica(0)), run(1), run(2));
+    assert!(why.contains("`Embedded::replace`"), "{why}");
+    in_time(site.replica(0).replace()).await.unwrap();
+    let first = run(0).await;
+    assert_eq!(color(&first).await, "red");
+    assert!(!first.is_new_cluster().await && !second.is_new_cluster().await);
+    let members = third.client().cluster().member_list().await.unwrap();
+    assert_eq!(members.members.len(), 3);
+
+    drop((first, second, third));
+    site.lose_folder(0);
+    site.lose_folder(1);
+    let recover = async {
+        site.replica(2)
+            .recover()
+            .await
+            .unwrap()
+            .apply()
+            .await
+            .unwrap();
+        run(2).await
+    };
+    let (first, second, _third) = tokio::join!(run(0), run(1), recover);
+    assert_eq!([color(&first).await, color(&second).await], ["red", "red"]);
+}
+
+#[tokio::test]
+async fn a_folder_of_bootstrap_grows_to_three_and_changes_its_address() {
+    let mut site = Site::new(3);
+    let alone = start(
+        site.replica(2)
+            .name("old")
+            .bootstrap(SECRET, &site.addresses[2..]),
+    )
+    .await;
+    assert!(alone.is_new_cluster().await);
+    alone.client().put("color", "red").await.unwrap();
+    alone.shutdown().await;
+
+    let old = start(site.replica(2)).await;
+    old.client().put("size", 3).await.unwrap();
+    let (first, _second) = tokio::join!(start(site.replica(0)), start(site.replica(1)));
+    assert_eq!(color(&first).await, "red");
+    assert!(!first.is_new_cluster().await);
+
+    let id = old.replica().id();
+    old.shutdown().await;
+    let why = refusal(site.replica(2).listen(&site.addresses[0])).await;
+    assert!(why.contains("belongs to another member"), "{why}");
+    site.addresses[2] = free_address();
+    let moved = start(site.replica(2)).await;
+    assert_eq!(moved.address().to_string(), site.addresses[2]);
+    assert_eq!(color(&moved).await, "red");
+    until("the new address of the same member", async || {
+        let members = first
+            .client()
+            .cluster()
+            .member_list()
+            .await
+            .unwrap()
+            .members;
+        members.len() == 3
+            && members
+                .iter()
+                .any(|it| it.id == id && it.address == site.addresses[2])
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_second_cluster_is_reported_and_refuses_writes_also_after_a_restart() {
+    let site = Site::new(3);
+    let released = |index| {
+        site.replica(index)
+            .name(format!("n{index}"))
+            .bootstrap(SECRET, &site.addresses)
+    };
+    let pair = |index| start(site.replica(index).cluster(SECRET, &site.addresses[1..]));
+    let stray = start(released(0)).await;
+    stray.client().put("color", "blue").await.unwrap();
+    drop(tokio::join!(pair(1), pair(2)));
+    let (second, third) = tokio::join!(start(released(1)), start(site.replica(2)));
+
+    until("the second cluster to stop", async || {
+        stray
+            .health()
+            .ready()
+            .is_err_and(|why| why.contains("move their folders away"))
+    })
+    .await;
+    assert_refuses_writes(&stray.client()).await;
+    second.client().put("color", "red").await.unwrap();
+    until("a report of the majority", async || {
+        let problems = third.client().cluster().status().await.unwrap().problems;
+        problems
+            .concat()
+            .contains(&format!("secret runs at {}", site.addresses[0]))
+    })
+    .await;
+
+    drop((stray, second, third));
+    let stray = start(released(0)).await;
+    assert_eq!(color(&stray).await, "blue");
+    assert_refuses_writes(&stray.client()).await;
+    assert!(stray.health().ready().is_err());
+}
+
+#[tokio::test]
+async fn a_restored_replica_accepts_writes_only_after_a_majority_has_joined() {
+    let earlier = Site::new(1);
+    let node = start(earlier.replica(0)).await;
+    node.client().put("color", "red").await.unwrap();
+    let made = node.client().backups().create(None).await.unwrap();
+    let backup = earlier.dir(0).join("backups").join(made.backup.name);
+
+    let site = Site::new(3);
+    site.replica(1).restore(&backup).await.unwrap();
+    let restored = tokio::spawn(start(site.replica(1)));
+    let context = Context::load(site.dir(1).join("context/admin.toml")).unwrap();
+    let client = Client::lazy(&context, ClientOptions::default()).unwrap();
+    until("a leader", async || client.get("color").await.is_ok()).await;
+    assert_refuses_writes(&client).await;
+    assert!(!restored.is_finished());
+    let again = site.replica(0).restore(&backup).await;
+    assert!(
+        matches!(again, Err(EmbeddedError::ClusterRuns(_))),
+        "{again:?}"
+    );
+
+    let joined = start(site.replica(0)).await;
+    assert!(!joined.is_new_cluster().await);
+    client.put("size", 3).await.unwrap();
+    assert_eq!(color(&restored.await.unwrap()).await, "red");
+}
+
+async fn assert_refuses_writes(client: &Client) {
+    let client = client.with_timeout(Duration::from_millis(300));
+    // On a busy machine, the time may pass without an answer.
+    until("the refusal", async || {
+        let error = client.put("color", "green").await.unwrap_err();
+        matches!(error, WriteError::Unreachable { last, .. } if last.contains("refuses writes"))
+    })
+    .await;
+}
