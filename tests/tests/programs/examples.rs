@@ -3,9 +3,7 @@
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 
 use holdfast_client::{Client, LockOptions, Value};
-use holdfast_tests::harness::{
-    Cluster, ClusterOptions, Folder, Process, binaries, ports, program::run, wait,
-};
+use holdfast_tests::harness::{Cluster, ClusterOptions, Process, binaries, program::run, wait};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
