@@ -58,6 +58,8 @@ pub enum KeyringError {
 impl Keyring {
     /// Opens all older keys, starting with the newest, which the caller has opened from its wrap. `records` can have
     /// any order, and can include later epochs.
+    ///
+    /// Anyone can wrap a key for a node. So each epoch must contain the key of the previous one, which only its holders know.
     pub fn open<'a>(
         newest: EpochKey,
         records: impl IntoIterator<Item = EpochRecord<'a>>,
@@ -105,7 +107,7 @@ impl Keyring {
         }
     }
 
-    /// Adds the key of the next epoch.
+    /// Adds a key that the caller has generated for the next epoch. A key from anyone else must pass [`Keyring::open`].
     pub fn advance(&mut self, next: EpochKey) -> Result<(), KeyringError> {
         if next.lineage() != self.lineage() {
             return Err(KeyringError::OtherLineage {

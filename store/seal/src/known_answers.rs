@@ -106,7 +106,7 @@ fn argon2id_matches_rfc_9106() {
     let mut tag = [0; 32];
     argon2
         .unwrap()
-        .hash_password_into(&[1; 32], &[2; 16], &mut tag)
+        .hash_password_into_with_memory(&[1; 32], &[2; 16], &mut tag, [argon2::Block::new(); 32])
         .unwrap();
     assert_eq!(
         hex::encode(tag),

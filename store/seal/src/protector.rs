@@ -129,6 +129,8 @@ impl PassphraseCost {
     pub(crate) fn derive_key(self, passphrase: &SecretBytes, salt: &[u8; 16]) -> SymmetricKey {
         let parameters = argon2::Params::new(self.memory_kib, self.passes, self.lanes, Some(32))
             .expect("accepted values are within argon2's limits");
+        // The last blocks give the key, and argon2 would not wipe memory of its own.
+        let mut memory = Zeroizing::new(vec![argon2::Block::new(); parameters.block_count()]);
         let argon2 = argon2::Argon2::new(
             argon2::Algorithm::Argon2id,
             argon2::Version::V0x13,
@@ -136,7 +138,7 @@ impl PassphraseCost {
         );
         let mut key = Zeroizing::new([0; 32]);
         argon2
-            .hash_password_into(passphrase.expose(), salt, key.as_mut_slice())
+            .hash_password_into_with_memory(passphrase.expose(), salt, &mut *key, &mut *memory)
             .expect("the lengths of salt and key are valid");
         SymmetricKey::from_slice(key.as_slice()).expect("32 bytes")
     }

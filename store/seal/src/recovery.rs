@@ -94,6 +94,12 @@ pub enum RecoveryError {
     /// There are no shares.
     #[error("no share was entered")]
     NoShares,
+    /// The other shares yield the key, and this one does not fit them.
+    #[error("it does not fit the other shares, so it was changed")]
+    Forged,
+    /// The text is no share.
+    #[error(transparent)]
+    Text(#[from] ShareTextError),
     /// The combined shares do not yield the key of their set.
     #[error("the shares do not yield the key of set {set}: at least one of them is forged")]
     WrongKey {
@@ -215,6 +221,37 @@ impl RecoveryKey {
         collector.combine()
     }
 
+    /// Combines the good ones among the texts of shares, or reads one recovery secret. Calls `leave_out` with the position and
+    /// the fault of each wrong share. The shares of one set may include one forged share.
+    pub fn of_texts(
+        texts: &[&str],
+        mut leave_out: impl FnMut(usize, RecoveryError),
+    ) -> Result<Self, RecoveryError> {
+        if let [secret] = texts
+            && let Ok(key) = Self::of_secret(secret)
+        {
+            return Ok(key);
+        }
+        let mut shares: Vec<_> = texts.iter().copied().map(Share::parse).zip(0..).collect();
+        // The first share decides which others fit, so the most frequent kind comes first.
+        let kind = |share: &Result<Share, _>| share.as_ref().ok().map(|it| (it.set(), it.split()));
+        let kinds: Vec<_> = shares.iter().map(|(share, _)| kind(share)).collect();
+        shares.sort_by_key(|(share, _)| kinds.iter().filter(|it| **it != kind(share)).count());
+        let mut collector = ShareCollector::default();
+        let mut positions = Vec::new();
+        for (share, position) in shares {
+            match share.map_err(Into::into).and_then(|it| collector.add(it)) {
+                Ok(_) => positions.push(position),
+                Err(why) => leave_out(position, why),
+            }
+        }
+        collector.key().or_else(|error| {
+            let (place, key) = collector.key_without_one().ok_or(error)?;
+            leave_out(positions[place], RecoveryError::Forged);
+            Ok(key)
+        })
+    }
+
     /// The public key.
     pub fn public(&self) -> &PublicKey {
         self.0.public()
@@ -283,6 +320,20 @@ impl ShareCollector {
 
     /// Combines the shares, and verifies the key.
     pub fn combine(self) -> Result<RecoveryKey, RecoveryError> {
+        self.key()
+    }
+
+    /// The place of the share without which the others yield their key, and that key.
+    fn key_without_one(&mut self) -> Option<(usize, RecoveryKey)> {
+        (0..self.0.len()).find_map(|place| {
+            let suspect = self.0.remove(place);
+            let key = self.key();
+            self.0.insert(place, suspect);
+            Some((place, key.ok()?))
+        })
+    }
+
+    fn key(&self) -> Result<RecoveryKey, RecoveryError> {
         let first = self.0.first().ok_or(RecoveryError::NoShares)?;
         let (set, threshold) = (first.set(), first.split().threshold);
         if self.count() < threshold {

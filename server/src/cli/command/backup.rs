@@ -257,8 +257,9 @@ impl BackupKey {
             let authorities = [dir.authority().ok(), dir.next_authority().unwrap_or(None)];
             return Ok((Some(holder), authorities.into_iter().flatten().collect()));
         }
+        let warn = |warning| anstream::eprintln!("warning: {warning}");
         let holder = match &self.shares_file {
-            Some(path) => Some(Holder::of_shares_file(path)?),
+            Some(path) => Some(Holder::of_good_shares(path, warn)?),
             None if BackupReader::open(backup)?.is_sealed() && std::io::stdin().is_terminal() => {
                 Some(Holder::of_typed_shares()?)
             }

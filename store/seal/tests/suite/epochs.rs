@@ -145,6 +145,26 @@ fn swapped_and_missing_records_are_reported() {
 }
 
 #[test]
+fn an_epoch_of_someone_without_the_previous_key_is_refused() {
+    let mut random = Seeded::new(54);
+    let mut cluster = Cluster::new(7, 2);
+    let guessed = EpochKey::generate(&mut random, &cluster.lineage, epoch(2));
+    let planted = guessed.successor(&mut random);
+    cluster.records.push(Record {
+        epoch: planted.epoch(),
+        check: planted.check(),
+        sealed_previous: planted.seal_previous(&mut random, &guessed),
+        wrap: Vec::new(),
+    });
+    let refused = Keyring::open(planted, cluster.records.iter().map(Record::as_record));
+    let wrong = EpochError::WrongKey {
+        part: Part::SealedPrevious,
+        epoch: epoch(2),
+    };
+    assert_eq!(refused.unwrap_err(), KeyringError::Epoch(wrong));
+}
+
+#[test]
 fn a_keyring_accepts_only_the_next_epoch_of_its_cluster() {
     let mut random = Seeded::new(53);
     let mut cluster = Cluster::new(7, 2);

@@ -74,6 +74,26 @@ fn a_forged_share_is_detected() {
 }
 
 #[test]
+fn a_wrong_share_is_named_and_the_good_ones_are_used() {
+    let (key, shares) = split(3, 2);
+    let (_, others) = RecoveryKey::split_new(&mut Seeded::new(3), Split::new(3, 2).unwrap());
+    let good = [text(&shares[0]), text(&shares[2])];
+    let forged = text(&relabel(&others[1], key.set()));
+    let note = "a line that is long enough for a recovery secret";
+    for wrong in [&*forged, &text(&others[1]), &text(&shares[1])[..40], note] {
+        for position in 0..3 {
+            let mut texts = vec![&*good[0], &good[1]];
+            texts.insert(position, wrong);
+            let mut named = Vec::new();
+            let combined = RecoveryKey::of_texts(&texts, |position, _| named.push(position));
+            assert_eq!(combined.unwrap().public(), key.public());
+            assert_eq!(named, [position]);
+        }
+        assert!(RecoveryKey::of_texts(&[wrong, &good[0]], |_, _| {}).is_err());
+    }
+}
+
+#[test]
 fn invalid_numbers_of_shares_are_refused() {
     for (shares, threshold) in [(0, 0), (1, 0), (2, 1), (16, 1), (2, 3), (17, 2), (1, 2)] {
         let refused = Split::new(shares, threshold).unwrap_err();

@@ -7,7 +7,9 @@ use std::{
 
 use holdfast_kernel::dir::{DirError, KeyUnlock, NodeDir, NodeKeyFileError, node_key};
 use holdfast_os::guarded_fs;
-use holdfast_seal::{RecoveryError, SecretBytes, Share, ShareCollector, ShareTextError};
+use holdfast_seal::{RecoveryError, RecoveryKey, SecretBytes, ShareTextError};
+#[cfg(feature = "programs")]
+use holdfast_seal::{Share, ShareCollector};
 
 use super::Holder;
 
@@ -51,6 +53,11 @@ pub enum HolderError {
 impl Holder {
     /// From shares in a file, one per line, or from a recovery secret; `-` is standard input.
     pub fn of_shares_file(path: &Path) -> Result<Self, HolderError> {
+        Self::of_good_shares(path, |warning| tracing::warn!("{warning}"))
+    }
+
+    /// Like [`Holder::of_shares_file`]. Calls `warn` for each wrong share.
+    pub(crate) fn of_good_shares(path: &Path, warn: impl Fn(String)) -> Result<Self, HolderError> {
         let mut text = Vec::new();
         let read = match path == Path::new("-") {
             true => std::io::stdin().lock().read_to_end(&mut text),
@@ -62,19 +69,23 @@ impl Holder {
             from: path.display().to_string(),
             source,
         })?;
-        let mut gathered = ShareCollector::default();
         let lines = text.expose().split(|byte| *byte == b'\n');
-        let mut lines: Vec<_> = lines.filter(|line| !line.trim_ascii().is_empty()).collect();
+        let lines = lines.filter(|line| !line.trim_ascii().is_empty());
         // A recovery secret may begin like a comment.
-        if lines.len() > 1 {
-            lines.retain(|line| !line.starts_with(b"#"));
-        }
-        for (line, number) in lines.into_iter().zip(1..) {
-            // The parser rejects the empty text.
-            let line = std::str::from_utf8(line).unwrap_or_default();
-            gathered.add(parse(line, number)?)?;
-        }
-        Ok(Self::Recovery(gathered.combine()?))
+        let is_alone = lines.clone().count() == 1;
+        let lines = lines.filter(|line| is_alone || !line.starts_with(b"#"));
+        // The parser rejects the empty text.
+        let lines = Vec::from_iter(lines.map(|line| str::from_utf8(line).unwrap_or_default()));
+        let mut typo = None;
+        let key = RecoveryKey::of_texts(&lines, |position, why| {
+            let number = position + 1;
+            warn(format!("entry {number} of the file was left out: {why}"));
+            if let RecoveryError::Text(source) = why {
+                typo.get_or_insert(HolderError::Text { number, source });
+            }
+        });
+        key.map(Self::Recovery)
+            .map_err(|error| typo.unwrap_or(error.into()))
     }
 
     /// Of shares that are typed, without showing them.
@@ -88,8 +99,12 @@ impl Holder {
                 source,
             })?;
             let typed = zeroize::Zeroizing::new(typed);
-            if gathered.add(parse(&typed, number)?)? == 0 {
-                break;
+            let share = Share::parse_or_derive(typed.trim()).map_err(RecoveryError::from);
+            match share.and_then(|share| gathered.add(share)) {
+                Ok(0) => break,
+                Ok(_) => {}
+                Err(_) if typed.is_empty() => break,
+                Err(why) => anstream::eprintln!("{why}; type it again, or another share"),
             }
         }
         Ok(Self::Recovery(gathered.combine()?))
@@ -108,8 +123,4 @@ impl Holder {
         })?;
         Ok(Self::Member(dir.configuration().id, key))
     }
-}
-
-fn parse(text: &str, number: usize) -> Result<Share, HolderError> {
-    Share::parse_or_derive(text.trim()).map_err(|source| HolderError::Text { number, source })
 }

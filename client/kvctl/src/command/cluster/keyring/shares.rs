@@ -86,22 +86,23 @@ pub(super) fn print_all(shares: &[Share]) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Combines the shares in these files.
-pub(super) fn combine_files(paths: &[PathBuf]) -> Result<RecoveryKey, CommandError> {
-    let mut gathered = ShareCollector::default();
-    for path in paths {
-        let text = read_file(path)?;
-        let wrong = |error: &dyn std::fmt::Display| {
-            CommandError::usage(format!(
-                "{}: {error}; the recovery key was not verified",
-                path.display()
-            ))
-        };
-        let text = text.text().map_err(|error| wrong(&error))?;
-        let share = Share::parse_or_derive(text).map_err(|error| wrong(&error))?;
-        gathered.add(share).map_err(|error| wrong(&error))?;
+/// Combines the good shares in these files, and warns of the others.
+pub(super) fn combine_files(
+    paths: &[PathBuf],
+    warn: impl FnMut(String),
+) -> Result<RecoveryKey, CommandError> {
+    let files = paths.iter().map(|path| read_file(path));
+    let files = files.collect::<Result<Vec<_>, _>>()?;
+    let texts = Vec::from_iter(files.iter().map(|file| file.text().unwrap_or_default()));
+    let mut wrong = Vec::new();
+    let key = RecoveryKey::of_texts(&texts, |position, why| {
+        wrong.push(format!("{} was left out: {why}", paths[position].display()));
+    });
+    if key.is_err() && !wrong.is_empty() {
+        return Err(CommandError::usage(not_verified(wrong.join("; "))));
     }
-    combine(gathered)
+    wrong.into_iter().for_each(warn);
+    key.map_err(|error| CommandError::failed(not_verified(error)))
 }
 
 /// Asks for shares without echo and combines them. A share with a typo is asked for again.
@@ -123,13 +124,13 @@ pub(super) fn combine_typed(prompt: Prompt, split: Split) -> Result<RecoveryKey,
             Err(wrong) => prompt.print(&format!("{wrong}; type this share again"))?,
         }
     }
-    combine(gathered)
+    gathered
+        .combine()
+        .map_err(|error| CommandError::failed(not_verified(error)))
 }
 
-fn combine(gathered: ShareCollector) -> Result<RecoveryKey, CommandError> {
-    gathered.combine().map_err(|error| {
-        CommandError::failed(format!("{error}; the recovery key was not verified"))
-    })
+fn not_verified(why: impl std::fmt::Display) -> String {
+    format!("{why}; the recovery key was not verified")
 }
 
 fn name(share: &Share) -> String {
@@ -195,9 +196,9 @@ mod tests {
         let out = folder.path().join("out");
         let files = write_files(&shares, &out).unwrap();
         assert_eq!(files.len(), 3);
-        let again = combine_files(&files[1..]).unwrap();
+        let again = combine_files(&files[1..], drop).unwrap();
         assert_eq!(again.set(), key.set());
-        let failure = format!("{:?}", combine_files(&files[..1]).unwrap_err());
+        let failure = format!("{:?}", combine_files(&files[..1], drop).unwrap_err());
         assert!(failure.contains("was not verified"), "{failure}");
         // Existing files are never overwritten.
         assert!(write_files(&shares, &out).is_err());
@@ -218,8 +219,11 @@ mod tests {
             false => format!("7{}", &groups[3][1..]),
         };
         fs::write(&files[0], groups.join("-")).unwrap();
-        let failure = format!("{:?}", combine_files(&files[..2]).unwrap_err());
+        let failure = format!("{:?}", combine_files(&files[..2], drop).unwrap_err());
         assert!(failure.contains("group 3"), "{failure}");
+        let mut warning = String::new();
+        combine_files(&files, |text| warning += &text).unwrap();
+        assert!(warning.starts_with(files[0].to_str().unwrap()), "{warning}");
         for group in groups {
             assert!(!failure.contains(&group) || group == "HFS1", "{failure}");
         }

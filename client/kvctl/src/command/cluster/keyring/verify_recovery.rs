@@ -26,7 +26,7 @@ impl VerifyRecovery {
         let client = session.connect().await?;
         let key = match self.files.as_slice() {
             [] => ask(&client).await?,
-            files => shares::combine_files(files)?,
+            files => shares::combine_files(files, |why| session.output.warn(why))?,
         };
         // Requested after the shares were typed: a challenge expires after a few minutes.
         let challenge = client.keyring().challenge_recovery().await?;
