@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::{Client, KeyRange, RangeOptions, Severity};
+use holdfast_client::{Client, Consistency, KeyRange, RangeOptions, Severity};
 use holdfast_tests::harness::{Cluster, ClusterOptions, fabric::Link, vm::VmSnapshot};
 
 use crate::{bandwidth::fill, findings::until_found_as};
@@ -145,7 +145,7 @@ async fn it_is_noticed_although_the_leader_changed_while_it_was_down() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn after_a_fork_the_only_node_with_the_writes_can_be_backed_up() {
+async fn after_a_fork_the_only_node_with_the_writes_serves_no_reads_and_can_be_backed_up() {
     let mut setup = Setup::start().await;
     let (keeper, third) = (setup.leader, setup.third);
     let id = setup.cluster.id(&setup.client, keeper).await.unwrap();
@@ -168,6 +168,17 @@ async fn after_a_fork_the_only_node_with_the_writes_can_be_backed_up() {
     until_found_as(&client, "history-forked", Severity::Critical).await;
     // Meanwhile the node compares the hashes of the states, too.
     assert_eq!(setup.count(keeper, 6).await, None);
+    let local = RangeOptions {
+        consistency: Consistency::Local,
+        ..RangeOptions::default()
+    };
+    let forked = setup
+        .cluster
+        .client_of(keeper)
+        .unwrap()
+        .with_timeout(Duration::from_secs(2));
+    let refusal = forked.range(KeyRange::all(), local).await.unwrap_err();
+    assert!(refusal.to_string().contains("other writes"), "{refusal}");
     let made = client.backups().create(Some(id)).await.unwrap();
     assert!(made.backup.keys >= 5, "{made:?}");
 }

@@ -5,6 +5,9 @@
 //! leadership. The process continues only to report this, and does not start again with the same folder.
 //!
 //! So does a node that has returned to a time before others joined, and would continue as a second cluster.
+//!
+//! A node that has committed other entries than the majority serves no clients either. But it may have the only copy of
+//! acknowledged writes, so it still makes backups, and its folder can be saved or recovered.
 
 use std::{
     collections::BTreeSet,
@@ -13,7 +16,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt as _, stream::FuturesUnordered};
+use futures::future::join_all;
 use holdfast_proto::{NodeId, peer::v1 as peer};
 use holdfast_raft::PeerNode;
 
@@ -47,13 +50,32 @@ async fn until_different(context: &NodeContext) -> u64 {
         // milestones. While idle, the newest index covers the most.
         let applied = context.replica.store().applied();
         for index in [applied, applied - applied % MILESTONE] {
-            if differs_at(context, index).await {
+            if !differs_at(context, index).await {
+                continue;
+            }
+            if !has_fork(context).await {
                 return index;
             }
+            isolate(context);
         }
     }
 }
 
+/// Whether other entries, and not their execution, explain a different hash.
+async fn has_fork(context: &NodeContext) -> bool {
+    let nodes = context.replica.status().nodes;
+    let peers = nodes.iter().filter(|node| node.id != context.id);
+    let forks = peers.map(|peer| context.replica.is_forked_from(peer));
+    join_all(forks).await.contains(&true)
+}
+
+fn isolate(context: &NodeContext) {
+    if context.fence.raise(FORKED) {
+        tracing::error!("{FORKED}");
+    }
+}
+
+/// Meanwhile isolates this node if most voters have other entries. They may no longer have a hash to compare with.
 async fn until_second_cluster(context: &NodeContext) {
     let mut ticks = super::ticks(FORK_INTERVAL);
     loop {
@@ -61,6 +83,10 @@ async fn until_second_cluster(context: &NodeContext) {
         let forked = context.replica.health().forked_from;
         if !forked.is_empty() {
             let status = context.replica.status();
+            let voters = forked.iter().filter(|id| status.voters.contains(id));
+            if voters.count() * 2 > status.voters.len() {
+                isolate(context);
+            }
             // Learners cannot outnumber anybody.
             let others = forked
                 .into_iter()
@@ -85,19 +111,8 @@ async fn differs_at(context: &NodeContext, index: u64) -> bool {
     };
     let status = context.replica.status();
     let peers = status.nodes.iter().filter(|node| node.id != context.id);
-    let theirs: Vec<Bytes> = peers
-        .map(|peer| async move {
-            let hash = hash_of(context, peer, index).await?;
-            // After a fork, this node may have the only copy of acknowledged writes, so it must stay available
-            // for a backup.
-            let counts =
-                hash[..] == own.as_bytes()[..] || !context.replica.is_forked_from(peer).await;
-            counts.then_some(hash)
-        })
-        .collect::<FuturesUnordered<_>>()
-        .filter_map(|hash| async move { hash })
-        .collect()
-        .await;
+    let hashes = join_all(peers.map(|peer| hash_of(context, peer, index))).await;
+    let theirs: Vec<Bytes> = hashes.into_iter().flatten().collect();
     differs(own.as_bytes(), &theirs, status.nodes.len())
 }
 
@@ -151,6 +166,8 @@ async fn raise(context: &NodeContext, dir: &NodeDir, why: &str) {
     context.replica.shutdown().await;
 }
 
+const FORKED: &str = "this node has committed other writes than most other nodes, so it serves no requests; back it up with \
+     `kvctl backup create --node`, remove the member and join it again";
 const SECOND_CLUSTER: &str = "this node has returned to a time before other members joined, and has committed \
      other writes than they, so it serves no requests; keep its folder, remove the member and join it again";
 /// Until the fence is raised, this node acknowledges writes.

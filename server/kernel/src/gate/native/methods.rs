@@ -173,10 +173,10 @@ pub(super) const METHODS: &[Method] = &[
     Method::new("holdfast.peer.v1.Node/AuditTail", Required::Node),
     Method::new("holdfast.peer.v1.Node/AuditCopy", Required::Node),
     Method::new("holdfast.peer.v1.Node/AuditChain", Required::Node),
-    Method::new("holdfast.peer.v1.Node/CreateBackup", Required::Node),
-    Method::new("holdfast.peer.v1.Node/ListBackups", Required::Node),
-    Method::new("holdfast.peer.v1.Node/VerifyBackup", Required::Node),
-    Method::new("holdfast.peer.v1.Node/FetchBackup", Required::Node),
+    Method::new("holdfast.peer.v1.Node/CreateBackup", Required::Node).when_fenced(),
+    Method::new("holdfast.peer.v1.Node/ListBackups", Required::Node).when_fenced(),
+    Method::new("holdfast.peer.v1.Node/VerifyBackup", Required::Node).when_fenced(),
+    Method::new("holdfast.peer.v1.Node/FetchBackup", Required::Node).when_fenced(),
 ];
 
 #[cfg(test)]
