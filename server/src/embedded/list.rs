@@ -1,6 +1,6 @@
 //! Checks the settings that all replicas share.
 
-use std::net::SocketAddr;
+use std::{collections::BTreeMap, net::SocketAddr};
 
 use holdfast_kernel::{
     dir::configuration::is_wildcard,
@@ -79,6 +79,14 @@ pub(super) fn default_name(address: &str) -> String {
     format!("{}{digest}", &name[..MAX_NAME_LENGTH - digest.len()])
 }
 
+/// The default name, with a number if a member has taken that name to another address.
+pub(super) fn free_name(address: &str, members: &BTreeMap<String, String>) -> String {
+    let numbered = (2..).map(|number| default_name(&format!("{address}-{number}")));
+    let mut names = std::iter::once(default_name(address)).chain(numbered);
+    let free = names.find(|name| members.get(name).is_none_or(|theirs| theirs == address));
+    free.expect("there are more numbers than members")
+}
+
 const MIN_SECRET_CHARACTERS: usize = 32;
 const MAX_NAME_LENGTH: usize = 63;
 
@@ -133,5 +141,8 @@ mod tests {
         let names = addresses.map(|address| default_name(address).parse::<NodeName>().unwrap());
         assert_eq!(names[1].as_str(), "db-1-example-1");
         assert_ne!(names[2], names[3]);
+        let member_at = |address: &str| [("a-1".to_owned(), address.to_owned())].into();
+        assert_eq!(free_name("a:1", &member_at("a:1")), "a-1");
+        assert_eq!(free_name("a:1", &member_at("b:1")), "a-1-2");
     }
 }

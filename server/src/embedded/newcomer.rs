@@ -19,6 +19,7 @@ use tokio::{net::TcpListener, sync::watch, task::JoinSet, time::sleep};
 use super::{
     Embedded, EmbeddedError,
     founding::{self, Step},
+    list::free_name,
     waiting::Waiting,
 };
 use crate::{
@@ -86,7 +87,11 @@ async fn take_steps(
                 if first_stage != Stage::Replacing {
                     stage.send_replace(Stage::Joining);
                 }
-                match try_to_join(replica, list.token(&cluster, members)).await? {
+                let mut named = replica.clone();
+                named
+                    .name
+                    .get_or_insert(free_name(&list.own, &cluster.members));
+                match try_to_join(&named, list.token(&cluster, members)).await? {
                     Attempt::Repeat(why) => why,
                     Attempt::Joined(dir) => {
                         let mut founders = cluster.founders;

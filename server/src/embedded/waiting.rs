@@ -6,30 +6,32 @@ use crate::node::{Node, StartError};
 
 /// A wait without a time limit.
 pub(super) struct Waiting {
-    /// The reason that was logged last.
-    said: String,
-    said_at: Instant,
+    why: String,
+    /// When the reason is logged, if it still holds.
+    due: Instant,
+    logged_at: Instant,
 }
 
 impl Waiting {
     pub(super) fn new() -> Self {
         Self {
-            said: String::new(),
-            said_at: Instant::now(),
+            why: String::new(),
+            due: Instant::now(),
+            logged_at: Instant::now(),
         }
     }
 
-    /// Pauses before the next attempt. Logs the reason if it is new, and again from time to time.
+    /// Pauses before the next attempt. Logs a reason that lasts, and again from time to time.
     pub(super) async fn pause(&mut self, why: String) {
-        let quiet = if why == self.said {
-            REMINDER_INTERVAL
-        } else {
-            MIN_INTERVAL
-        };
-        if self.said_at.elapsed() >= quiet {
-            tracing::warn!("this replica waits: {why}");
-            self.said = why;
-            self.said_at = Instant::now();
+        let now = Instant::now();
+        if why != self.why {
+            self.why = why;
+            self.due = (now + MIN_DURATION).min(self.logged_at + REMINDER_INTERVAL);
+        }
+        if now >= self.due {
+            tracing::warn!("this replica waits: {}", self.why);
+            self.logged_at = now;
+            self.due = now + REMINDER_INTERVAL;
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -46,5 +48,5 @@ impl Waiting {
 
 const PAUSE: Duration = Duration::from_millis(100);
 /// The steps of an ordinary start are no news.
-const MIN_INTERVAL: Duration = Duration::from_secs(2);
+const MIN_DURATION: Duration = Duration::from_secs(2);
 const REMINDER_INTERVAL: Duration = Duration::from_secs(60);

@@ -343,7 +343,7 @@ impl ClusterClient {
     }
 
     /// Completes a rotation: CAs before this generation are no longer trusted. Fails unless this
-    /// client uses a certificate from the new CA. Returns the time of the change, in cluster time.
+    /// client uses a certificate from the new CA, or an embedded replica. Returns the time of the change, in cluster time.
     ///
     /// Refused while other clients have only certificates from the old CA.
     pub async fn retire_authority(&self, generation: u64) -> Result<Timestamp, WriteError> {

@@ -237,7 +237,7 @@ impl CertificatesClient {
         .await
     }
 
-    /// Issues a certificate unless one has this name, like [`Client::put_if_absent`].
+    /// Issues a certificate unless one has this name, like [`Client::put_if_absent`]. The creation may take two minutes.
     pub async fn create_if_absent(
         &self,
         name: &CertificateName,
@@ -245,11 +245,10 @@ impl CertificatesClient {
     ) -> Result<bool, WriteError> {
         let settings = name.key(Part::Settings);
         let exists = |consistency| key_exists(&self.client, &settings, consistency);
-        create_unless(
-            exists,
-            self.create(name, certificate, CertificateProfile::default()),
-        )
-        .await
+        let timeout = self.client.timeout().max(KEY_GENERATION_TIMEOUT);
+        let patient = self.client.with_timeout(timeout).certificates();
+        let create = patient.create(name, certificate, CertificateProfile::default());
+        create_unless(exists, create).await
     }
 
     /// Creates a private key and a signing request for another CA. [`complete`](Self::complete) stores the answer. While a
@@ -507,3 +506,6 @@ fn import(
         ..v1::CertificateImportRequest::default()
     }
 }
+
+/// An RSA key takes seconds, and much longer while all instances of a program start on busy machines.
+const KEY_GENERATION_TIMEOUT: Duration = Duration::from_secs(120);

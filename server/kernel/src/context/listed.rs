@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use super::NodeContext;
-use crate::listed::{
-    ReplicaList,
-    greeting::{Cluster, Greeter, Stage},
+use crate::{
+    health::status::members,
+    listed::{
+        ReplicaList,
+        greeting::{Cluster, Greeter, Stage},
+    },
 };
 
 /// The settings of a listed replica.
@@ -32,7 +35,7 @@ impl ListStatus {
         self.second_cluster().or_else(|| {
             let missing = self.missing.join(", ");
             let why =
-                "no majority of the listed replicas has joined this cluster, so it refuses writes";
+                "no majority of the listed replicas is known to have joined, so this replica refuses writes";
             self.awaits_majority
                 .then(|| format!("{why}; it waits for {missing}"))
         })
@@ -75,11 +78,13 @@ impl NodeContext {
             // A node without the key of the CA admits nobody, so nobody uses its pin.
             let ca_pin = context.ca.current().map(|ca| *ca.pin().as_bytes());
             let has_quorum = *context.quorum.borrow() && context.fence.reason().is_none();
+            let members = context.read(members).into_iter();
             Stage::Member(Cluster {
                 id: context.cluster.to_string(),
                 ca_pin: ca_pin.unwrap_or_default(),
                 can_admit: has_quorum && ca_pin.is_some(),
                 founders: founders.clone(),
+                members: members.map(|it| (it.name, it.address)).collect(),
             })
         };
         Some(Greeter {

@@ -43,7 +43,9 @@ pub enum DirError {
         names: Vec<String>,
     },
     /// There is no node in it.
-    #[error("there is no node in {path}; create one with `kvd init --dir` or `kvd join --dir`")]
+    #[error(
+        "there is no node in {path}; create one with `kvd init --dir` or `kvd join --dir`, or with `Embedded::start` or `Embedded::restore`"
+    )]
     Missing {
         /// The folder.
         path: PathBuf,

@@ -1,6 +1,6 @@
 //! Findings about the cluster's members, CA, emergency overrides and recovery shares.
 
-use holdfast_core::State;
+use holdfast_core::{State, access::EMBEDDED};
 use holdfast_model::finding::Severity::{Critical, Warning};
 use holdfast_proto::Timestamp;
 use holdfast_raft::ReplicaStatus;
@@ -63,8 +63,12 @@ fn ca_rotation(state: &State) -> Option<Finding> {
     let cause = state.next_authority()?.cause.as_ref()?;
     let removed = cause.member.and_then(|member| state.member(member));
     let why = removed.map_or_else(String::new, |member| format!(" because of {}", member.name));
+    let how = match &*cause.author {
+        EMBEDDED => "client.cluster().retire_authority",
+        _ => "kvctl ca replace",
+    };
     let description = format!(
-        "the cluster CA is being replaced{why}; the old one is trusted until {} completes this with `kvctl ca replace`",
+        "the cluster CA is being replaced{why}; the old one is trusted until {} completes this with `{how}`",
         cause.author
     );
     Some(Finding::new(

@@ -47,7 +47,7 @@ pub enum Stage {
 }
 
 /// The cluster of a member.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
     pub id: String,
     pub ca_pin: [u8; 32],
@@ -55,6 +55,8 @@ pub struct Cluster {
     pub can_admit: bool,
     /// The starts of the empty replicas that have agreed to the founding, if the member's own start is one of them.
     pub founders: Vec<u64>,
+    /// The address of each member, by its name.
+    pub members: BTreeMap<String, String>,
 }
 
 /// What was found at an address.
@@ -160,7 +162,7 @@ async fn read_certificate(list: &ReplicaList, address: &str) -> Answer {
                 id,
                 ca_pin: *ca_pin.as_bytes(),
                 can_admit: true,
-                founders: Vec::new(),
+                ..Cluster::default()
             }),
         }),
         (None, _) if verifier.has_met_node() => Answer::Stranger,

@@ -239,9 +239,8 @@ impl World {
         self.foundings += 1;
         self.replicas[index].folder = Some(Stage::Member(Cluster {
             id: self.foundings.to_string(),
-            ca_pin: [0; 32],
             can_admit: true,
-            founders: Vec::new(),
+            ..Cluster::default()
         }));
     }
 

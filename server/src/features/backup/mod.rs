@@ -149,7 +149,8 @@ pub enum BackupError {
     },
     /// It is encrypted, and no key was given.
     #[error(
-        "the backup {path} is encrypted; provide the recovery shares, or the key of a node that was a member"
+        "the backup {path} is encrypted; provide the recovery shares, or the key of a node that was a member; a program \
+         uses `Embedded::recovery_secret`"
     )]
     Sealed {
         /// The file.
@@ -157,7 +158,8 @@ pub enum BackupError {
     },
     /// It is encrypted for other keys.
     #[error(
-        "the backup {path} was not encrypted for this key; use the recovery shares, or the key of a member, that were valid when it was made"
+        "the backup {path} was not encrypted for this key; use the recovery shares, or the key of a member, that were valid when it was made; \
+         a program passes the secret of that time to `Embedded::recovery_secret`"
     )]
     OtherKey {
         /// The file.

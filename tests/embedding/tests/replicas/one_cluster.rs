@@ -7,7 +7,7 @@ use holdfast_server::{
     embedded::EmbeddedError,
 };
 
-use crate::site::{SECRET, Site, color, free_address, in_time, refusal, start, until};
+use crate::site::{SECRET, Site, TIMEOUT, color, free_address, in_time, refusal, start, until};
 
 #[tokio::test]
 async fn replicas_that_list_themselves_first_are_one_cluster_through_lost_folders() {
@@ -156,6 +156,35 @@ async fn a_restored_replica_accepts_writes_only_after_a_majority_has_joined() {
     assert!(!joined.is_new_cluster().await);
     client.put("size", 3).await.unwrap();
     assert_eq!(color(&restored.await.unwrap()).await, "red");
+}
+
+#[tokio::test]
+async fn a_program_locks_out_a_stolen_replica() {
+    let site = Site::new(3);
+    let run = |index| start(site.replica(index));
+    let (stolen, second, _third) = tokio::join!(run(0), run(1), run(2));
+    let mut context = Context::load(stolen.dir().context().unwrap()).unwrap();
+    context.endpoints = site.addresses[1..].to_vec();
+    let id = stolen.replica().id();
+    drop(stolen);
+
+    let cluster = second.client().with_timeout(TIMEOUT).cluster();
+    let rotation = cluster.remove_compromised(id).await.unwrap().rotation;
+    cluster
+        .danger_cut_off_clients(rotation.generation)
+        .await
+        .unwrap();
+    let thief = Client::lazy(&context, ClientOptions::default()).unwrap();
+    until("the end of the old CA", async || {
+        matches!(
+            thief.put("color", "black").await,
+            Err(WriteError::Unauthorized { .. })
+        )
+    })
+    .await;
+    site.lose_folder(0);
+    let why = in_time(site.replica(0).replace()).await.unwrap_err();
+    assert!(why.to_string().contains("`Embedded::join`"), "{why}");
 }
 
 async fn assert_refuses_writes(client: &Client) {

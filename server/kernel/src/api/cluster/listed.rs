@@ -121,7 +121,7 @@ async fn remove_lost(
 fn refusal(list: &ReplicaList, member: &Member) -> Status {
     let Member { name, address, .. } = member;
     let call = match list.founding {
-        Founding::Unanimous => "`Embedded::replace` before the start",
+        Founding::Unanimous => "`Embedded::replace` before a start with `Embedded::cluster`",
         Founding::Alone => "`client.cluster().remove` on another replica",
     };
     if member.removed {

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use holdfast_core::{Authority, Role, RotationCause, State};
+use holdfast_core::{Authority, Role, RotationCause, State, access::EMBEDDED};
 use holdfast_proto::{NodeId, Timestamp, log::v1 as log, v1};
 use tonic::Status;
 
@@ -285,7 +285,9 @@ pub(super) async fn retire(
         )));
     };
     context.trust.follow(&context.replica.store().view());
-    if !context.trust.is_by(caller.verified().by, &next.certificate) {
+    // The program of an embedded replica needs no certificate, so it cannot lose its access.
+    let is_embedded = **caller.author() == *EMBEDDED && caller.certificate().is_none();
+    if !is_embedded && !context.trust.is_by(caller.verified().by, &next.certificate) {
         return Err(Reason::NotAllowed.status(
             "retiring the old CA requires a certificate of the new one, so that nobody loses access; \
              renew the context first: `kvctl ca replace`",

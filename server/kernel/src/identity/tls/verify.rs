@@ -309,5 +309,5 @@ pub const WRONG_AUTHORITY: &str = "the server's CA does not match the token";
 pub(crate) const WRONG_SECRET: &str =
     "the server belongs to a cluster with another bootstrap secret";
 /// The error of [`NamedNode`] for a certificate of another CA.
-const ANOTHER_CLUSTER: &str = "the server is a node of another cluster; if this cluster was restored from \
-     a backup, this node belongs to the previous one: empty its folder and join it again with a token or `Embedded::cluster`";
+const ANOTHER_CLUSTER: &str = "the server is a node of another cluster; if that cluster was restored from a \
+     backup of this one, move this node's folder away and join it again; otherwise stop that server";
