@@ -49,9 +49,11 @@ async fn repeat(release: &Release, mut shell: Shell, are_all_new: bool) {
     let mut varying = VARYING.to_vec();
     for step in transcript::read(&release.recorded("commands.jsonl")) {
         let difference = step.repeat(&mut shell, &varying).await;
-        // It writes one revision more than in earlier releases, which shifts all later ones.
-        if step.line.starts_with("kvctl transit retire") {
+        // A rollout writes one revision more if the agent reports before the script freezes it, which shifts all later ones.
+        // So does `transit retire`, which follows it, compared with earlier releases.
+        if step.line.starts_with("kvctl rollout revert") {
             varying.extend(["revision", "created", "store_revision"]);
+            varying.extend(["backup_revision", "past_rows"]);
         }
         if !step.note("changed").contains(&release.0.as_str()) {
             problems.extend(difference);
