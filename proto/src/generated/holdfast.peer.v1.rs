@@ -15,18 +15,21 @@ pub struct AppendRequest {
     #[prost(message, optional, tag = "6")]
     pub log: ::core::option::Option<LogSummary>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendResponse {
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
-    /// Both shorten the search for the end of the log. Absent from earlier releases.
+    /// These shorten the search for the end of the log. Each release sends only some of them.
     ///
-    /// with `matched`: a committed entry on the node's disk
+    /// with `matched`, up to 0.2.1: a committed entry on the node's disk
     #[prost(message, optional, tag = "6")]
     pub committed: ::core::option::Option<super::super::log::v1::LogId>,
     /// with `conflict`: the node has no entries from here on
     #[prost(uint64, optional, tag = "7")]
     pub next_index: ::core::option::Option<u64>,
+    /// with `conflict`, from 0.2.2: some of the node's entries, up to its last one
+    #[prost(message, repeated, tag = "8")]
+    pub hint: ::prost::alloc::vec::Vec<super::super::log::v1::LogId>,
     #[prost(oneof = "append_response::Outcome", tags = "2, 3, 4, 5")]
     pub outcome: ::core::option::Option<append_response::Outcome>,
 }

@@ -2,8 +2,8 @@
 //! everything that the leader had committed by then.
 //!
 //! Confirmations are shared: readers that arrive during one wait for the next, so a thousand readers cost as
-//! many messages as one. Lease-based reads are not used, since they are not safe across restarts with this
-//! version of openraft.
+//! many messages as one. Lease-based reads are not used, since an election here does not wait for the
+//! leader's lease.
 //!
 //! # Confirmation by the vote of a follower
 //!

@@ -24,14 +24,13 @@ pub(crate) fn config(timing: &Timing) -> Result<Config, StartError> {
         broadcast_submitted_on_append: Some(true),
         // `Elections` starts them, after pre-votes of its own.
         enable_elect: false,
-        // A leader without a quorum stops sending heartbeats, so that the others can elect a leader that they
-        // all reach.
-        quorum_loss_probe_interval: Some(2 * timing.election_max_ms),
+        // This would also hold back entries. `Network` pauses only the heartbeats of a leader without a quorum.
+        quorum_loss_probe_interval: None,
         // A restarted leader has to be elected again.
         enable_leader_restore: Some(false),
         // A follower receives lost entries again. `LogLossDetector` restricts its votes until then.
         allow_log_reversion: Some(true),
-        backoff: "50ms 100ms 200ms ...500ms".to_owned(),
+        backoff: Some("50ms 100ms 200ms ...500ms".to_owned()),
         ..Config::default()
     };
     config
@@ -51,18 +50,6 @@ mod tests {
         let config = config(&Timing::default()).unwrap();
         assert!(!config.enable_elect);
         assert_eq!(config.snapshot_policy, SnapshotPolicy::Never);
-    }
-
-    #[test]
-    fn a_leader_without_a_quorum_is_quiet_for_at_least_two_elections() {
-        for election_max_ms in [240, 1_000, 10_000] {
-            let timing = Timing {
-                election_max_ms,
-                ..Timing::default()
-            };
-            let quiet = config(&timing).unwrap().quorum_loss_probe_interval.unwrap();
-            assert!(quiet >= 2 * election_max_ms);
-        }
     }
 
     #[test]

@@ -9,7 +9,6 @@ use std::{cmp::Reverse, collections::BTreeMap, future::pending, sync::Arc, time:
 use futures::{Stream, StreamExt as _, stream};
 use holdfast_disk::{Log, Store};
 use holdfast_proto::{NodeId, peer::v1 as wire};
-use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -22,6 +21,7 @@ use crate::{
         log_check::LogCheck,
     },
     record::{log_id_from_wire, log_id_to_wire, vote_to_wire},
+    server_state::ServerWatch,
     suspicion::Suspicion,
     types::{LogId, Membership, Raft, Vote, VoteRequest, VoteResponse, node_of},
 };
@@ -53,8 +53,8 @@ struct Answer {
 }
 
 impl Elections {
-    pub(crate) async fn run(self) {
-        let (mut evidence, mut metrics) = (self.suspicion.subscribe(), self.raft.server_metrics());
+    pub(crate) async fn run(self, mut server: ServerWatch) {
+        let mut evidence = self.suspicion.subscribe();
         self.log_check.started().await;
         loop {
             let (vote, is_suspected) = {
@@ -62,7 +62,7 @@ impl Elections {
                 (now.vote, now.is_suspected)
             };
             let (members, may_campaign) = {
-                let now = metrics.borrow_and_update();
+                let now = server.borrow_and_update();
                 // A voter whose removal is not committed may be the only one with the newest log.
                 let (newest, committed) =
                     (&now.membership_config, &now.committed_membership_config);
@@ -73,7 +73,7 @@ impl Elections {
             tokio::select! {
                 biased;
                 _ = evidence.changed() => {}
-                changed = metrics.changed() => if changed.is_err() { return },
+                changed = server.changed() => if changed.is_err() { return },
                 supporters = self.poll(vote, &members), if is_suspected && may_campaign => {
                     // The failure detector ends an election that takes longer.
                     drop(timeout(ANSWER_TIMEOUT, self.campaign(vote, &members, supporters)).await);

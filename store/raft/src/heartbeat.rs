@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::{
     barrier::is_quorum, disk_space::shortage, membership::successor, peer::log_check::LogCheck,
-    status::ReplicaStatus, types::Raft,
+    server_state::ServerWatch, status::ReplicaStatus, types::Raft,
 };
 
 /// A node does not lead or vote while a write to its log has lasted this long.
@@ -28,8 +28,7 @@ pub(crate) struct Heartbeats {
 
 impl Heartbeats {
     /// Runs until consensus stops.
-    pub(crate) async fn run(self) {
-        let mut server = self.raft.server_metrics();
+    pub(crate) async fn run(self, mut server: ServerWatch) {
         let mut has_resigned = false;
         let mut full_since = None;
         loop {

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use crate::{
     progress::Progress,
+    server_state::ServerWatch,
     status::Leadership,
     suspicion::Suspicion,
     types::{LogId, Raft, term_of},
@@ -16,12 +17,12 @@ use crate::{
 /// Publishes changes until consensus stops, then the reason.
 pub(crate) async fn follow(
     raft: Raft,
+    mut server: ServerWatch,
     progress: Arc<Progress>,
     suspicion: Suspicion,
     leadership: watch::Sender<Leadership>,
     failure: watch::Sender<Option<String>>,
 ) {
-    let mut server = raft.server_metrics();
     let mut applied = progress.applied();
     let mut evidence = suspicion.subscribe();
     loop {

@@ -26,12 +26,12 @@
 //! | `log`, `state_machine`, `snapshot` | storage for consensus |
 //! | `network`, `peer` | messages between members |
 //! | `propose`, `proposal_batcher`, `forward`, `barrier` | writes and linearizable reads |
-//! | `membership`, `leadership`, `heartbeat` | members and leader |
+//! | `membership`, `server_state`, `leadership`, `heartbeat` | members and leader |
 //! | `backup`, `salvage` | the state of a running or a stopped replica, as the first one of another |
 //! | `failure_detector`, `suspicion`, `election` | replacing a leader |
 //!
 //! Not here: encryption (consensus sees ciphertext only), TLS and authorization (the server's task), and
-//! lease-based reads, which are not safe across restarts.
+//! lease-based reads, which would make each failover wait for the lease.
 
 mod background;
 mod backup;
@@ -59,6 +59,7 @@ mod propose;
 mod record;
 pub mod replica;
 mod salvage;
+mod server_state;
 mod snapshot;
 mod snapshot_task;
 mod state_machine;

@@ -1,6 +1,6 @@
 //! The network of consensus: one client for each peer and purpose.
 
-use std::{future::Future, sync::Arc};
+use std::{future::Future, sync::Arc, time::Duration};
 
 use futures::{Stream, StreamExt as _, future::BoxFuture, stream::BoxStream};
 use holdfast_proto::peer::v1 as wire;
@@ -21,10 +21,9 @@ use crate::{
     snapshot::SnapshotData,
     suspicion::Suspicion,
     types::{
-        AppendEntriesRequest, AppendEntriesResponse, NetworkError, NodeInfo, RpcError, Snapshot,
-        SnapshotResponse, StreamAppendError, StreamAppendResult, StreamingError,
-        TransferLeaderError, TransferLeaderRequest, TransferLeaderResponse, Types, Vote,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, NetworkError, NodeInfo, RpcError, Snapshot,
+        SnapshotResponse, StreamingError, TransferLeaderError, TransferLeaderRequest,
+        TransferLeaderResponse, Types, Vote, VoteRequest, VoteResponse,
     },
 };
 
@@ -34,6 +33,7 @@ pub(crate) struct Network {
     pub(crate) channels: Arc<Channels>,
     pub(crate) log_check: Arc<LogCheck>,
     pub(crate) suspicion: Suspicion,
+    pub(crate) lease: Duration,
 }
 
 impl Network {
@@ -71,7 +71,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    /// A client for urgent messages. Consensus limits the time for their answers.
+    /// A client for urgent messages.
     fn client(&self) -> Result<Client, RpcError> {
         let client = self.network.channels.client(&self.node, Purpose::Heartbeat);
         client.map_err(|error| unreachable(error.to_string()))
@@ -85,42 +85,37 @@ impl RaftNetworkV2<Types> for Peer {
         &mut self,
         request: AppendEntriesRequest,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse, RpcError> {
+    ) -> Result<AppendResult, RpcError> {
         let input = Box::pin(futures::stream::iter([request]));
         let mut answers = self.stream_append(input, option).await?;
-        match answers.next().await {
-            Some(Ok(Ok(matched))) => Ok(AppendEntriesResponse::PartialSuccess(matched)),
-            Some(Ok(Err(StreamAppendError::Conflict(_)))) => Ok(AppendEntriesResponse::Conflict),
-            Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => {
-                Ok(AppendEntriesResponse::HigherVote(vote))
-            }
-            Some(Err(error)) => Err(error),
-            None => Err(RpcError::Network(NetworkError::from_string("no answer"))),
-        }
+        let answer = answers.next().await;
+        answer.ok_or_else(|| unreachable("no answer".to_owned()))?
     }
 
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
         _option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult, RpcError>>, RpcError>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, RpcError>>, RpcError>>
     where
         S: Stream<Item = AppendEntriesRequest> + Send + Unpin + 'static,
     {
         Box::pin(async move {
-            let answers = self.link.run(input).await?;
-            let answers: BoxStream<'s, _> = Box::pin(answers);
-            Ok(answers)
+            let is_heartbeat = self.link.purpose == Purpose::Heartbeat;
+            if is_heartbeat && self.network.suspicion.is_quiet(self.network.lease) {
+                return Err(unreachable("this node reaches no quorum".to_owned()));
+            }
+            Ok(self.link.run(input).await?.boxed())
         })
     }
 
     async fn vote(
         &mut self,
         request: VoteRequest,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<VoteResponse, RpcError> {
-        let answer = self.client()?.vote(vote_request(&request)).await;
-        let answer = answer_of(answer).and_then(vote_response);
+        let answer = in_time(self.client()?.vote(vote_request(&request)), option).await;
+        let answer = answer.and_then(vote_response);
         if !answer.as_ref().is_ok_and(|answer| answer.vote_granted) {
             self.network.suspicion.refused(request.vote, self.node.id.0);
         }
@@ -141,10 +136,10 @@ impl RaftNetworkV2<Types> for Peer {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest,
-        _option: RPCOption,
+        option: RPCOption,
     ) -> Result<TransferLeaderResponse, RpcError> {
         let message = transfer_request(&request);
-        let answer = answer_of(self.client()?.transfer_leader(message).await)?;
+        let answer = in_time(self.client()?.transfer_leader(message), option).await?;
         Ok(if answer.accepted {
             Ok(())
         } else {
@@ -157,7 +152,13 @@ impl RaftNetworkV2<Types> for Peer {
     }
 }
 
-fn answer_of<T>(response: tonic::Result<tonic::Response<T>>) -> Result<T, RpcError> {
+/// Consensus would keep a request to a frozen peer open forever, and add one with each election.
+async fn in_time<T>(
+    call: impl Future<Output = tonic::Result<tonic::Response<T>>>,
+    option: RPCOption,
+) -> Result<T, RpcError> {
+    let response = tokio::time::timeout(option.hard_ttl(), call).await;
+    let response = response.map_err(|_| unreachable("no answer in time".to_owned()))?;
     let response = response.map_err(|status| unreachable(status.message().to_owned()))?;
     Ok(response.into_inner())
 }
@@ -174,7 +175,7 @@ fn vote_request(request: &VoteRequest) -> wire::VoteRequest {
     wire::VoteRequest {
         vote: Some(vote_to_wire(&request.vote)),
         last: request.last_log_id.as_ref().map(log_id_to_wire),
-        leader_transfer: request.leadership_transfer,
+        leader_transfer: request.leadership_transfer_from.is_some(),
     }
 }
 
@@ -184,3 +185,6 @@ fn vote_response(answer: wire::VoteResponse) -> Result<VoteResponse, RpcError> {
     let last = answer.last.as_ref().map(log_id_from_wire);
     Ok(VoteResponse::new(vote, last, answer.granted))
 }
+
+#[cfg(test)]
+mod tests;

@@ -43,6 +43,7 @@ use crate::{
     progress::Progress,
     proposal_batcher::ProposalBatcher,
     propose::{Applied, Local, Proposer},
+    server_state,
     snapshot_task::{self, SnapshotTask},
     state_machine::{StateMachine, notify_watchers},
     status::{Leadership, ReplicaHealth, ReplicaRole, ReplicaStatus},
@@ -103,6 +104,7 @@ impl Replica {
             channels: channels.clone(),
             log_check: log_check.clone(),
             suspicion: suspicion.clone(),
+            lease: options.timing.lease(),
         };
         let raft = Raft::new(options.id.0, config, network, log_store, state_machine)
             .await
@@ -113,8 +115,11 @@ impl Replica {
         tasks.spawn(notify_watchers(store.clone(), progress.applied()));
         let leadership = watch::Sender::new(Leadership::default());
         let failure = watch::Sender::new(None);
+        let (server, following) = server_state::follow(raft.server_metrics());
+        tasks.spawn(following);
         tasks.spawn(leadership::follow(
             raft.clone(),
+            server.clone(),
             progress.clone(),
             suspicion.clone(),
             leadership.clone(),
@@ -156,7 +161,7 @@ impl Replica {
             log_check: log_check.clone(),
             interval: options.timing.heartbeat(),
         };
-        tasks.spawn(heartbeats.run());
+        tasks.spawn(heartbeats.run(server.clone()));
         let detector = FailureDetector {
             raft: raft.clone(),
             channels: channels.clone(),
@@ -173,7 +178,7 @@ impl Replica {
             suspicion,
             log_check: log_check.clone(),
         };
-        tasks.spawn(elections.clone().run());
+        tasks.spawn(elections.clone().run(server));
         let (batcher, batching) = ProposalBatcher::new({
             let raft = raft.clone();
             move |record, responder| {

@@ -18,6 +18,8 @@ pub(crate) struct Evidence {
     pub(crate) vote: Option<Vote>,
     pub(crate) voted_at: Instant,
     pub(crate) is_suspected: bool,
+    /// When the last suspicion began.
+    suspected_at: Instant,
     /// Voters that did not vote for this node, if it is a candidate.
     pub(crate) refusals: Vec<u64>,
     /// Time since the last sign of life, without pauses of this process.
@@ -86,8 +88,18 @@ impl Suspicion {
     pub(crate) fn suspect(&self, vote: Vote) -> bool {
         self.update(vote, |now| {
             now.is_failing_over |= vote.committed;
+            if !now.is_suspected {
+                now.suspected_at = Instant::now();
+            }
             !std::mem::replace(&mut now.is_suspected, true)
         })
+    }
+
+    /// Whether a leader that reaches no quorum holds back its heartbeats, so that the others can elect a leader that they all
+    /// reach. It is quiet for two leases, and then tries again for as long.
+    pub(crate) fn is_quiet(&self, lease: Duration) -> bool {
+        let now = self.evidence();
+        now.is_suspected && now.suspected_at.elapsed().as_millis() / lease.as_millis() % 4 < 2
     }
 
     /// `voter` did not grant this node's request for a vote.
@@ -128,6 +140,7 @@ impl Default for Evidence {
             vote: None,
             voted_at: Instant::now(),
             is_suspected: true,
+            suspected_at: Instant::now(),
             refusals: Vec::new(),
             silence: Duration::ZERO,
             longest_silence: (Duration::ZERO, Instant::now()),
@@ -163,6 +176,17 @@ mod tests {
         assert_eq!(suspicion.waited(Duration::ZERO), (Duration::ZERO, PAUSE));
         tokio::time::advance(ALLOWANCE_WINDOW).await;
         assert_eq!(suspicion.waited(PAUSE), (PAUSE, Duration::ZERO));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_without_a_quorum_is_quiet_for_two_leases_at_a_time() {
+        let (suspicion, vote) = following(1);
+        assert!(!suspicion.is_quiet(PAUSE));
+        for is_quiet in [true, true, false, false, true] {
+            suspicion.suspect(vote);
+            assert_eq!(suspicion.is_quiet(PAUSE), is_quiet);
+            tokio::time::advance(PAUSE).await;
+        }
     }
 
     #[test]

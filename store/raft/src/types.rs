@@ -21,9 +21,11 @@ impl openraft::RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = ChangeMembers;
     type Payload = Payload;
     type Entry = Entry;
-    type AsyncRuntime = openraft_rt_tokio::TokioRuntime;
+    type AsyncRuntime = openraft::impls::TokioRuntime;
     type Responder<T>
         = Responder<T>
     where
@@ -47,21 +49,21 @@ pub(crate) type LeaderId = openraft::impls::leader_id_std::LeaderId<u64, u64>;
 pub(crate) type CommittedLeaderId = <LeaderId as openraft::vote::RaftLeaderId>::Committed;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 pub(crate) type Vote = openraft::impls::Vote<LeaderId>;
-pub(crate) type Payload = openraft::EntryPayload<Record, u64, NodeInfo>;
+pub(crate) type Payload = openraft::EntryPayload<Record, Membership>;
 pub(crate) type Entry = openraft::Entry<CommittedLeaderId, Payload>;
 pub(crate) type Membership = openraft::Membership<u64, NodeInfo>;
-pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, u64, NodeInfo>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, u64, NodeInfo>;
+pub(crate) type StoredMembership = openraft::StoredMembership<CommittedLeaderId, Membership>;
+pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Membership>;
 pub(crate) type Snapshot =
-    openraft::Snapshot<CommittedLeaderId, u64, NodeInfo, crate::snapshot::SnapshotData>;
+    openraft::Snapshot<CommittedLeaderId, Membership, crate::snapshot::SnapshotData>;
 pub(crate) type LogState = openraft::LogState<Types>;
 pub(crate) type IoFlushed = openraft::storage::IOFlushed<Types>;
 pub(crate) type EntryResponder = openraft::storage::EntryResponder<Types>;
 pub(crate) type ApplyResponder = openraft::storage::ApplyResponder<Types>;
 pub(crate) type AppendEntriesRequest = openraft::raft::AppendEntriesRequest<Types>;
-pub(crate) type AppendEntriesResponse = openraft::raft::AppendEntriesResponse<Types>;
-pub(crate) type StreamAppendResult = openraft::raft::StreamAppendResult<Types>;
-pub(crate) type StreamAppendError = openraft::raft::StreamAppendError<Types>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<Types>;
+pub(crate) type AppendError = openraft::raft::AppendError<Types>;
+pub(crate) type ConflictHint = openraft::raft::ConflictHint<Types>;
 pub(crate) type VoteRequest = openraft::raft::VoteRequest<Types>;
 pub(crate) type VoteResponse = openraft::raft::VoteResponse<Types>;
 pub(crate) type SnapshotResponse = openraft::raft::SnapshotResponse<Types>;
@@ -74,8 +76,11 @@ pub(crate) type Unreachable = openraft::errors::Unreachable<Types>;
 pub(crate) type NetworkError = openraft::errors::NetworkError<Types>;
 pub(crate) type Fatal = openraft::errors::Fatal<Types>;
 pub(crate) type ClientWriteError = openraft::errors::ClientWriteError<Types>;
-pub(crate) type ChangeMembershipError =
-    openraft::errors::ChangeMembershipError<CommittedLeaderId, u64>;
+pub(crate) type ChangeMembershipError = openraft::errors::ChangeMembershipError<
+    CommittedLeaderId,
+    u64,
+    openraft::impls::BoxedErrorSource,
+>;
 pub(crate) type WriteError = openraft::errors::RaftError<Types, ClientWriteError>;
 pub(crate) type LinearizableReadError = openraft::errors::LinearizableReadError<Types>;
 pub(crate) type ReadError = openraft::errors::RaftError<Types, LinearizableReadError>;
@@ -83,6 +88,9 @@ pub(crate) type InitializeError =
     openraft::errors::RaftError<Types, openraft::errors::InitializeError<Types>>;
 pub(crate) type WriteResult = openraft::raft::ClientWriteResult<Types>;
 pub(crate) type RaftMetrics = openraft::RaftMetrics<Types>;
+pub(crate) type ServerMetrics = openraft::metrics::RaftServerMetrics<Types>;
+pub(crate) type ServerMetricsReceiver =
+    openraft::type_config::alias::WatchReceiverOf<Types, ServerMetrics>;
 pub(crate) type ChangeMembers = openraft::ChangeMembers<u64, NodeInfo>;
 pub(crate) use openraft::ServerState;
 

@@ -98,4 +98,21 @@ async fn an_outage_in_which_all_nodes_answer_is_reported_until_it_ends() {
     until_metric(&cluster, METRIC, false).await;
 }
 
+/// Consensus answers heartbeats without the disk, so these followers could pass for successors.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: waits for hanging disks"]
+async fn a_leader_does_not_hand_over_to_followers_whose_disks_hang_too() {
+    let mut cluster = Cluster::start_with(options()).await.unwrap();
+    let client = cluster.client().await.unwrap();
+    let leader = cluster.leader(&client).await.unwrap();
+    (0..3).for_each(|node| cluster.syncs().hang(node).unwrap());
+    let impatient = client.with_timeout(Duration::from_secs(4));
+    impatient.put("key", "value").await.unwrap_err();
+    until_found_as(&client, "disk-stalled", Severity::Critical).await;
+    let log = std::fs::read_to_string(cluster.log(leader)).unwrap();
+    assert!(!log.contains("gives up the leadership"), "{log}");
+    cluster.repair().unwrap();
+    client.put("key", "value").await.unwrap();
+}
+
 const TIMEOUT: Duration = Duration::from_secs(30);

@@ -33,6 +33,39 @@ async fn services_notice_nothing_of_an_upgrade_from_each_release() {
     }
 }
 
+/// That release has another version of openraft.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn each_node_of_a_mixed_cluster_leads_and_is_replaced() {
+    let options = ClusterOptions {
+        program: Some(Release("1675f85f".to_owned()).program("kvd")),
+        ..ClusterOptions::default()
+    };
+    scenario::run(options, LoadOptions::default(), async |scene| {
+        scene.is_repeatable = false;
+        let operator = Operator(scene.cluster.context_file());
+        scene.cluster.upgrade();
+        for upgraded in 0..2 {
+            scene.fault(format!("node {upgraded} is killed, and upgraded"));
+            scene.cluster.kill(upgraded);
+            scene.load.progress(50).await?;
+            scene.cluster.run(upgraded)?;
+            for leader in 0..3 {
+                operator.until_healthy().await;
+                let id = scene.cluster.id(&scene.client, leader).await?;
+                scene.client.cluster().transfer_leader(Some(id)).await?;
+                scene.load.progress(100).await?;
+                scene.fault(format!("the leader, node {leader}, freezes"));
+                scene.cluster.freeze(leader);
+                scene.load.progress(100).await?;
+                scene.cluster.thaw(leader);
+            }
+        }
+        Ok(())
+    })
+    .await;
+}
+
 /// Starts the cluster with this `kvd`. Without one, the upgrade installs the same version again.
 async fn operate(program: Option<PathBuf>) {
     let options = ClusterOptions {

@@ -3,12 +3,6 @@
 //! Consensus opens a new "stream" for every heartbeat and after every error. Here they all share one gRPC
 //! stream, whose answers carry the sequence number of their request. Consensus limits neither the bytes in flight
 //! nor the wait for an answer. Here a stream and its connection are closed when answers stop, not when they are late.
-//!
-//! Consensus takes an answer as valid for every request up to the log id in it, and assumes that the peer
-//! followed this leader when the last of them was *sent*. But a request without entries ends where the previous
-//! one ended, so an old answer would also confirm it. After a pause in which another leader was elected, a
-//! leader could then confirm a read with an answer from before the pause. [`Session::next_matched`] therefore
-//! delays such an answer until the later request has its own.
 
 use std::{collections::VecDeque, pin::Pin, sync::Arc};
 
@@ -27,12 +21,11 @@ use crate::{
     peer::{
         channels::{ANSWER_TIMEOUT, Channels, answer_timeout},
         log_check::LogCheck,
-        shortcut::Shortcut,
     },
     record::{entry_to_wire, log_id_from_wire, log_id_to_wire, vote_from_wire, vote_to_wire},
     types::{
-        AppendEntriesRequest, LogId, NetworkError, RpcError, StreamAppendError, StreamAppendResult,
-        Unreachable, log_id, term_of,
+        AppendEntriesRequest, AppendError, AppendResult, ConflictHint, LogId, NetworkError,
+        RpcError, Unreachable, log_id, term_of,
     },
 };
 
@@ -46,7 +39,7 @@ pub(crate) struct AppendLink {
     channels: Arc<Channels>,
     log_check: Arc<LogCheck>,
     peer: PeerNode,
-    purpose: Purpose,
+    pub(crate) purpose: Purpose,
     sequence: u64,
     stream: Option<OpenStream>,
 }
@@ -54,31 +47,29 @@ pub(crate) struct AppendLink {
 struct OpenStream {
     requests: mpsc::Sender<wire::AppendRequest>,
     answers: Streaming<wire::AppendResponse>,
-    /// Sequence numbers without an answer, and the sizes of their requests. Includes those of earlier sessions.
-    unanswered: VecDeque<(u64, usize)>,
+    unanswered: VecDeque<Sent>,
     /// When the last answer arrived, or the first request after it was sent.
     progress_at: Instant,
     /// For the first request, so that a peer learns of lost entries before it receives them again.
     summary: Option<wire::LogSummary>,
-    shortcut: Shortcut,
 }
 
 impl OpenStream {
     /// When the next answer has to be here.
     fn due(&self) -> Option<Instant> {
-        let (_, bytes) = self.unanswered.front()?;
-        Some(self.progress_at + answer_timeout(*bytes))
+        Some(self.progress_at + answer_timeout(self.unanswered.front()?.bytes))
     }
 
     fn has_room(&self) -> bool {
-        let bytes: usize = self.unanswered.iter().map(|(_, bytes)| bytes).sum();
+        let bytes: usize = self.unanswered.iter().map(|sent| sent.bytes).sum();
         self.unanswered.len() < WINDOW && bytes < WINDOW_BYTES
     }
 }
 
-/// A request of a session without an answer.
+/// A request without an answer.
 struct Sent {
     sequence: u64,
+    bytes: usize,
     /// The entry before the request's entries.
     previous: Option<LogId>,
     /// The last of its entries, or `previous` if it has none.
@@ -89,9 +80,6 @@ struct Sent {
 struct Session<'a, S> {
     link: &'a mut AppendLink,
     input: Option<S>,
-    sent: VecDeque<Sent>,
-    /// Answers that have not been returned to consensus: up to where the peer's log matches.
-    matched: VecDeque<Option<LogId>>,
     timeout: Pin<Box<Sleep>>,
     is_over: bool,
 }
@@ -116,31 +104,21 @@ impl AppendLink {
     /// Sends the requests of `input`, and yields their answers in order.
     pub(crate) async fn run<'a, S>(
         &'a mut self,
-        mut input: S,
-    ) -> Result<impl Stream<Item = Result<StreamAppendResult, RpcError>> + Send + 'a, RpcError>
+        input: S,
+    ) -> Result<impl Stream<Item = Result<AppendResult, RpcError>> + Send + 'a, RpcError>
     where
         S: Stream<Item = AppendEntriesRequest> + Send + Unpin + 'a,
     {
-        // Consensus limits its attempts by delaying the first request. Without waiting for it, a peer that
-        // refuses connections would be contacted thousands of times a second.
-        let mut first = input.next().await;
         self.check_history()?;
-        let due = self.stream.as_ref().and_then(OpenStream::due);
-        if due.is_some_and(|due| due < Instant::now()) {
-            self.close(true);
-        }
-        if self.stream.is_none() && first.is_some() {
+        // An answer to an earlier session must not confirm that the peer still follows.
+        self.stream.take_if(|open| !open.unanswered.is_empty());
+        if self.stream.is_none() {
             self.stream = Some(self.connect().await?);
         }
-        let known = self.stream.as_mut().zip(first.as_mut());
-        let known = known.and_then(|(open, request)| open.shortcut.apply(request));
-        let first = first.filter(|_| known.is_none());
         let session = Session {
             timeout: Box::pin(sleep_until(Instant::now() + ANSWER_TIMEOUT)),
             link: self,
-            input: first.map(|first| stream::iter([first]).chain(input)),
-            sent: VecDeque::new(),
-            matched: known.map(Some).into_iter().collect(),
+            input: Some(input),
             is_over: false,
         };
         Ok(stream::unfold(session, |mut session| async move {
@@ -163,7 +141,6 @@ impl AppendLink {
                 unanswered: VecDeque::new(),
                 progress_at: Instant::now(),
                 summary: Some(self.log_check.summary(self.peer.id.0)),
-                shortcut: Shortcut::default(),
             }),
             Ok(Err(status)) => Err(unreachable(format!(
                 "node {} at {}: {}",
@@ -200,7 +177,7 @@ impl<S> Session<'_, S>
 where
     S: Stream<Item = AppendEntriesRequest> + Send + Unpin,
 {
-    async fn next(&mut self) -> Option<Result<StreamAppendResult, RpcError>> {
+    async fn next(&mut self) -> Option<Result<AppendResult, RpcError>> {
         if self.is_over {
             return None;
         }
@@ -211,17 +188,14 @@ where
         Some(outcome)
     }
 
-    async fn step(&mut self) -> Option<Result<StreamAppendResult, RpcError>> {
+    async fn step(&mut self) -> Option<Result<AppendResult, RpcError>> {
         loop {
-            if let Some(matched) = self.next_matched() {
-                return Some(Ok(Ok(matched)));
-            }
-            if self.sent.is_empty() && self.input.is_none() {
-                return None;
-            }
             let Some(open) = self.link.stream.as_mut() else {
                 return Some(Err(broken("the stream is closed")));
             };
+            if open.unanswered.is_empty() && self.input.is_none() {
+                return None;
+            }
             let may_send = open.has_room() && self.input.is_some();
             tokio::select! {
                 request = next_of(self.input.as_mut()), if may_send => match request {
@@ -233,13 +207,7 @@ where
                     None => self.input = None,
                 },
                 answer = open.answers.message(), if !open.unanswered.is_empty() => {
-                    match self.receive(answer) {
-                        Ok(None) => {}
-                        Ok(Some(Ok(matched))) => self.matched.push_back(matched),
-                        // Consensus repeats requests whose answers it has not received.
-                        Ok(Some(Err(refusal))) => return Some(Ok(Err(refusal))),
-                        Err(error) => return Some(Err(error)),
-                    }
+                    return Some(self.receive(answer));
                 }
                 () = &mut self.timeout, if !open.unanswered.is_empty() => {
                     match open.due() {
@@ -254,25 +222,10 @@ where
         }
     }
 
-    /// The next answer that does not also cover a request without an answer.
-    fn next_matched(&mut self) -> Option<Option<LogId>> {
-        let matched = self.matched.front()?;
-        let covers = |next: &Sent| next.last <= *matched;
-        if self.sent.front().is_some_and(covers) {
-            return None;
-        }
-        self.matched.pop_front()
-    }
-
     fn send(&mut self, request: AppendEntriesRequest) -> Result<(), RpcError> {
         self.link.sequence += 1;
         let sequence = self.link.sequence;
         let last = request.entries.last().map(|entry| entry.log_id);
-        self.sent.push_back(Sent {
-            sequence,
-            previous: request.prev_log_id,
-            last: last.or(request.prev_log_id),
-        });
         let Some(open) = self.link.stream.as_mut() else {
             return Err(broken("the stream is closed"));
         };
@@ -290,7 +243,12 @@ where
                 .as_mut()
                 .reset(open.progress_at + ANSWER_TIMEOUT);
         }
-        open.unanswered.push_back((sequence, message.encoded_len()));
+        open.unanswered.push_back(Sent {
+            sequence,
+            bytes: message.encoded_len(),
+            previous: request.prev_log_id,
+            last: last.or(request.prev_log_id),
+        });
         // The window limits the queue, too, so this fails only if the stream has ended.
         if open.requests.try_send(message).is_err() {
             self.link.close(false);
@@ -302,7 +260,7 @@ where
     fn receive(
         &mut self,
         answer: Result<Option<wire::AppendResponse>, tonic::Status>,
-    ) -> Result<Option<StreamAppendResult>, RpcError> {
+    ) -> Result<AppendResult, RpcError> {
         let answer = match answer {
             Ok(Some(answer)) => answer,
             Ok(None) => {
@@ -314,35 +272,20 @@ where
                 return Err(broken(status.message()));
             }
         };
-        if let Some(open) = self.link.stream.as_mut() {
+        let sent = self.link.stream.as_mut().and_then(|open| {
             open.progress_at = Instant::now();
-            while open
-                .unanswered
-                .front()
-                .is_some_and(|(sequence, _)| *sequence <= answer.sequence)
-            {
-                open.unanswered.pop_front();
-            }
-        }
-        // Answers to earlier sessions are ignored.
-        if self
-            .sent
-            .front()
-            .is_none_or(|sent| sent.sequence != answer.sequence)
-        {
-            return Ok(None);
-        }
-        let Some(sent) = self.sent.pop_front() else {
-            return Ok(None);
-        };
-        self.outcome_of(&sent, answer).map(Some)
+            open.unanswered
+                .pop_front_if(|sent| sent.sequence == answer.sequence)
+        });
+        let sent = sent.ok_or_else(|| broken("the peer answered another request"))?;
+        self.outcome_of(&sent, answer)
     }
 
     fn outcome_of(
         &mut self,
         sent: &Sent,
         answer: wire::AppendResponse,
-    ) -> Result<StreamAppendResult, RpcError> {
+    ) -> Result<AppendResult, RpcError> {
         use wire::append_response::Outcome;
 
         self.link.check_history()?;
@@ -353,10 +296,6 @@ where
                 } else {
                     sent.last
                 };
-                if let Some(open) = self.link.stream.as_mut() {
-                    let committed = answer.committed.as_ref().map(log_id_from_wire);
-                    open.shortcut.answered(id, committed);
-                }
                 Ok(Ok(id))
             }
             Some(Outcome::Conflict(_)) => {
@@ -365,18 +304,16 @@ where
                 let Some(previous) = sent.previous else {
                     return Err(broken("the peer reported a conflict with an empty log"));
                 };
-                // Consensus uses only the index: it searches below it.
-                let index = previous.index.min(answer.next_index.unwrap_or(u64::MAX));
-                Ok(Err(StreamAppendError::Conflict(log_id(
-                    term_of(&previous),
-                    index,
-                ))))
+                Ok(Err(AppendError::Conflict {
+                    log_id: previous,
+                    hint: conflict_hint(&answer, previous),
+                }))
             }
             Some(Outcome::HigherVote(vote)) => {
                 self.link.close(false);
                 let vote =
                     vote_from_wire(Some(vote)).map_err(|error| broken(&error.to_string()))?;
-                Ok(Err(StreamAppendError::HigherVote(vote)))
+                Ok(Err(AppendError::HigherVote(vote)))
             }
             Some(Outcome::Failed(why)) => {
                 self.link.close(false);
@@ -388,6 +325,17 @@ where
             }
         }
     }
+}
+
+/// Where consensus looks next for the end of the peer's log. It verifies the place, so a wrong hint only costs a request.
+fn conflict_hint(answer: &wire::AppendResponse, previous: LogId) -> Option<ConflictHint> {
+    let mut entries: Vec<_> = answer.hint.iter().map(log_id_from_wire).collect();
+    // Earlier releases name only the length of their log.
+    if entries.is_empty() {
+        let last = answer.next_index?.min(previous.index).checked_sub(1);
+        entries.extend(last.map(|index| log_id(term_of(&previous), index)));
+    }
+    Some(ConflictHint::new(entries))
 }
 
 async fn next_of<S: Stream + Unpin>(input: Option<&mut S>) -> Option<S::Item> {

@@ -9,4 +9,3 @@ mod receive_append;
 pub(crate) mod receive_snapshot;
 pub(crate) mod send_snapshot;
 pub(crate) mod service;
-mod shortcut;

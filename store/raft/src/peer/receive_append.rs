@@ -1,12 +1,12 @@
 //! Receives a stream of appends and heartbeats from a leader.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use futures::{
     StreamExt as _,
     stream::{self, BoxStream},
 };
-use holdfast_disk::Admission;
+use holdfast_disk::{Admission, Log};
 use holdfast_proto::peer::v1::{self as wire, append_response::Outcome};
 use parking_lot::Mutex;
 use prost::Message as _;
@@ -19,7 +19,7 @@ use crate::{
         RecordError, entry_from_wire, log_id_from_wire, log_id_to_wire, vote_from_wire,
         vote_to_wire,
     },
-    types::{AppendEntriesRequest, Fatal, StreamAppendError, StreamAppendResult, node_of},
+    types::{AppendEntriesRequest, AppendError, AppendResult, Fatal, node_of},
 };
 
 /// Passes the requests to consensus, and returns their answers.
@@ -37,19 +37,11 @@ pub(super) fn receive(
     let requests = stream::unfold(requests, |mut requests| async move {
         Some((requests.next().await?, requests))
     });
-    let (answered, log_check) = (pending.clone(), service.log_check.clone());
-    // It is on disk before any request of this stream is acknowledged.
-    let mut committed = log_check.applied().as_ref().map(log_id_to_wire);
-    let answers = service.raft.stream_append(requests).map(move |answer| {
-        let outcome = outcome(answer);
-        let next_index = || log_check.last().map_or(0, |last| last.index + 1);
-        wire::AppendResponse {
-            sequence: answered.next(),
-            committed: committed.take_if(|_| matches!(outcome, Outcome::Matched(_))),
-            next_index: matches!(outcome, Outcome::Conflict(_)).then(next_index),
-            outcome: Some(outcome),
-        }
-    });
+    let answered = pending.clone();
+    let log = service.local.log.clone();
+    let answers = service.raft.stream_append(requests);
+    let answers = answers
+        .then(move |answer| while_disk_works(log.clone(), response(answered.next(), answer)));
     // A request that was not passed to consensus is the last one of the stream.
     let refused = stream::once(async move { pending.refused.lock().take() });
     answers
@@ -132,14 +124,38 @@ fn append_request(message: wire::AppendRequest) -> Result<AppendEntriesRequest, 
     })
 }
 
-fn outcome(answer: Result<StreamAppendResult, Fatal>) -> Outcome {
-    match answer {
+/// Never sets `committed`. Leaders of earlier releases count that entry as synced, but an answer vouches only for its request.
+fn response(sequence: u64, answer: Result<AppendResult, Fatal>) -> wire::AppendResponse {
+    let mut response = wire::AppendResponse {
+        sequence,
+        ..Default::default()
+    };
+    response.outcome = Some(match answer {
         Ok(Ok(id)) => Outcome::Matched(wire::AppendMatched {
             id: id.as_ref().map(log_id_to_wire),
             partial: true,
         }),
-        Ok(Err(StreamAppendError::Conflict(_))) => Outcome::Conflict(true),
-        Ok(Err(StreamAppendError::HigherVote(vote))) => Outcome::HigherVote(vote_to_wire(&vote)),
+        Ok(Err(AppendError::Conflict { hint, .. })) => {
+            if let Some(hint) = hint {
+                response.next_index = Some(hint.log_ids.last().map_or(0, |last| last.index + 1));
+                response.hint = hint.log_ids.iter().map(log_id_to_wire).collect();
+            }
+            Outcome::Conflict(true)
+        }
+        Ok(Err(AppendError::HigherVote(vote))) => Outcome::HigherVote(vote_to_wire(&vote)),
         Err(fatal) => Outcome::Failed(fatal.to_string()),
-    }
+    });
+    response
 }
+
+/// Holds an answer back while a sync is overdue. Consensus answers heartbeats without the disk, but leaders of all releases take
+/// an answer as the sign that this node could vote and lead.
+async fn while_disk_works(log: Log, response: wire::AppendResponse) -> wire::AppendResponse {
+    while log.pending_sync() >= OVERDUE_SYNC {
+        tokio::time::sleep(OVERDUE_SYNC / 10).await;
+    }
+    response
+}
+
+/// If all disks hang at once, the followers must count as unresponsive before the leader looks for a successor.
+const OVERDUE_SYNC: Duration = Duration::from_millis(100);

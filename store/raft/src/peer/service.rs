@@ -69,9 +69,13 @@ impl wire::raft_server::Raft for PeerService {
         &self,
         request: Request<wire::VoteRequest>,
     ) -> Result<Response<wire::VoteResponse>, Status> {
-        let request = vote_request(request.into_inner())?;
+        let mut request = vote_request(request.into_inner())?;
         self.may_support(node_of(&request.vote), request.last_log_id)
             .await?;
+        // Every candidate has a quorum of pre-votes or the consent of the leader, so the lease does not matter. Consensus
+        // ignores it only for a transfer from the leader that this node follows.
+        let own = self.raft.with_raft_state(|state| *state.vote_ref());
+        request.leadership_transfer_from = Some(own.await.map_err(stopped)?);
         let answer = self.raft.vote(request).await.map_err(stopped)?;
         Ok(Response::new(vote_response(&answer)))
     }
@@ -219,12 +223,9 @@ const MAX_REPLIES: usize = 512;
 const MAX_REPLY_BYTES: usize = 2 * 1024 * 1024;
 
 fn vote_request(request: wire::VoteRequest) -> Result<VoteRequest, Status> {
-    Ok(VoteRequest {
-        vote: vote_from_wire(request.vote).map_err(|error| malformed(&error))?,
-        last_log_id: request.last.as_ref().map(log_id_from_wire),
-        // Every candidate has a quorum of pre-votes or the consent of the leader, so the lease does not matter.
-        leadership_transfer: true,
-    })
+    let vote = vote_from_wire(request.vote).map_err(|error| malformed(&error))?;
+    let last = request.last.as_ref().map(log_id_from_wire);
+    Ok(VoteRequest::new(vote, last))
 }
 
 fn vote_response(answer: &VoteResponse) -> wire::VoteResponse {

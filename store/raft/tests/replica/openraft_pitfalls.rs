@@ -2,9 +2,14 @@
 
 use std::time::Duration;
 
-use crate::common::{Cluster, PLENTY, eventually, has, link::Link, put, put_of, write};
-use holdfast_proto::NodeId;
-use holdfast_raft::BarrierError;
+use crate::common::{Cluster, PLENTY, eventually, has, link::Link, peer, put, put_of, write};
+use futures::{StreamExt as _, stream};
+use holdfast_proto::{
+    NodeId,
+    log::v1::Vote,
+    peer::v1::{AppendRequest, PingRequest, append_response::Outcome, raft_client::RaftClient},
+};
+use holdfast_raft::{BarrierError, Purpose};
 use tokio::time::{Instant, timeout};
 
 /// One-way delay between nodes. A new leader has no lease for at least twice this time.
@@ -163,11 +168,11 @@ async fn a_snapshot_restores_membership_and_applied_index() {
     cluster.stop().await;
 }
 
-/// A new leader searches the end of each follower's log by bisection, with a round trip and entries for each step.
+/// Without a hint, a new leader searches the end of a lagging follower's log by bisection, with a round trip and entries for each step.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_leader_finds_the_end_of_a_long_log_without_sending_much_of_it() {
     const VALUE_BYTES: usize = 8 * 1024;
-    let cluster = Cluster::of(2).await;
+    let cluster = Cluster::of(3).await;
     let old = cluster.leader().await;
     let puts = (0..500).map(|_| {
         cluster
@@ -177,16 +182,20 @@ async fn a_new_leader_finds_the_end_of_a_long_log_without_sending_much_of_it() {
     futures::future::try_join_all(puts).await.unwrap();
     write(cluster.node(old), "before").await;
     cluster.all_hold("before").await;
+    let lagging = old % 3 + 1;
+    let new = NodeId(lagging % 3 + 1);
+    cluster.network.set(old, lagging, Link::Hung);
+    write(cluster.node(old), "missed").await;
     let before = cluster.network.bytes();
     cluster
         .node(old)
-        .transfer_leader(None, soon())
+        .transfer_leader(Some(new), soon())
         .await
         .unwrap();
-    write(cluster.node(old), "after").await;
-    // A step has eight entries: the first, and the last with the new leader's own entry.
+    cluster.holds(lagging, "missed").await;
+    // Each step of a search has eight entries.
     let sent = (cluster.network.bytes() - before) / VALUE_BYTES;
-    assert!(sent < 24, "{sent} entries");
+    assert!(sent < 16, "{sent} entries");
     cluster.stop().await;
 }
 
@@ -204,4 +213,74 @@ async fn a_transfer_to_a_node_that_is_down_does_not_start() {
     write(cluster.node(leader), "after").await;
     assert_eq!(cluster.node(leader).status().term, term);
     cluster.stop().await;
+}
+
+/// A voter refuses every candidate during the lease of its leader, unless the request names that leader.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failover_does_not_wait_for_the_lease() {
+    let mut cluster = Cluster::with(3, |options| options.timing.election_max_ms = 3_600_000).await;
+    let old = cluster.leader().await;
+    write(cluster.node(old), "before").await;
+    cluster.all_hold("before").await;
+    cluster.kill(old).await;
+    write(cluster.node(old % 3 + 1), "after").await;
+    cluster.stop().await;
+}
+
+/// A follower applies entries before their sync, and an answer waits only for the entries of its request. Leaders up to 0.2.1
+/// count the entry in `committed` as synced.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_answer_vouches_for_no_entry_beyond_its_request() {
+    let cluster = Cluster::of(2).await;
+    write(cluster.node(1), "applied").await;
+    cluster.all_hold("applied").await;
+    let heartbeat = AppendRequest {
+        vote: Some(Vote {
+            term: cluster.node(1).status().term,
+            node: 1,
+            committed: true,
+        }),
+        ..AppendRequest::default()
+    };
+    let requests = stream::iter([heartbeat]).chain(stream::pending());
+    let answers = client(&cluster, 2).append(requests).await.unwrap();
+    let answer = answers.into_inner().message().await.unwrap().unwrap();
+    assert!(matches!(answer.outcome, Some(Outcome::Matched(_))));
+    assert_eq!(answer.committed, None);
+    cluster.stop().await;
+}
+
+/// A leader without a quorum is quiet for two leases, and openraft would hold back its entries too. A follower that returns
+/// cannot be elected without them, so writes would wait.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_quiet_leader_still_sends_its_entries() {
+    let cluster = Cluster::of(2).await;
+    cluster.network.isolate(2, &[1], Link::Cut);
+    let returns = async {
+        let mut leader = client(&cluster, 1);
+        while !leader
+            .ping(PingRequest::default())
+            .await
+            .unwrap()
+            .get_ref()
+            .suspects
+        {
+            tokio::time::sleep(DELAY).await;
+        }
+        cluster.network.isolate(2, &[1], Link::Open(Duration::ZERO));
+        let while_quiet = holdfast_raft::Timing::default().lease() * 9 / 5;
+        timeout(while_quiet, cluster.holds(2, "pending")).await
+    };
+    let ((), arrived) = tokio::join!(write(cluster.node(1), "pending"), returns);
+    arrived.unwrap();
+    cluster.stop().await;
+}
+
+/// A client on a link of its own.
+fn client(cluster: &Cluster, node: u64) -> RaftClient<tonic::transport::Channel> {
+    let channel = cluster
+        .network
+        .dialer(0)
+        .channel(&peer(node), Purpose::Heartbeat);
+    RaftClient::new(channel.unwrap())
 }
