@@ -11,7 +11,7 @@ mod status;
 mod systemd;
 
 #[cfg(windows)]
-pub(crate) use self::fleet::{FAILED_ITEM, PROVEN_ITEM, SECOND_STEP};
+pub(crate) use self::fleet::{FAILED_ITEM, PROOF_ITEM, PROVEN_ITEM, SECOND_STEP, UNCONFIRMED};
 #[cfg(test)]
 pub(crate) use self::systemd::STARTUP_TIMEOUT;
 pub(crate) use self::{

@@ -9,8 +9,8 @@
 //! A [`Planner`] holds the state of a [service] with its [sets](set) of files. A certificate and an app are sets, too. The
 //! planner follows six rules:
 //!
-//! 1. **Files are proven when the service has accepted them and stayed healthy for ten minutes.** See `set::trial`.
-//! 2. **After a failure, the agent goes back one step at a time.** See `set::recovery`.
+//! 1. **Files are proven when the service has started with them and stayed healthy for ten minutes.** See `set::probation`.
+//! 2. **Files are rejected only if they fail, earlier files then work, and they fail again.** See `set::search`.
 //! 3. **A restart installs the files again while the service is stopped.** See `set::loading`.
 //! 4. **A change touches only the files that it changes.** See `set::edits`.
 //! 5. **What a package manager writes or deletes is not captured.** See `set::edits`.

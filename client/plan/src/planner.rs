@@ -8,6 +8,7 @@ use crate::{
 };
 
 /// The state of some sets on one node, and of the services with failover that need them. Both are known by their positions.
+/// Without such services, all sets must have the same unit.
 pub struct Planner {
     sets: Vec<Set>,
     services: Vec<Candidate>,
@@ -18,9 +19,9 @@ pub struct Planner {
 /// Something has happened, or an effect has ended.
 #[derive(Debug)]
 pub enum Event {
-    /// To a set.
+    /// An event of the set at this position.
     Set(usize, set::Event),
-    /// To a service.
+    /// An event of the service at this position.
     Service(usize, service::Event),
     /// It is the time of [`Planner::wake_at`].
     Time,
@@ -31,9 +32,9 @@ pub enum Event {
 /// What the executor is to do. The effects of one set must happen in their order.
 #[derive(Debug)]
 pub enum Effect {
-    /// For a set.
+    /// An effect for the set at this position.
     Set(usize, set::Effect),
-    /// For a service.
+    /// An effect for the service at this position.
     Service(usize, service::Effect),
 }
 
@@ -58,11 +59,10 @@ impl Planner {
         }
         let clock = Clock::new(now);
         let mut effects = Vec::new();
-        self.inform_sets();
+        (0..self.sets.len()).for_each(|index| self.inform_set(index));
         // Sets and services wait for each other, so each needs to see what the other has just decided.
         for _ in 0..2 {
             self.advance_services(&clock, &mut effects);
-            self.inform_sets();
             self.advance_sets(&clock, &mut effects);
         }
         self.advance_services(&clock, &mut effects);
@@ -90,12 +90,13 @@ impl Planner {
         self.services[index].report()
     }
 
-    fn inform_sets(&mut self) {
-        for (index, set) in self.sets.iter_mut().enumerate() {
-            let mut usage = service::usage_of(index, set, &self.services);
-            usage.is_ending = self.is_ending;
-            set.inform(usage);
+    fn inform_set(&mut self, index: usize) {
+        let mut usage = service::usage_of(index, &self.sets[index], &self.services);
+        usage.is_ending = self.is_ending;
+        for other in (0..self.sets.len()).filter(|other| *other != index) {
+            self.sets[other].tell(&mut usage.siblings);
         }
+        self.sets[index].inform(usage);
     }
 
     fn advance_services(&mut self, clock: &Clock, effects: &mut Vec<Effect>) {
@@ -107,8 +108,14 @@ impl Planner {
     }
 
     fn advance_sets(&mut self, clock: &Clock, effects: &mut Vec<Effect>) {
-        for (index, set) in self.sets.iter_mut().enumerate() {
-            let own = set.advance(clock);
+        for index in 0..self.sets.len() {
+            self.inform_set(index);
+            if self.services.is_empty() {
+                set::unit::supervise(&mut self.sets, index, clock);
+            } else {
+                set::unit::supervise(&mut self.sets[index..=index], 0, clock);
+            }
+            let own = self.sets[index].advance(clock);
             effects.extend(own.into_iter().map(|it| Effect::Set(index, it)));
         }
     }

@@ -2,30 +2,32 @@
 //!
 //! | part | decides |
 //! |---|---|
-//! | `versions`, with `newest`, `shelf` and `fallback` | which files belong on the disk |
-//! | `uptake`, with `loading`, `trial` and `monitor` | how the service gets them, and whether they work |
+//! | `versions`, with `newest`, `shelf` and `follower` | which files belong on the disk |
+//! | `uptake`, with `loading`, `probation` and `monitor` | how the service gets them, and whether they work |
 //! | `edits` | what is captured, reported or set aside |
 //! | `agenda` and `outcome` | which task is next, and what its result means |
-//! | `recovery` | what follows a failure |
+//! | `search`, with `recovery` and `unit` | what follows a failure |
 //! | `report` and `fitness` | what people, other nodes and the service learn |
 
 mod agenda;
 mod edits;
-mod fallback;
 mod files;
 mod fitness;
+mod follower;
 mod loading;
 mod memory;
 mod monitor;
 mod newest;
 mod outcome;
-pub(crate) mod recovery;
+mod probation;
+mod recovery;
 mod report;
 mod rules;
+mod search;
 mod shelf;
 mod task;
-mod trial;
 mod turns;
+pub(crate) mod unit;
 mod uptake;
 mod usage;
 mod versions;
@@ -33,34 +35,34 @@ mod versions;
 use self::{
     agenda::{Agenda, Job},
     edits::{Edits, Role},
-    fallback::{Fallback, Step},
+    follower::Follower,
     loading::{Circumstances, Loading},
     monitor::Monitor,
     newest::Newest,
+    probation::{Probation, Subject},
     shelf::Shelf,
-    trial::Trial,
-    uptake::{Subject, Uptake},
+    uptake::Uptake,
     versions::{Versions, Wanted},
 };
 pub use self::{
     edits::{Edit, EditMemory, Inspection, Packages, Publication, Unpublished},
-    fallback::Rejection,
     files::{Digest, Files},
-    memory::{Doubt, Load, Memory},
+    memory::{Load, Memory},
     monitor::{Health, Observation, Unit},
     newest::{Built, Offer},
+    probation::Evidence,
     report::{Progress, Report, StepBack},
     rules::{Hook, Kind, Rules, UnitKind},
-    shelf::{Slot, Stored},
+    search::{Case, Search, Symptom},
+    shelf::{Label, SLOTS, Slot, Stored},
     task::{Effect, Event, Opened, Origin, Outcome, Purpose, Source, Task, Written},
-    trial::Evidence,
     turns::{Peer, Turns},
     usage::Shared,
 };
 pub(crate) use self::{
-    fallback::Failure,
     fitness::{FileState, Findings, Fitness},
-    usage::{Activity, Usage},
+    recovery::{Failure, Suspects},
+    usage::{Activity, Siblings, Usage},
 };
 use crate::{Time, time::Clock};
 
@@ -68,15 +70,16 @@ use crate::{Time, time::Clock};
 pub(crate) struct Set {
     rules: Rules,
     usage: Usage,
-    /// Why the executor cannot work on it. Empty until it says.
+    /// Why the executor cannot work on the set. The text is empty until the executor has tried.
     closed: Option<String>,
     versions: Versions,
+    follower: Follower,
     uptake: Uptake,
     edits: Edits,
     agenda: Agenda,
     saved: Memory,
-    /// How often other files have replaced some that had failed.
-    corrections: u64,
+    /// A failed start, until the other sets of the unit have learned of it.
+    failure: Option<Failure>,
     logs: Vec<&'static str>,
 }
 
@@ -96,16 +99,16 @@ impl Set {
             Event::Closed(why) => (self.closed, self.agenda) = (Some(why), Agenda::default()),
             Event::Changed => self.versions.newest.note_change(now),
             Event::Touched => self.edits.touch(now),
-            Event::Shelved(slots) => self.versions.shelved(slots),
-            Event::Shared(shared) => self.usage.shared = shared,
+            Event::Shelved(slots) => self.versions.shelf.update(*slots),
+            Event::Shared(shared) => self.versions.shared = shared,
             Event::Observed(observation) => self.observed(now, observation),
             Event::Done(outcome) => outcome::apply(self, now, outcome),
         }
     }
 
-    pub(crate) fn inform(&mut self, mut usage: Usage) {
-        if usage.activity.is_none() {
-            usage.shared = self.usage.shared;
+    pub(crate) fn inform(&mut self, usage: Usage) {
+        if usage.activity.is_some() {
+            self.versions.shared = usage.shared;
         }
         self.usage = usage;
     }
@@ -147,15 +150,41 @@ impl Set {
         self.digest().is_some() && self.uptake.loading.is_hook_due()
     }
 
-    /// Whether it needs this service stopped, for a restart.
-    pub(crate) fn wants_stop_of(&self, service: usize) -> bool {
-        self.rules.service == Some(service) && self.uptake.loading.wants_stop()
+    /// Whether it needs this service stopped, for a restart. `started_with` are the files that the service has read at its start.
+    pub(crate) fn wants_stop_of(&self, service: usize, started_with: Option<Digest>) -> bool {
+        let is_tested = self.is_confirming() && self.is_restarted_by_search();
+        let needs_start =
+            is_tested && !self.versions.is_stepping() && started_with != self.digest();
+        needs_start || (self.rules.service == Some(service) && self.uptake.loading.wants_stop())
     }
 
-    /// Whether a failed start would make it go back from a change.
-    pub(crate) fn is_on_trial(&self) -> bool {
-        self.uptake.doubt() == Doubt::OnTrial
-            && self.versions.next_step(&self.usage.shared, false).is_some()
+    /// Whether a failure may be due to a recent change, from which the set can go back.
+    pub(crate) fn can_undo_change(&self) -> bool {
+        self.uptake.has_recent_change && self.versions.earlier().next().is_some()
+    }
+
+    /// Whether the installed files are there to be tested, so that a failure is a result and no reason to move the service.
+    pub(crate) fn is_testing(&self) -> bool {
+        self.versions.search.is_running() || self.versions.is_on_trial()
+    }
+
+    /// Whether a search is running in which only a start tests the files.
+    pub(crate) fn is_restarted_by_search(&self) -> bool {
+        self.versions.search.is_running()
+            && self.versions.search.symptom() == Some(Symptom::Service)
+    }
+
+    pub(crate) fn is_about_to_step(&self) -> bool {
+        self.versions.is_about_to_step()
+    }
+
+    /// Adds what this set does to what the other sets of the planner know.
+    pub(crate) fn tell(&self, siblings: &mut Siblings) {
+        if self.closed.is_none() {
+            siblings.are_changing |= self.is_changing();
+            siblings.are_searching |= self.versions.search.is_running();
+            siblings.are_confirming |= self.is_confirming();
+        }
     }
 
     /// Whether its hook keeps failing. After one failure, it goes back if it can.
@@ -165,15 +194,6 @@ impl Set {
             || loading
                 .failures()
                 .is_some_and(|(attempts, _)| *attempts > 1)
-    }
-
-    pub(crate) fn corrections(&self) -> u64 {
-        self.corrections
-    }
-
-    /// Another set of the service was corrected, so the change of this one may have been innocent.
-    pub(crate) fn retry_rejected(&mut self) {
-        self.versions.fallback.forget();
     }
 
     /// Whether the last build is installed or rejected.
@@ -193,12 +213,16 @@ impl Set {
             return;
         };
         self.edits.memory.are_made_on_spare = false;
-        if !self.usage.has_earlier_start {
-            self.uptake.note_start(now, &self.rules, subject);
-            self.uptake.loading.note_start();
+        let uptake = &mut self.uptake;
+        if self.usage.has_earlier_start {
+            // Another service runs with earlier files, and what is known about that one stays.
+            uptake
+                .loading
+                .note_start_of_one(self.rules.service == Some(service));
+            uptake.begin_probation(now, &self.rules, subject, uptake.loading.evidence());
         } else {
-            self.uptake
-                .note_start_of_one(now, &self.rules, subject, service);
+            uptake.note_start(now, &self.rules, subject);
+            uptake.loading.note_start();
         }
     }
 
@@ -222,17 +246,18 @@ impl Set {
     }
 
     fn open(rules: Rules, usage: Usage, opened: Opened) -> Self {
-        let memory = opened.memory.clone();
+        let memory = opened.memory;
         Self {
             rules,
             usage,
             closed: None,
-            versions: Versions::resume(opened.installed, memory.previous, memory.rejection),
-            uptake: Uptake::resume(memory.load, memory.doubt, opened.asks_restart),
-            edits: Edits::new(memory.edits),
+            versions: Versions::resume(opened.installed, &memory),
+            follower: Follower::default(),
+            uptake: Uptake::resume(&memory, opened.asks_restart),
+            edits: Edits::new(memory.edits.clone()),
             agenda: Agenda::default(),
-            saved: opened.memory,
-            corrections: 0,
+            saved: memory,
+            failure: None,
             logs: Vec::new(),
         }
     }
@@ -240,80 +265,61 @@ impl Set {
     fn memory(&self) -> Memory {
         Memory {
             load: self.uptake.loading.load(),
-            doubt: self.uptake.doubt(),
-            previous: self.versions.shelf.previous,
-            rejection: self.versions.rejection().cloned(),
+            has_recent_change: self.uptake.has_recent_change,
+            kept: self.versions.shelf.kept.clone(),
+            last_stored: self.versions.last_stored,
+            search: self.versions.search.clone(),
             edits: self.edits.memory.clone(),
         }
     }
 
     /// Draws the conclusions that need no task.
     fn review(&mut self, clock: &Clock) {
-        self.uptake.review(clock, &self.rules, &self.usage);
-        let Some(installed) = self.digest() else {
+        let Some(subject) = self.subject().filter(|_| self.agenda.has_inspected()) else {
             return;
         };
-        let rounds = self.versions.fallback.rounds(installed);
-        let moves_edits = self.edits.has_order() || self.agenda.moves_edits();
-        let is_judged = !self.uptake.loading.is_pending() && !moves_edits && self.is_observable();
-        if let Some(failure) = self
-            .uptake
-            .monitor
-            .failure(clock, &self.rules, rounds)
-            .filter(|_| is_judged)
-        {
-            recovery::react(self, clock, &failure);
-        }
+        self.uptake.review(clock, &self.rules, &self.usage, subject);
         if self.is_spare() {
-            self.uptake.end_trial();
+            self.uptake.probation = None;
+        }
+        // An installation that is under way outdates what is known about the files.
+        if !self.agenda.is_free() {
+            return;
+        }
+        self.versions.review_search();
+        recovery::review(self, clock);
+        let is_at_rest = matches!(self.versions.search, Search::Settled | Search::Rejected(..));
+        if self.is_spare() || (is_at_rest && self.works()) {
             self.edits.leave_aside();
         }
-        self.versions.review_rejection(&self.usage.shared);
-        if self.uptake.works(&self.rules, &self.usage) && !self.versions.is_stepping() {
-            match self.versions.rejection().map(|it| it.digest) {
-                Some(rejected) => self.versions.fallback.confirm(rejected),
-                None => self.versions.fallback.forget(),
-            }
-            if self.versions.rejection().is_none() && self.agenda.is_free() {
-                self.uptake.note_lasting(installed);
-            }
-            self.edits.note_success();
-            if self.uptake.is_over() {
-                self.edits.leave_aside();
-            }
-        }
-        // Only a service that works with the installed files can tell whether others do.
-        let can_tell = self.uptake.loading.evidence().is_some() || self.rules.is_certificate();
-        let is_idle = !self.uptake.loading.is_pending() && !self.versions.is_stepping();
-        if can_tell
-            && is_idle
-            && !self.is_spare()
-            && self
-                .versions
-                .fallback
-                .is_attempt_due(clock, self.rules.attempts)
+        if self
+            .uptake
+            .probation_of(subject.digest)
+            .is_some_and(Probation::is_over)
         {
-            self.versions.fallback.rejection = None;
+            self.uptake.has_recent_change = false;
+            self.uptake.setback = None;
         }
-        let proven = self.versions.shelf.proven().map(|files| files.digest);
-        let is_settled =
-            self.proven(clock) == proven || (proven == Some(installed) && self.uptake.is_over());
-        if proven.is_some()
-            && is_settled
-            && self.agenda.is_free()
-            && self.uptake.note_proof(installed)
-        {
-            self.versions.shelf.drop_step_before_proof();
-            self.edits.memory.packaged_before.clear();
+        // Files that several services need are proven when they are for each.
+        let elsewhere = self.usage.proven_elsewhere.unwrap_or(u64::MAX);
+        if let Some(proven) = self.proven().filter(|it| it.since <= elsewhere) {
+            self.versions.shelf.prove(proven.digest);
+            if self.uptake.probation_of(subject.digest).is_some() {
+                self.edits.memory.packaged_before.clear();
+            }
         }
     }
 
     fn observed(&mut self, now: Time, observation: Observation) {
-        let is_on_trial = !self.uptake.is_over();
-        let has_started = self
+        let is_on_probation = !self
             .uptake
-            .monitor
-            .observe(now, &self.rules, is_on_trial, observation);
+            .probation
+            .as_ref()
+            .is_some_and(Probation::is_over);
+        let has_started =
+            self.uptake
+                .monitor
+                .observe(now, &self.rules, is_on_probation, observation);
         // The service has read the files without a hook, as after a reboot.
         let is_news =
             has_started && self.agenda.has_inspected() && !self.uptake.loading.is_pending();
@@ -330,7 +336,7 @@ impl Set {
         let is_clustered = self.rules.unit == Some(UnitKind::Clustered);
         let is_loaded =
             !self.uptake.loading.is_pending() || (is_clustered && self.agenda.job().is_none());
-        uptake::is_monitored(&self.rules)
+        self.rules.is_monitored()
             && runs
             && self.agenda.has_inspected()
             && self.digest().is_some()
@@ -342,8 +348,7 @@ impl Set {
     }
 
     fn wanted(&self, clock: &Clock) -> Option<Wanted> {
-        self.versions
-            .wanted(clock, &self.usage.shared, self.awaited_node().is_some())
+        self.versions.wanted(clock, self.awaited_node().is_some())
     }
 
     /// Without a success of its own, a node has nothing to protect.
@@ -351,29 +356,69 @@ impl Set {
         let is_new = self.versions.newest.digest() != self.digest();
         let waits = is_new
             && self.uptake.loading.evidence().is_some()
-            && self.versions.rejection().is_none();
+            && self.versions.search.case().is_none();
         self.versions
             .newest
             .awaited_node(self.is_spare())
             .filter(|_| waits)
     }
 
-    fn proven(&self, clock: &Clock) -> Option<Digest> {
-        self.uptake
-            .proven(clock, &self.rules, &self.usage, self.digest()?)
+    fn works(&self) -> bool {
+        self.uptake.works(&self.rules, &self.usage)
+    }
+
+    fn has_service(&self) -> bool {
+        self.rules.hook != Hook::None || self.rules.is_monitored() || self.usage.activity.is_some()
+    }
+
+    /// Whether a failure of the service may have its cause in this set.
+    fn is_in_doubt(&self) -> bool {
+        let has_alternative =
+            self.versions.earlier().next().is_some() || self.versions.search.case().is_some();
+        has_alternative || self.uptake.has_recent_change
+    }
+
+    /// Whether the service is about to get other files. The repetition of a failed hook does not count.
+    fn is_changing(&self) -> bool {
+        let is_loading = self.is_loading() && self.uptake.loading.failures().is_none();
+        is_loading || self.is_about_to_step() || self.is_moving_edits()
+    }
+
+    fn is_moving_edits(&self) -> bool {
+        self.edits.has_order() || self.agenda.moves_edits()
+    }
+
+    /// Whether this set, or another of the service, is trying which files work.
+    fn is_searching(&self) -> bool {
+        self.versions.search.is_running() || self.usage.siblings.are_searching
+    }
+
+    fn is_confirming(&self) -> bool {
+        matches!(self.versions.search, Search::Confirming(..))
+    }
+
+    /// The files that the service has proven on this node. Files that can never go back need no probation.
+    fn proven(&self) -> Option<&Files> {
+        let installed = self.versions.installed?;
+        let digest = if self.has_service() && !installed.is_irreversible {
+            self.uptake.probation.as_ref()?.proven()?
+        } else {
+            self.works().then_some(installed.digest)?
+        };
+        self.versions.files(digest).filter(|it| !it.is_staged)
     }
 
     fn subject(&self) -> Option<Subject> {
+        let digest = self.digest()?;
         let shelf = &self.versions.shelf;
-        let shared = &self.usage.shared;
         let has_worked = match self.usage.activity {
-            Some(_) => shared.proven > 0 || shared.running > 0,
-            None => shelf.proven().is_some() || shelf.previous.is_some(),
+            Some(_) => self.versions.shared.running > 0 || shelf.proven().is_some(),
+            None => shelf.find(|it| it.digest != digest).is_some(),
         };
         Some(Subject {
-            digest: self.digest()?,
+            digest,
             has_edits: self.edits.exist(),
-            is_first: !has_worked && shelf.proven().is_none(),
+            is_first: !has_worked,
         })
     }
 }

@@ -15,7 +15,7 @@ pub(crate) struct Clock {
 }
 
 /// When something that has failed is tried again.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Retry {
     pub(crate) failures: u32,
     at: Time,

@@ -19,7 +19,7 @@ mod maintenance;
 mod name;
 mod rules;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_proto::{LeaseId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -77,7 +77,10 @@ pub struct ServiceState {
     /// Programs of earlier releases drop it; a node then needs the newest revision.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub worked: BTreeMap<String, u64>,
-    /// For each of these sets that has templates: their digest.
+    /// The sets in `worked` whose files a start has proven. Earlier releases also accept a reload, and drop this field.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub proven_by_start: BTreeSet<String>,
+    /// For each set in `worked` that has templates: their digest.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub templates: BTreeMap<String, String>,
     /// For each set: the files with which it was last healthy, unless those are the proven ones.
@@ -109,7 +112,7 @@ pub struct ServiceState {
 pub struct Running {
     /// The revision of their values.
     pub revision: u64,
-    /// Whether the holder has gone back to them by two steps.
+    /// Whether the holder has gone back to them by more than the last change.
     pub is_second_step: bool,
 }
 
@@ -362,6 +365,7 @@ impl ServiceState {
         let without_notes = Self {
             serial: before.serial,
             worked: before.worked.clone(),
+            proven_by_start: before.proven_by_start.clone(),
             templates: before.templates.clone(),
             running: before.running.clone(),
             ..self.clone()

@@ -173,8 +173,18 @@ async fn cluster() -> Cluster {
 
 /// Two machines with running agents, and `1` in the files `a` and `b`. `bad` in `a` fails the check.
 async fn attached(options: &[&str]) -> (Cluster, Machine, Machine) {
+    let (cluster, first) = added(options).await;
+    let mut second = Machine::new(&cluster, "n2");
+    second.app("attach", &[]).await.success();
+    second.start();
+    second.until_status("").await;
+    (cluster, first, second)
+}
+
+/// That app on the first machine alone.
+async fn added(options: &[&str]) -> (Cluster, Machine) {
     let cluster = cluster().await;
-    let [mut first, mut second] = ["n1", "n2"].map(|name| Machine::new(&cluster, name));
+    let mut first = Machine::new(&cluster, "n1");
     first.write("a", "1");
     first.write("b", "1");
     let mut arguments = vec!["/etc/shop", "--check", "! grep -q bad $ROOT/etc/shop/a"];
@@ -187,10 +197,7 @@ async fn attached(options: &[&str]) -> (Cluster, Machine, Machine) {
         .success();
     first.start();
     first.until_status("").await;
-    second.app("attach", &[]).await.success();
-    second.start();
-    second.until_status("").await;
-    (cluster, first, second)
+    (cluster, first)
 }
 
 const RELOAD: &str = "echo $(cat $ROOT/etc/shop/a $ROOT/etc/shop/b) >>$ROOT/reloads";

@@ -310,7 +310,7 @@ async fn a_change_that_stops_the_service_is_undone_on_both_nodes() {
     push(0).await;
     active
         .until("the last good settings", async || {
-            active.read(r"C:\starts").ends_with("81\n0\n81\n")
+            active.read(r"C:\starts").ends_with("81\n0\n81\n0\n81\n")
         })
         .await;
     passive
@@ -426,7 +426,7 @@ async fn neither_a_save_at_the_stop_nor_a_failed_change_undoes_a_good_one() {
         .await;
     active
         .until("the last good settings", async || {
-            active.read(r"C:\starts").ends_with("81\n0\n81\n")
+            active.read(r"C:\starts").ends_with("81\n0\n81\n0\n81\n")
         })
         .await;
     let starts = active.read(r"C:\starts");

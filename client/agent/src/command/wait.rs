@@ -80,7 +80,7 @@ async fn until_current(settings: &Settings, set: &Arc<SetSettings>, obstacle: &m
         let has_hook_run = set.hook.is_none() || !record.is_hook_pending();
         *obstacle = match (
             build_from(&agent, &mut feed, set, &record).await,
-            &record.memory.rejection,
+            record.memory.search.avoided(),
         ) {
             (Err(error), _) => error
                 .to_string()
@@ -92,7 +92,7 @@ async fn until_current(settings: &Settings, set: &Arc<SetSettings>, obstacle: &m
                 }
             }
             (Ok(current), Some(failed))
-                if is_settled && current.digest.parse() == Ok(failed.digest) =>
+                if is_settled && current.digest.parse() == Ok(failed.suspect) =>
             {
                 obstacle.clone_from(&failed.why);
                 return false;
@@ -115,8 +115,8 @@ async fn connect(settings: &Settings, set: &SetSettings) -> Result<(Agent, Feed)
 /// Fails unless a whole state is in place, and is not known to be bad. Returns its revision, and the number of local changes of an app.
 fn installed_state(set: &SetSettings, record: &Record) -> Result<(u64, usize), String> {
     let installed = record.installed.as_ref().ok_or("nothing is installed")?;
-    let rejection = record.memory.rejection.as_ref();
-    if rejection.is_some_and(|it| installed.digest.parse() == Ok(it.digest)) {
+    let failed = record.memory.search.avoided();
+    if failed.is_some_and(|it| installed.digest.parse() == Ok(it.suspect)) {
         return Err("the installed state has failed".to_owned());
     }
     if let Some(app) = &set.app {

@@ -33,6 +33,8 @@ pub(crate) struct Written {
     pub(crate) edits: BTreeSet<String>,
     /// The edits that it has replaced.
     pub(crate) replaced: Changes,
+    /// What it has found at the paths that the installed files did not cover.
+    pub(crate) own: Changes,
 }
 
 /// The digests of installed contents that an installation replaces, and that no rollback could bring back.
@@ -143,12 +145,12 @@ impl AppFiles {
         )
     }
 
-    /// Local changes stay unless the store has changed the same file. `node` is the name of this one.
+    /// Local changes stay unless the store has changed the same file. A capture by the node `saver` is no such change.
     pub(crate) fn install(
         &self,
         scope: &Scope,
         installed: Option<&Installed>,
-        node: &str,
+        saver: Option<&str>,
         lost: &Lost,
         copies: &Copies,
     ) -> Result<Written, AppError> {
@@ -158,7 +160,7 @@ impl AppFiles {
             installed.map_or_else(Changes::new, |it| local_changes(scope, it, &present));
         let target = match base {
             Some(base) => {
-                let mut merged = self.manifest.merge(base, &local, Some(node)).manifest;
+                let mut merged = self.manifest.merge(base, &local, saver).manifest;
                 // Such a file may be a key in use. As a local change, it is published again.
                 for (path, entry) in &present.entries {
                     let is_captured = base
@@ -194,7 +196,9 @@ impl AppFiles {
                         .is_some_and(|entry| entry.kind == *kind)
                 };
                 let is_stored = stored.iter().any(has_it) && !Lost::has(&lost.certainly, kind);
-                if is_stored && !Lost::has(&lost.perhaps, kind) {
+                // The node's own file may equal the stored one, and can only return from a copy.
+                let is_uncovered = is_at_later_path(scope, &self.manifest, path);
+                if is_stored && !is_uncovered && !Lost::has(&lost.perhaps, kind) {
                     return Ok(());
                 }
                 copies.keep_entry(
@@ -206,11 +210,13 @@ impl AppFiles {
             },
         )?;
         let edits = self.manifest.changes_to(&target).into_keys().collect();
+        let own = base.map_or_else(Changes::new, |base| at_later_paths(scope, base, &local));
         local.retain(|path, _| changes.contains_key(path));
         Ok(Written {
             changes,
             edits,
             replaced: local,
+            own,
         })
     }
 
@@ -295,6 +301,21 @@ pub(crate) fn restore_edits(
         let _ = copies.remove(id);
     }
     Ok(edits.into_keys().collect())
+}
+
+/// The changes at those paths of the app that `earlier` does not have yet.
+pub(crate) fn at_later_paths(scope: &Scope, earlier: &Manifest, changes: &Changes) -> Changes {
+    let mut changes = changes.clone();
+    changes.retain(|path, _| is_at_later_path(scope, earlier, path));
+    changes
+}
+
+fn is_at_later_path(scope: &Scope, earlier: &Manifest, path: &str) -> bool {
+    let mut later = scope
+        .paths()
+        .iter()
+        .filter(|it| !earlier.entries.contains_key(*it));
+    later.any(|it| std::path::Path::new(path).starts_with(it))
 }
 
 /// What was changed on the disk since the installation.

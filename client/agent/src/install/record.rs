@@ -3,6 +3,8 @@
 //! One JSON file per set, replaced atomically. Of files with secrets it contains the redacted text only. A lock
 //! ensures that only one agent manages a set.
 
+mod released;
+
 use std::{
     collections::BTreeMap,
     fs::{File, TryLockError},
@@ -13,7 +15,7 @@ use std::{
 use holdfast_app::{Changes, Manifest};
 use holdfast_client::guarded_fs;
 use holdfast_os::{AccountId, Replacement, modes, write_options};
-use holdfast_plan::set::{Digest, Memory, Rejection, Slot};
+use holdfast_plan::set::{Memory, SLOTS, Slot};
 use serde::{Deserialize, Serialize};
 
 use super::{DesiredSet, SecretVersions};
@@ -37,15 +39,13 @@ pub(crate) struct Record {
     /// What the planner must know after a crash.
     #[serde(default)]
     pub(crate) memory: Memory,
-    /// Where earlier releases have what is now the rejection in `memory`.
-    #[serde(default, skip_serializing)]
-    failed: Option<FailedSet>,
-    /// That of the proven files.
+    /// The recipe of the first slot of the shelf. The recipes are split as earlier releases expect them.
     #[serde(flatten)]
-    proven: Recipe,
-    /// Those of the other kept files.
+    first_recipe: Recipe,
+    #[serde(default, rename = "recent")]
+    next_recipes: [Recipe; 2],
     #[serde(default)]
-    recent: [Recipe; 2],
+    further_recipes: [Recipe; SLOTS - 3],
     /// For an app: the paths that were changed since the service last accepted its files, with what they were before.
     #[serde(default, skip_serializing_if = "Changes::is_empty")]
     pub(crate) changed: Changes,
@@ -55,12 +55,15 @@ pub(crate) struct Record {
     /// For an app: the last [request for a restart](Manifest::restart) that the service has followed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     restart: Option<String>,
-    /// For an app: the edits that were last set aside.
+    /// For an app: the edits that are set aside.
     #[serde(default, skip_serializing_if = "Changes::is_empty")]
     pub(crate) aside: Changes,
     /// For an app: the edits that a change has last replaced, with the digest of the files to which they belong.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) replaced: Option<(String, Changes)>,
+    /// For an app: what this node had at the paths that were added to the app later.
+    #[serde(default, skip_serializing_if = "Changes::is_empty")]
+    pub(crate) own: Changes,
     /// The secrets in the versions of the set's folder, by the names of the versions.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) secrets: BTreeMap<String, SecretVersions>,
@@ -115,18 +118,6 @@ pub(crate) struct Recipe {
         skip_serializing_if = "Option::is_none"
     )]
     pub(crate) layout: Option<Layout>,
-}
-
-/// A set that did not work.
-#[derive(Clone, Debug, Deserialize)]
-struct FailedSet {
-    revision: u64,
-    digest: Digest,
-    why: String,
-    is_harmless: bool,
-    /// Whether the hook has succeeded with the last good files since.
-    #[serde(default)]
-    is_proven: bool,
 }
 
 /// An installed file.
@@ -201,17 +192,17 @@ impl Record {
 
     pub(crate) fn recipe(&self, slot: Slot) -> &Recipe {
         match slot {
-            Slot::Proven => &self.proven,
-            Slot::First => &self.recent[0],
-            Slot::Second => &self.recent[1],
+            0 => &self.first_recipe,
+            1 | 2 => &self.next_recipes[slot - 1],
+            _ => &self.further_recipes[slot - 3],
         }
     }
 
     pub(crate) fn recipe_mut(&mut self, slot: Slot) -> &mut Recipe {
         match slot {
-            Slot::Proven => &mut self.proven,
-            Slot::First => &mut self.recent[0],
-            Slot::Second => &mut self.recent[1],
+            0 => &mut self.first_recipe,
+            1 | 2 => &mut self.next_recipes[slot - 1],
+            _ => &mut self.further_recipes[slot - 3],
         }
     }
 
@@ -236,7 +227,6 @@ impl Record {
         let base = base.unwrap_or(&empty);
         for (path, entry) in base.changes_to(next) {
             let earlier = base.entries.get(&path).cloned();
-            self.aside.remove(&path);
             if is_no_push && entry.is_some_and(|it| it.captured_by.as_deref() == Some(node)) {
                 self.changed.remove(&path);
                 self.captured.entry(path).or_insert(earlier);
@@ -260,6 +250,13 @@ impl Record {
         }
     }
 
+    /// Of several edits of a path, the first is the one that may return.
+    pub(crate) fn note_aside(&mut self, edits: Changes) {
+        for (path, edit) in edits {
+            self.aside.entry(path).or_insert(edit);
+        }
+    }
+
     /// The version with this name has these files.
     pub(crate) fn note_secrets(&mut self, version: Option<&str>, files: &DesiredSet) {
         if let Some(version) = version.filter(|_| !files.secrets.is_empty()) {
@@ -277,24 +274,8 @@ impl Record {
         }
     }
 
-    fn manifest(&self) -> Option<&Manifest> {
+    pub(crate) fn manifest(&self) -> Option<&Manifest> {
         self.installed.as_ref()?.manifest.as_ref()
-    }
-
-    /// The last good state of an earlier release counts as proven.
-    fn migrated(mut self) -> Self {
-        if let Some(failed) = self.failed.take() {
-            self.memory.rejection = Some(Rejection {
-                digest: failed.digest,
-                revision: failed.revision,
-                why: failed.why,
-                instead: Slot::Proven,
-                is_second_step: false,
-                is_harmless: failed.is_harmless,
-                is_confirmed: failed.is_proven,
-            });
-        }
-        self
     }
 }
 
@@ -397,7 +378,7 @@ impl RecordFile {
             }
         };
         match serde_json::from_slice::<Record>(&text) {
-            Ok(record) if record.format == FORMAT => record.migrated(),
+            Ok(record) if record.format == FORMAT => released::migrate(record, &text),
             Ok(record) => {
                 let format = record.format;
                 tracing::warn!(path = %path.display(), format, "the record of a set has an unsupported format");

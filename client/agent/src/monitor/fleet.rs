@@ -23,10 +23,14 @@ pub(crate) const FALLBACK_ITEM: &str = "fallback";
 /// Tells the passive nodes of Windows to avoid the offered revision. On Linux, the record of the service does that.
 pub(crate) const FAILED_ITEM: &str = "failed";
 
-/// The result of that item after the second step back.
+/// The result of that item during a search.
+pub(crate) const UNCONFIRMED: &str = "the newest files have failed once";
+/// The result of that item if the installed files lack more than the last change.
 pub(crate) const SECOND_STEP: &str = "the newest files and those before them do not work";
 /// Tells the passive nodes of Windows the revision of the proven files, or 0.
 pub(crate) const PROVEN_ITEM: &str = "proven";
+/// Tells them that a start has proven those files. Agents of earlier releases also accept a reload.
+pub(crate) const PROOF_ITEM: &str = "proof";
 
 /// Reports every change of a status, until it is dropped.
 pub(crate) struct FleetReporting {
@@ -157,10 +161,16 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
     if cfg!(windows) {
         let failed = status.step_back.map(|step| match step {
             StepBack::First => item(FAILED_ITEM, "the newest files do not work"),
+            StepBack::Unconfirmed => item(FAILED_ITEM, UNCONFIRMED),
             StepBack::Second => item(FAILED_ITEM, SECOND_STEP),
         });
         let proven = item(PROVEN_ITEM, &status.proven.to_string());
-        report.items.splice(..0, failed.into_iter().chain([proven]));
+        report.items.splice(
+            ..0,
+            failed
+                .into_iter()
+                .chain([proven, item(PROOF_ITEM, "by a start")]),
+        );
     }
     if status.problem.is_some() && certificate.is_none() {
         let further = status.prefixes.iter().skip(1).map(|prefix| ReportItem {

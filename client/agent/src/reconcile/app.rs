@@ -28,10 +28,14 @@ pub(super) async fn install(
     if purpose == Purpose::Return {
         lost.certainly.extend(saves(context, base.as_ref()));
     }
+    // What the service saves during a search builds on other files, so it must not take the place of a captured file.
+    let follows_store = matches!(purpose, Purpose::Change | Purpose::Follow);
     // The files that a service finds at first, and those that it has saved itself, can be on the disk already.
     let can_be_in_place = match &base {
         None => journal.record.serial == 0,
-        Some(base) => context.settings.captures() && !has_pushed_files(base, &files.manifest),
+        Some(base) => {
+            follows_store && context.settings.captures() && !has_pushed_files(base, &files.manifest)
+        }
     };
     let was_whole = before.iter().all(|it| it.interrupted.is_empty());
     journal.record.serial += 1;
@@ -47,20 +51,31 @@ pub(super) async fn install(
         .map_err(Outcome::Failed)?;
     let earlier_digest = before.as_ref().map(|it| it.digest.clone());
     let own = context.clone();
-    let written =
-        blocking(move || files.install(&scope, before.as_ref(), node(&own), &lost, &own.copies))
-            .await;
+    let written = blocking(move || {
+        files.install(
+            &scope,
+            before.as_ref(),
+            follows_store.then(|| node(&own)),
+            &lost,
+            &own.copies,
+        )
+    })
+    .await;
     crate::fault::crash_at("installed");
     let mut written = written.map_err(|why| {
         journal.resolve_pending_installation();
         Outcome::Interrupted(why)
     })?;
+    journal.record.own.append(&mut written.own);
+    if purpose == Purpose::Search {
+        journal.record.note_aside(written.replaced.clone());
+    }
     match purpose {
-        Purpose::Change => journal
+        Purpose::Change | Purpose::Advance => journal
             .record
             .note_replaced(earlier_digest.unwrap_or_default(), written.replaced),
         Purpose::Retry => {}
-        Purpose::Return | Purpose::Follow => written
+        Purpose::Search | Purpose::Return | Purpose::Follow => written
             .edits
             .extend(restore_replaced(context, journal, built).await),
     }
@@ -83,7 +98,8 @@ pub(super) async fn install(
     })
 }
 
-/// The files as they were just before a change include the edits that it has replaced. Returns their paths.
+/// The files as they were just before a change include the edits that it has replaced, and the node's own files at the paths
+/// that were added since. Returns their paths.
 async fn restore_replaced(
     context: &Context,
     journal: &mut Journal,
@@ -93,42 +109,30 @@ async fn restore_replaced(
         .record
         .replaced
         .take_if(|(digest, _)| *digest == kept.desired.digest);
-    let (Some((_, edits)), Some(files)) = (replaced, &kept.desired.app) else {
+    let (Some(files), Ok(scope)) = (&kept.desired.app, scope(context)) else {
         return BTreeSet::new();
     };
+    let mut edits = app::at_later_paths(&scope, &files.manifest, &journal.record.own);
+    edits.extend(replaced.into_iter().flat_map(|(_, edits)| edits));
+    if edits.is_empty() {
+        return BTreeSet::new();
+    }
     // After a failure, they are still reported as copies.
     restore(context, files.manifest.clone(), edits)
         .await
         .unwrap_or_default()
 }
 
-/// Whether the files differ from the installed ones only by what this node has published.
-pub(super) fn is_own_save(context: &Context, record: &Record, built: &Built) -> bool {
-    let base = record
-        .installed
-        .as_ref()
-        .and_then(|it| it.manifest.as_ref());
-    let (Some(base), Some(next), Ok(scope)) = (base, &built.desired.app, scope(context)) else {
+/// Whether the files differ from the installed ones only by what the service has saved. A deletion does not say who has made it.
+pub(super) fn is_save(record: &Record, built: &Built) -> bool {
+    let (Some(base), Some(next)) = (record.manifest(), &built.desired.app) else {
         return false;
     };
-    let is_own = |(path, change): (&String, &Option<Entry>)| match change {
-        Some(entry) => entry.captured_by.as_deref() == Some(node(context)),
-        None => scope.on_disk(path).symlink_metadata().is_err(),
-    };
-    let has_same_restart = base.restart == next.manifest.restart;
-    context.settings.captures()
-        && has_same_restart
-        && base.changes_to(&next.manifest).iter().all(is_own)
-}
-
-/// Whether no file differs from the installed ones.
-pub(super) fn has_installed_entries(record: &Record, built: &Built) -> bool {
-    let base = record
-        .installed
-        .as_ref()
-        .and_then(|it| it.manifest.as_ref());
-    let both = base.zip(built.desired.app.as_ref());
-    both.is_some_and(|(base, next)| base.changes_to(&next.manifest).is_empty())
+    let has_written = base
+        .changes_to(&next.manifest)
+        .values()
+        .any(Option::is_some);
+    has_written && base.restart == next.manifest.restart && !has_pushed_files(base, &next.manifest)
 }
 
 /// Going back removes no captured file. The result keeps the digest of the kept files.
@@ -191,7 +195,9 @@ pub(super) async fn set_aside(
         files.undo_edits(&scope, &BTreeSet::from_iter(paths), &copies, |_, _| true)
     })
     .await;
-    journal.record.aside = undone.map_err(|why| failure(context, why))?;
+    journal
+        .record
+        .note_aside(undone.map_err(|why| failure(context, why))?);
     journal.try_save().await;
     Ok(Outcome::Succeeded)
 }
@@ -203,7 +209,12 @@ pub(super) async fn bring_back(
     let aside = std::mem::take(&mut journal.record.aside);
     let installed = journal.record.installed.as_ref();
     let base = installed.and_then(|it| it.manifest.clone());
-    restore(context, base.unwrap_or_default(), aside).await?;
+    let edits = restore(context, base.unwrap_or_default(), aside).await?;
+    // Otherwise the next restart would write over them.
+    journal
+        .record
+        .changed
+        .retain(|path, _| !edits.contains(path));
     Ok(Outcome::Succeeded)
 }
 

@@ -150,8 +150,8 @@ impl Executor {
                 self.mailbox.tell(self.shelf.event());
                 Ok(Outcome::Succeeded)
             }
-            Task::Identify(revision) => {
-                let built = self.source.at(revision, None, &self.journal.record).await;
+            Task::Identify(revision, templates) => {
+                let built = self.files_at(revision, templates).await;
                 built
                     .map(|built| Outcome::Identified(built.files.digest))
                     .map_err(Outcome::Failed)
@@ -208,11 +208,6 @@ impl Executor {
         {
             self.journal.note_same_files(&newest.desired);
             self.installed = Some(Arc::clone(newest));
-        }
-        if let Some(newest) = self.source.newest().filter(|it| !it.files.is_staged)
-            && self.shelf.note_publication(newest, &mut self.journal).await
-        {
-            self.mailbox.tell(self.shelf.event());
         }
         offer.map(Outcome::Built).ok_or(Outcome::Aborted)
     }
@@ -354,25 +349,25 @@ impl Executor {
             .filter(|built| built.files.digest == digest)
     }
 
+    /// The files that another node has built from a revision, and from the templates with this digest.
+    async fn files_at(
+        &mut self,
+        revision: u64,
+        templates: Option<u64>,
+    ) -> Result<Arc<Built>, String> {
+        let record = &self.journal.record;
+        let templates = self.shelf.templates(templates, &self.source, record);
+        let built = self.source.at(revision, Some(templates), record).await;
+        let name = &self.context.settings.name;
+        built.inspect_err(
+            |why| tracing::warn!(set = %name, why, "cannot read the files that another node uses"),
+        )
+    }
+
     async fn keep(&mut self, slot: Slot, origin: Origin) -> Result<Outcome, Outcome> {
         let built = match origin {
             Origin::Installed => self.installed_files().await,
-            Origin::Slot(other) => {
-                self.shelf
-                    .build(other, &self.source, &self.journal.record)
-                    .await
-            }
-            Origin::History(revision, digest) => {
-                let templates = self
-                    .shelf
-                    .templates(digest, &self.source, &self.journal.record);
-                let built = self
-                    .source
-                    .at(revision, Some(templates), &self.journal.record)
-                    .await;
-                let name = &self.context.settings.name;
-                built.inspect_err(|why| tracing::warn!(set = %name, why, "cannot read the files that another node uses")).ok()
-            }
+            Origin::History(revision, templates) => self.files_at(revision, templates).await.ok(),
         };
         // Files that hold something back could not be built again from their values alone.
         let built = built.filter(|built| built.desired.held_back.is_empty());

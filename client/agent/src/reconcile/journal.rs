@@ -5,7 +5,7 @@
 
 use std::{path::Path, sync::Arc};
 
-use holdfast_plan::set::{Digest, Evidence, Files, Load, Memory, Opened};
+use holdfast_plan::set::{Digest, Evidence, Files, Load, Memory, Opened, Search};
 
 use super::blocking;
 use crate::{
@@ -103,7 +103,7 @@ impl Journal {
     }
 
     pub(super) fn forget_rejection(&mut self) {
-        self.record.memory.rejection = None;
+        self.record.memory.search = Search::Settled;
     }
 
     /// Saves the memory of the planner. `served` is what the last probe has found.
@@ -124,6 +124,9 @@ impl Journal {
         });
         if let Load::Done(evidence) = memory.load {
             record.note_load(evidence.is_acceptance());
+        }
+        if !memory.edits.are_aside {
+            record.aside.clear();
         }
         record.memory = memory;
         self.problem = self.save().await.err();

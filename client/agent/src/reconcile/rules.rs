@@ -18,7 +18,8 @@ pub(super) struct Group {
     pub(super) services: Vec<usize>,
 }
 
-/// Each service is with the sets that it needs, and with the services that need one of those. Other sets are alone.
+/// Each service is with the sets that it needs, and with the services that need one of those. Other sets are together
+/// if they have the same unit.
 pub(super) fn groups(sets: &[Arc<SetSettings>], services: &[ServiceSettings]) -> Vec<Group> {
     let alone = |set| Group {
         sets: vec![set],
@@ -36,7 +37,20 @@ pub(super) fn groups(sets: &[Arc<SetSettings>], services: &[ServiceSettings]) ->
         joined.services.push(index);
         groups.push(joined);
     }
-    groups
+    let unit = |group: &Group| {
+        let set = group.sets.first().filter(|_| group.services.is_empty())?;
+        unit::kind().and(sets[*set].unit())
+    };
+    let mut merged: Vec<Group> = Vec::new();
+    for group in groups {
+        let has_same_unit =
+            |other: &&mut Group| unit(&group).is_some() && unit(other) == unit(&group);
+        match merged.iter_mut().find(has_same_unit) {
+            Some(other) => other.sets.extend(group.sets),
+            None => merged.push(group),
+        }
+    }
+    merged
 }
 
 /// `sets` and `services` are those of its group.

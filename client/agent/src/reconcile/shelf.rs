@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_client::last_good::LastGood;
-use holdfast_plan::set::{Digest, Event, Slot, Stored};
+use holdfast_plan::set::{Digest, Event, SLOTS, Slot, Stored};
 
 use super::{
     Context,
@@ -17,14 +17,14 @@ use crate::{
 
 pub(super) struct Shelf {
     context: Context,
-    /// Both are in the order of [`Slot::ALL`].
+    /// One for each slot.
     states: Vec<LastGood>,
-    stored: [Stored; 3],
+    stored: [Stored; SLOTS],
 }
 
 /// Deletes all that was kept for a set.
 pub(crate) async fn discard_all(mirrors: &MirrorPool, set: &str) {
-    for slot in Slot::ALL {
+    for slot in 0..SLOTS {
         open(mirrors, set, slot).await.discard().await;
     }
 }
@@ -32,7 +32,7 @@ pub(crate) async fn discard_all(mirrors: &MirrorPool, set: &str) {
 impl Shelf {
     pub(super) async fn open(context: Context) -> Self {
         let mut states = Vec::new();
-        for slot in Slot::ALL {
+        for slot in 0..SLOTS {
             states.push(open(&context.mirrors, context.settings.name.as_str(), slot).await);
         }
         Self {
@@ -43,25 +43,23 @@ impl Shelf {
     }
 
     pub(super) fn event(&self) -> Event {
-        Event::Shelved(self.stored)
+        Event::Shelved(Box::new(self.stored))
     }
 
     pub(super) fn digest(&self, slot: Slot) -> Option<Digest> {
-        match self.stored[slot as usize] {
+        match self.stored[slot] {
             Stored::Files(files) => Some(files.digest),
             Stored::Empty | Stored::Unusable => None,
         }
     }
 
     pub(super) fn slot_of(&self, digest: Digest) -> Option<Slot> {
-        Slot::ALL
-            .into_iter()
-            .find(|slot| self.digest(*slot) == Some(digest))
+        (0..SLOTS).find(|slot| self.digest(*slot) == Some(digest))
     }
 
     /// Finds out which files each slot gives.
     pub(super) async fn load(&mut self, source: &Source, record: &Record) {
-        for slot in Slot::ALL {
+        for slot in 0..SLOTS {
             self.build(slot, source, record).await;
         }
     }
@@ -73,7 +71,7 @@ impl Shelf {
         journal: &mut Journal,
         is_denied: bool,
     ) {
-        for slot in Slot::ALL {
+        for slot in 0..SLOTS {
             let layout = journal.record.recipe(slot).layout.as_ref();
             if layout.is_some_and(|it| it.prefixes != self.context.settings.prefixes) {
                 self.build(slot, source, &journal.record).await;
@@ -96,7 +94,7 @@ impl Shelf {
         let unopened = Feed::without_mirrors(settings.secrets, place.clone());
         let feed = source.feed().unwrap_or(&unopened);
         let recipe = record.recipe(slot).clone();
-        let state = &mut self.states[slot as usize];
+        let state = &mut self.states[slot];
         let built = match feed.last_good(state, &prefixes(&recipe, feed)).await {
             Some(values) => Some(
                 source
@@ -105,7 +103,7 @@ impl Shelf {
             ),
             None => None,
         };
-        self.stored[slot as usize] = match &built {
+        self.stored[slot] = match &built {
             Some(Ok(built)) => Stored::Files(built.files),
             Some(Err(_)) => Stored::Unusable,
             None => Stored::Empty,
@@ -115,8 +113,8 @@ impl Shelf {
 
     pub(super) async fn keep(&mut self, slot: Slot, built: &Built, journal: &mut Journal) {
         let state = built.values.to_state(built.files.revision);
-        self.states[slot as usize].keep(state).await;
-        self.stored[slot as usize] = Stored::Files(built.files);
+        self.states[slot].keep(state).await;
+        self.stored[slot] = Stored::Files(built.files);
         let recipe = Recipe {
             templates: built.values.templates.templates(),
             layout: built.layout.clone(),
@@ -124,25 +122,9 @@ impl Shelf {
         note_recipe(journal, slot, recipe).await;
     }
 
-    /// Files that were kept during their trial have its revision, which gives other files on the other nodes. When they are
-    /// published, this keeps them again. Returns whether it has.
-    pub(super) async fn note_publication(&mut self, newest: &Built, journal: &mut Journal) -> bool {
-        let mut has_changed = false;
-        for slot in Slot::ALL {
-            if let Stored::Files(kept) = self.stored[slot as usize]
-                && kept.is_staged
-                && kept.digest == newest.files.digest
-            {
-                self.keep(slot, newest, journal).await;
-                has_changed = true;
-            }
-        }
-        has_changed
-    }
-
     pub(super) async fn discard(&mut self, slot: Slot, journal: &mut Journal) {
-        self.states[slot as usize].discard().await;
-        self.stored[slot as usize] = Stored::Empty;
+        self.states[slot].discard().await;
+        self.stored[slot] = Stored::Empty;
         // The layout stays, since the slot will need it again.
         let layout = journal.record.recipe(slot).layout.clone();
         let templates = Templates::default();
@@ -159,7 +141,7 @@ impl Shelf {
         let newest = source
             .newest()
             .map(|built| built.values.templates.templates());
-        let kept = Slot::ALL.map(|slot| record.recipe(slot).templates.clone());
+        let kept = (0..SLOTS).map(|slot| record.recipe(slot).templates.clone());
         let mut known = newest.into_iter().chain(kept);
         known.find(|it| it.digest() == digest).unwrap_or_default()
     }
@@ -170,8 +152,8 @@ impl Shelf {
             return false;
         };
         let mut has_lost = false;
-        for slot in Slot::ALL {
-            let state = &mut self.states[slot as usize];
+        for slot in 0..SLOTS {
+            let state = &mut self.states[slot];
             let before = (state.is_intact(), state.revision());
             state
                 .maintain(&feed.mirrors(&prefixes(record.recipe(slot), feed)))
@@ -185,15 +167,11 @@ impl Shelf {
     }
 }
 
-/// The proven files have the place in which earlier releases keep their last good state.
+/// The first slot is the place in which earlier releases keep their last good state.
 async fn open(mirrors: &MirrorPool, set: &str, slot: Slot) -> LastGood {
     match slot {
-        Slot::Proven => mirrors.last_good(set).await,
-        recent => {
-            mirrors
-                .last_good(&format!("{set}\0{}", recent as usize))
-                .await
-        }
+        0 => mirrors.last_good(set).await,
+        _ => mirrors.last_good(&format!("{set}\0{slot}")).await,
     }
 }
 

@@ -179,8 +179,7 @@ impl Source {
         let offer = set::Built {
             files: built.files,
             is_confirmed,
-            is_own_save: app::is_own_save(&self.context, &journal.record, &built),
-            is_only_restart: app::has_installed_entries(&journal.record, &built),
+            is_save: app::is_save(&journal.record, &built),
             shortcoming: held_back,
             interruption: feed_problem,
             turns: self.turns(&journal.record, &built).await,

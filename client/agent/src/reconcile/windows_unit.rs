@@ -12,7 +12,7 @@ use std::{
 use holdfast_client::{FleetEntry, Report, Standing, default_instance};
 use holdfast_model::rollout::{HEALTH_ITEM, UNCHECKED};
 use holdfast_os::{Marker, services::Service};
-use holdfast_plan::set::{Outcome, Shared, Unit, UnitKind};
+use holdfast_plan::set::{Outcome, Shared, StepBack, Unit, UnitKind};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     error::chain,
-    monitor::{FAILED_ITEM, HookStatus, PROVEN_ITEM, SECOND_STEP},
+    monitor::{FAILED_ITEM, HookStatus, PROOF_ITEM, PROVEN_ITEM, SECOND_STEP, UNCONFIRMED},
     settings::{HookSettings, SetSettings},
 };
 
@@ -167,7 +167,13 @@ pub(super) async fn shared(context: &Context, unit: &Unit) -> Option<Shared> {
         .map(|it| it.report.revision)
         .max()
         .unwrap_or(0);
-    let proven = working.filter_map(proven_revision).max().unwrap_or(0);
+    let proofs = working.filter_map(|it| {
+        Some((
+            proven_revision(it)?,
+            result(&it.report, PROOF_ITEM).is_some(),
+        ))
+    });
+    let (proven, is_proven_by_start) = proofs.max().unwrap_or_default();
     // Until a node has gone back, its revision is the failed one. What works on another node gets another chance.
     let has_failed =
         |it: &&Report| it.revision.max(running) < it.offered && result(it, FAILED_ITEM).is_some();
@@ -178,9 +184,14 @@ pub(super) async fn shared(context: &Context, unit: &Unit) -> Option<Shared> {
         .max_by_key(|it| it.offered);
     Some(Shared {
         proven,
+        is_proven_by_start,
         templates: None,
         running: failed.map_or(running, |it| it.revision),
-        is_second_step: failed.is_some_and(|it| result(it, FAILED_ITEM) == Some(SECOND_STEP)),
+        step_back: match failed.and_then(|it| result(it, FAILED_ITEM)) {
+            Some(UNCONFIRMED) => StepBack::Unconfirmed,
+            Some(SECOND_STEP) => StepBack::Second,
+            _ => StepBack::First,
+        },
         rejected: failed.map_or(0, |it| it.offered),
     })
 }

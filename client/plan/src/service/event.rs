@@ -77,7 +77,7 @@ pub enum Event {
     Process(Process),
     /// The result of [`Effect::Check`].
     Checked {
-        /// As in the effect.
+        /// The number of that effect.
         number: u64,
         /// Why it has failed.
         result: Result<(), String>,
@@ -97,7 +97,7 @@ pub enum Process {
     Running,
     /// It has ended by itself, for this reason. The guard stays.
     Ended(String),
-    /// The same while a package manager runs, which may have stopped it.
+    /// It has ended while a package manager runs, which may have stopped it.
     Interrupted(String),
     /// The guard could not start or has failed, for this reason.
     Unguarded(String),

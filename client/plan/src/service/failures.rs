@@ -17,9 +17,9 @@ impl Failures {
         Self { count: 0, restarts }
     }
 
-    /// A timeout uses up all restarts, because each would take as long.
-    pub(super) fn note(&mut self, is_timeout: bool) {
-        if is_timeout {
+    /// With `is_final`, the failure uses up all restarts.
+    pub(super) fn note(&mut self, is_final: bool) {
+        if is_final {
             self.count = self.count.max(self.restarts);
         }
         self.count = self.count.saturating_add(1);
@@ -33,7 +33,7 @@ impl Failures {
         self.count > self.restarts
     }
 
-    /// Before the next start.
+    /// The pause before the next start.
     pub(super) fn pause(&self) -> Duration {
         match self.count {
             1 => Duration::ZERO,
@@ -46,11 +46,15 @@ impl Failures {
         let moving = service.state.moving.as_ref();
         let origin = moving.and_then(|it| it.from.as_deref());
         let returns = origin.is_some() && origin == service.heir() && !has_arrived;
-        let mut others = service.candidates().into_iter();
-        let has_other = others.any(|node| !service.state.failed.contains_key(node));
-        !service.state.is_paused && has_other && (self.are_too_many() || returns)
+        !service.state.is_paused && has_untried_node(service) && (self.are_too_many() || returns)
     }
 }
 
-/// Between restarts. It grows when no other node can take over.
+/// Whether another node could take over on which the service has not failed.
+pub(super) fn has_untried_node(service: &Service) -> bool {
+    let mut others = service.candidates().into_iter();
+    others.any(|node| !service.state.failed.contains_key(node))
+}
+
+/// The pause between restarts. It grows when no other node can take over.
 const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);

@@ -2,10 +2,9 @@
 
 use holdfast_model::service::{Running, Service, Step};
 
-use super::Candidate;
+use super::{Candidate, Tenure};
 use crate::{
-    Time,
-    set::{self, Activity, Digest, Failure, Findings, Set, Shared, Usage, recovery},
+    set::{self, Activity, Digest, Failure, Findings, Set, Shared, StepBack, Suspects, Usage},
     time::Clock,
 };
 
@@ -41,9 +40,8 @@ impl<'a> Needs<'a> {
         refused.map(|set| set.rules().name.clone())
     }
 
-    /// Returns the files with which the service starts, by the positions of their sets.
-    pub(super) fn note_start(&mut self, now: Time, service: usize) -> Vec<(usize, Option<Digest>)> {
-        self.each(|set| set.note_start(now, service));
+    /// The installed files, by the positions of their sets.
+    pub(super) fn files(&self) -> Vec<(usize, Option<Digest>)> {
         self.sets
             .iter()
             .map(|(index, set)| (*index, set.digest()))
@@ -58,73 +56,52 @@ impl<'a> Needs<'a> {
         self.sets.iter_mut().for_each(|(_, set)| act(set));
     }
 
-    /// Returns whether the next start gets other files.
-    pub(super) fn recover(
-        &mut self,
-        clock: &Clock,
-        failure: &Failure,
-        started_with: &[(usize, Option<Digest>)],
-    ) -> bool {
-        let mut has_other_files = false;
-        let mut suspects = Vec::new();
-        for (index, set) in &mut self.sets {
-            // Another service that shares the set may have made it go back during this start.
-            let has_missed = matches!(failure, Failure::Start(_))
-                && !started_with.contains(&(*index, set.digest()));
-            has_other_files |= recovery::has_other_files_for(set, failure, has_missed);
-            if !has_missed && recovery::is_suspect(set, clock, failure) {
-                suspects.push(&mut **set);
-            }
-        }
-        has_other_files || recovery::recover(clock.now, &mut suspects, failure)
+    pub(super) fn want_stop_of(&self, service: usize, tenure: &Tenure) -> bool {
+        let mut sets = self.sets.iter();
+        sets.any(|(index, set)| set.wants_stop_of(service, tenure.started_with(*index)))
     }
 
-    /// All sets have gone back together. When one is corrected, the others are tried again. Returns whether one was.
-    pub(super) fn follow_corrections(&mut self, seen: &mut Vec<u64>) -> bool {
-        let is_same = self.iter().map(Set::corrections).eq(seen.iter().copied());
-        if is_same {
-            return false;
-        }
-        let earlier = std::mem::replace(seen, self.iter().map(Set::corrections).collect());
-        let unchanged = self.sets.iter_mut().zip(&earlier);
-        for ((_, set), _) in unchanged.filter(|((_, set), count)| set.corrections() == **count) {
-            set.retry_rejected();
-        }
-        !earlier.is_empty()
+    /// Whether the service has failed with other files than its next start would get, so that the failure says nothing.
+    pub(super) fn have_moved_on(&self, failure: &Failure, tenure: &Tenure) -> bool {
+        self.sets.iter().any(|(index, set)| {
+            let needs_start = matches!(failure, Failure::Start(_)) || set.is_restarted_by_search();
+            set.is_about_to_step() || (needs_start && tenure.started_with(*index) != set.digest())
+        })
+    }
+
+    pub(super) fn suspects<'b>(&'b mut self, clock: &Clock, failure: &'b Failure) -> Suspects<'b> {
+        let sets = self.sets.iter_mut().map(|(_, set)| &mut **set);
+        Suspects::among(sets.collect(), clock, failure)
     }
 
     /// What the holder knows of a set, and the record lacks.
-    pub(super) fn news(&self, clock: &Clock, service: &Service) -> Option<Step> {
+    pub(super) fn news(&self, service: &Service) -> Option<Step> {
         self.iter().find_map(|set| {
             let name = &set.rules().name;
-            let findings = Findings::of(set, clock);
+            let findings = Findings::of(set);
             let known = shared(service, name);
+            let limit = known.limit();
             let is_newer = |it: &set::Files| {
-                it.since > known.proven
-                    || (it.are_of(known.proven) && it.templates != known.templates)
+                it.since > limit || (it.are_of(limit) && it.templates != known.templates)
             };
             if let Some(proven) = findings.proven.filter(is_newer) {
                 return Some(Step::Worked {
                     set: name.clone(),
-                    revision: proven.since.max(known.proven),
+                    revision: proven.since.max(limit),
                     templates: proven.templates.map(|digest| format!("{digest:016x}")),
                 });
             }
-            let is_other = |(files, is_second_step): &(set::Files, bool)| {
-                !files.are_of(known.running.max(known.proven))
-                    || *is_second_step != known.is_second_step
+            let is_other = |it: &set::Files| {
+                !it.are_of(known.running) || findings.step_back != known.step_back
             };
-            if let Some((files, is_second_step)) = findings.running.filter(is_other)
-                && files.revision >= known.proven
+            if let Some(files) = findings.running.filter(is_other)
+                && files.revision >= limit
             {
-                let revision = files.since.max(known.proven);
-                return Some(Step::Uses(
-                    name.clone(),
-                    Running {
-                        revision,
-                        is_second_step,
-                    },
-                ));
+                let running = Running {
+                    revision: files.since.max(limit),
+                    is_second_step: findings.step_back == StepBack::Second,
+                };
+                return Some(Step::Uses(name.clone(), running));
             }
             let rejected = findings.rejected.filter(|it| *it > known.rejected)?;
             Some(Step::Rejected(name.clone(), rejected))
@@ -147,6 +124,7 @@ pub(crate) fn usage_of(index: usize, set: &Set, services: &[Candidate]) -> Usage
         }
         if let Some(tenure) = service.tenure() {
             usage.is_awaited |= tenure.awaits_files();
+            usage.is_halted |= activity == Activity::Stopped || service.facts.is_paused();
             usage.has_earlier_start |=
                 activity > Activity::Stopped && tenure.started_with(index) != set.digest();
             usage.fence = Some((rules.name.clone(), tenure.token()));
@@ -171,24 +149,30 @@ pub(super) fn shared(service: &Service, set: &str) -> Shared {
     let state = &service.state;
     let running = state.running.get(set);
     let templates = state.templates.get(set);
+    let proven = state.worked.get(set).copied().unwrap_or(0);
+    let is_second_step = running.is_some_and(|running| running.is_second_step);
     Shared {
-        proven: state.worked.get(set).copied().unwrap_or(0),
+        proven,
+        is_proven_by_start: state.proven_by_start.contains(set),
         templates: templates.and_then(|digest| u64::from_str_radix(digest, 16).ok()),
-        running: running.map_or(0, |running| running.revision),
-        is_second_step: running.is_some_and(|running| running.is_second_step),
+        running: running.map_or(0, |running| running.revision).max(proven),
+        step_back: if is_second_step {
+            StepBack::Second
+        } else {
+            StepBack::First
+        },
         rejected: state.rejected.get(set).copied().unwrap_or(0),
     }
 }
 
 /// Of several services, the one that is furthest behind says what is proven, and one that has gone back what to use.
 fn join(one: Shared, other: Shared) -> Shared {
-    let has_gone_back = |it: &Shared| it.rejected > it.running.max(it.proven);
     let proof = if one.proven == 0 || (1..one.proven).contains(&other.proven) {
         other
     } else {
         one
     };
-    let order = |it: &Shared| (has_gone_back(it), it.running.max(it.proven));
+    let order = |it: &Shared| (it.has_gone_back(), it.running);
     let used = if order(&other) > order(&one) {
         other
     } else {
@@ -197,11 +181,7 @@ fn join(one: Shared, other: Shared) -> Shared {
     Shared {
         proven: proof.proven,
         templates: proof.templates,
-        running: if used.proven > proof.proven {
-            used.running.max(used.proven)
-        } else {
-            used.running
-        },
+        is_proven_by_start: proof.is_proven_by_start,
         ..used
     }
 }

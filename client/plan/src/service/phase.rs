@@ -22,7 +22,7 @@ pub(super) enum Phase {
     /// The sets put the files in place.
     Preparing,
     Starting(Time, Start),
-    /// With when earlier failures stop counting, unless they have.
+    /// Earlier failures stop counting at this time. `None` once they have.
     Running(Option<Time>),
     /// It has failed at this time. The record says whether it is paused.
     Judging(Fault, Time),
@@ -30,7 +30,7 @@ pub(super) enum Phase {
     Paused,
     Stopping(Next),
     Stopped(Next),
-    /// For the next start, or for a node that can take over.
+    /// The holder waits for the next start, or for a node that can take over.
     Waiting {
         why: String,
         since: Time,
@@ -55,7 +55,7 @@ pub(super) enum Start {
 #[derive(Clone)]
 pub(super) struct Fault {
     pub(super) why: String,
-    /// What its sets learn. `None`: their files are not the cause.
+    /// What its sets learn. `None` if their files cannot be the cause.
     pub(super) failure: Option<Failure>,
     /// Whether it has used up its time to start. Further attempts would take as long.
     pub(super) is_timeout: bool,

@@ -127,5 +127,5 @@ impl Pulse {
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// A rollout need not wait for a long interval.
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
-/// In a row.
+/// So many failed checks in a row are a failure of the service.
 const MAX_FAILURES: u32 = 3;

@@ -14,7 +14,7 @@ use crate::{
 /// Why a node is not ready.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// For the operator. It names no key, since a reader of the service may not be allowed to list them.
+    /// The cause, for the operator. It names no key, since a reader of the service may not be allowed to list them.
     pub why: String,
     /// Whether the node takes over all the same if no other is ready.
     pub can_stand_in: bool,
@@ -100,7 +100,7 @@ fn file_problem(clock: &Clock, facts: &Facts, set: &Set, is_holder: bool) -> Opt
     let fitness = Fitness::of(set);
     let will_do = |revision: u64| {
         let shared = facts.view.as_ref().map(|view| shared(&view.service, name));
-        let running = shared.map_or(0, |it| it.running.max(it.proven));
+        let running = shared.map_or(0, |it| it.running);
         running > 0 && revision >= running
     };
     match fitness.files {

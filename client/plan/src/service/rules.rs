@@ -7,7 +7,7 @@ use holdfast_model::service::ServiceName;
 /// The settings of a service with failover.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// The same on all its candidates.
+    /// The name of the service, which is the same on all its candidates.
     pub name: ServiceName,
     /// Its position in the planner.
     pub index: usize,

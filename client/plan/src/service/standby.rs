@@ -11,7 +11,7 @@ use crate::{Time, time::Clock};
 pub(super) struct Standby {
     attempt: Attempt,
     vacancy: Option<Vacancy>,
-    /// That of the last tenure on this node.
+    /// The fencing token of the last tenure on this node.
     last_token: u64,
     /// Whether another node had held the service last when this one last tried, and nobody had asked for its edits.
     was_spare: bool,

@@ -6,7 +6,7 @@ use holdfast_model::service::{Event as Change, Release, Service, Step};
 
 use super::{
     Effect, Event, Facts, Needs, Process, Rules, Stop,
-    failures::Failures,
+    failures::{Failures, has_untried_node},
     phase::{Fault, Next, Phase, Start, judge, leave},
     preference::Preference,
     pulse::Pulse,
@@ -29,8 +29,6 @@ pub(super) struct Tenure {
     failures: Failures,
     /// Whether it has been healthy in this tenure.
     has_arrived: bool,
-    /// The corrections of each set that it has followed.
-    corrections: Vec<u64>,
     preference: Preference,
     /// When it has last asked for a change of the record that depends on the record.
     wrote_at: Option<Time>,
@@ -47,7 +45,6 @@ impl Tenure {
             started_with: Vec::new(),
             failures: Failures::new(rules.restarts),
             has_arrived: false,
-            corrections: Vec::new(),
             preference: Preference::default(),
             wrote_at: None,
         }
@@ -117,11 +114,6 @@ impl Tenure {
         needs: &mut Needs<'_>,
         effects: &mut Vec<Effect>,
     ) {
-        if needs.follow_corrections(&mut self.corrections)
-            && let Phase::Waiting { until, .. } = &mut self.phase
-        {
-            *until = clock.now;
-        }
         while let Some(next) = self.next_phase(clock, facts, needs, effects) {
             self.phase = next;
             // The sets have to learn of a stop first.
@@ -156,7 +148,8 @@ impl Tenure {
                 .lease
                 .filter(|_| needs.are_prepared(clock))
                 .map(|lease| {
-                    self.started_with = needs.note_start(clock.now, facts.rules.index);
+                    needs.each(|set| set.note_start(clock.now, facts.rules.index));
+                    self.started_with = needs.files();
                     self.process = None;
                     effects.push(Effect::Start {
                         lease,
@@ -199,7 +192,8 @@ impl Tenure {
                 {
                     return Some(leave(clock, needs, Release::Failure(why.clone())));
                 }
-                (clock.has_reached(*until) && !facts.is_paused()).then_some(Phase::Preparing)
+                let is_due = clock.has_reached(*until) || needs.files() != self.started_with;
+                (is_due && !facts.is_paused()).then_some(Phase::Preparing)
             }
             Phase::Leaving(release, until) => {
                 let is_done = needs.are_prepared(clock) || clock.has_reached(*until);
@@ -242,7 +236,7 @@ impl Tenure {
             }
             return Some(self.arrive(clock, facts, effects));
         }
-        // Another node may do better. That says nothing about the files, so a change on trial gets the whole time.
+        // Another node may do better. That says nothing about the files, so a recent change gets the whole time.
         let has_run_here = self.has_arrived || start == Start::Adopted;
         let has_heir = facts
             .view
@@ -251,7 +245,9 @@ impl Tenure {
         let is_hurried = has_run_here
             && has_heir
             && start != Start::Resumed
-            && !needs.iter().any(Set::is_on_trial);
+            && !needs
+                .iter()
+                .any(|set| set.can_undo_change() || set.is_testing());
         let is_overdue = clock.has_reached(since + facts.rules.start_timeout());
         if is_overdue
             || (is_hurried
@@ -316,7 +312,7 @@ impl Tenure {
         }
         let service = self.unanswered(facts)?;
         let news = needs
-            .news(clock, service)
+            .news(service)
             .map(|step| Change::Holder(self.token, step));
         if let Some(change) =
             news.or_else(|| self.preference.move_back(clock, &facts.rules, service))
@@ -358,13 +354,25 @@ impl Tenure {
             is_timeout,
         } = fault;
         effects.push(Effect::Log(why.clone()));
-        // An attempt with other files does not count as a restart.
-        if failure.is_some_and(|failure| {
-            !facts.is_paused() && needs.recover(clock, &failure, &self.started_with)
-        }) {
-            return Phase::Preparing;
+        let mut is_final = is_timeout;
+        if let Some(failure) = failure.filter(|_| !facts.is_paused()) {
+            if needs.have_moved_on(&failure, self) {
+                return Phase::Preparing;
+            }
+            // A move comes before a search, because the fault may be that of this machine.
+            let can_move = facts
+                .view
+                .as_ref()
+                .is_some_and(|it| has_untried_node(&it.service));
+            let suspects = needs.suspects(clock, &failure);
+            if can_move && !suspects.any(Set::is_testing) {
+                is_final |= suspects.any(Set::can_undo_change);
+            } else if suspects.search(clock.now) {
+                effects.push(self.record(Step::Failing(why)));
+                return Phase::Preparing;
+            }
         }
-        self.failures.note(is_timeout);
+        self.failures.note(is_final);
         // The record was read when the service failed.
         let view = facts
             .view
@@ -404,7 +412,7 @@ impl Tenure {
         if let Some((stop, release)) = self.departure(clock, facts, effects) {
             return Some((stop, Next::Leave(release)));
         }
-        let is_wanted = needs.iter().any(|set| set.wants_stop_of(facts.rules.index));
+        let is_wanted = needs.want_stop_of(facts.rules.index, self);
         let has_failed = matches!(self.phase, Phase::Judging(..));
         (is_wanted && !has_failed).then_some((Stop::Planned, Next::Restart))
     }

@@ -3,8 +3,8 @@
 //! The order is: learn the state, install, load, publish, and then keep the shelf in order.
 
 use super::{
-    Activity, Digest, Doubt, Effect, Evidence, Publication, Purpose, Role, Set, Source, Task,
-    UnitKind, Wanted,
+    Activity, Digest, Effect, Label, Publication, Purpose, Role, Search, Set, Source, StepBack,
+    Task, UnitKind, Wanted,
 };
 use crate::{Time, time::Clock};
 
@@ -14,7 +14,7 @@ pub(super) struct Agenda {
     is_aborted: bool,
     /// When the last regular inspection has ended.
     inspected_at: Option<Time>,
-    /// Whether it has got past the first installation.
+    /// Whether the set has tried to install the newest files since the agent started.
     is_tried: bool,
     /// When the installation of the present change began.
     busy_since: Option<Time>,
@@ -27,16 +27,15 @@ pub(super) struct Agenda {
 /// The running task, with its purpose.
 pub(super) enum Job {
     Build,
-    /// With whether it is a regular one.
+    /// True for the regular inspection, which also looks for damage.
     Inspect(bool),
     Vet(Wanted),
-    /// With whether the files are a save of this node.
-    Install(Wanted, bool),
+    Install(Wanted),
     Remove,
     Load(Task),
     Edit(Task),
     CheckSpare,
-    Shelve,
+    Shelve(Task),
 }
 
 impl Agenda {
@@ -157,7 +156,7 @@ fn next(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
         return next;
     }
     // The correction of a template is no change in the store.
-    let awaits_template = set.versions.rejection().is_some() && !set.rules.is_app();
+    let awaits_template = set.versions.step_back().is_some() && !set.rules.is_app();
     let is_behind = set.versions.is_behind() || awaits_template || set.awaited_node().is_some();
     let may_build = !set.uptake.loading.is_restarting() && !set.usage.is_awaited;
     // A save must not wait for values that keep changing, nor the other way round.
@@ -177,7 +176,9 @@ fn next(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
     if is_regular || set.edits.is_inspection_due(clock) {
         return Some(inspect(set, clock, is_regular));
     }
-    check_spare(set, clock).or_else(|| shelve(keep(set, clock)?))
+    check_spare(set, clock)
+        .or_else(|| tidy(set))
+        .or_else(|| shelve(set.follower.follow_proof(clock, &mut set.versions)?))
 }
 
 /// An agent that ends only completes what a service waits for.
@@ -196,110 +197,75 @@ fn inspect(set: &mut Set, clock: &Clock, is_regular: bool) -> (Job, Task) {
 }
 
 fn shelve(task: Task) -> Option<(Job, Task)> {
-    Some((Job::Shelve, task))
+    Some((Job::Shelve(task.clone()), task))
 }
 
 /// Lets a spare learn from the holder which files it must avoid.
 fn follow(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
-    let shared = set.usage.shared;
-    shelve(
-        set.is_spare()
-            .then(|| set.versions.follow_holder(clock, &shared))??,
-    )
+    if !set.is_spare() {
+        return None;
+    }
+    shelve(set.follower.follow_holder(clock, &mut set.versions)?)
 }
 
 /// Brings the disk to the state that the service should find.
 fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
-    if set.edits.awaits_listing() {
-        return Some(inspect(set, clock, false));
+    let wanted = set.wanted(clock);
+    // Only the edits of the files to which a search returns may be brought back later.
+    if wanted.is_none() || !set.versions.is_stepping() {
+        if set.edits.awaits_listing() {
+            return Some(inspect(set, clock, false));
+        }
+        if let Some(task) = set.edits.take_move() {
+            return Some((Job::Edit(task.clone()), task));
+        }
     }
-    if let Some(task) = set.edits.take_set_aside() {
-        return Some((Job::Edit(task.clone()), task));
-    }
-    let Some(wanted) = set.wanted(clock) else {
-        let task = set.edits.take_bring_back()?;
-        return Some((Job::Edit(task.clone()), task));
-    };
+    let wanted = wanted?;
     if needs_vetting(set, &wanted) {
         return Some((Job::Vet(wanted), Task::Vet(wanted.source)));
     }
-    let is_other = set.digest() != Some(wanted.files.digest);
-    let newest = set
-        .versions
-        .newest
-        .built()
-        .filter(|_| wanted.source == Source::Newest);
-    // Files that return after a failure were built while they were still installed.
-    let is_retry = set.versions.fallback.has_tried(wanted.files.digest);
-    let is_own_save = newest.is_some_and(|built| built.is_own_save) && !is_retry;
-    let is_change = newest.is_some() && is_other && !is_own_save;
-    let is_save = is_own_save && set.versions.rejection().is_none();
-    let is_trial_save = is_save && set.uptake.doubt() == Doubt::OnTrial;
-    // The restart puts the last change to its first real test.
-    let tests_last_change = newest.is_some_and(|built| built.is_only_restart)
-        && matches!(
-            set.uptake.loading.evidence(),
-            Some(Evidence::Signalled | Evidence::InPlace)
-        );
-    let is_next_step = is_other && !is_trial_save && !tests_last_change;
-    if newest.is_some() && is_next_step && is_worth_a_return(set) {
-        let candidate = set.uptake.candidate().filter(|_| is_save);
-        if let Some(task) = set.versions.make_previous(candidate) {
-            return shelve(task);
-        }
-    }
-    if let Some(unread) = set.digest().filter(|_| tests_last_change && is_other) {
-        set.versions.note_restart(unread, wanted.files.digest);
-    }
     let purpose = purpose(set, &wanted);
-    let follows_holder = purpose == Purpose::Follow && is_other;
-    if is_change || follows_holder {
-        set.uptake.note_change();
-    } else if let Some(installed) = set.digest().filter(|_| is_own_save) {
-        set.uptake.note_lasting(installed);
+    if purpose == Purpose::Change
+        && let Some(next) = tidy(set)
+    {
+        return Some(next);
     }
+    let is_other = set.digest().is_some_and(|it| it != wanted.files.digest);
+    set.uptake.has_recent_change |= is_other && wanted.label == Label::Change;
     set.agenda.vetted = None;
     set.edits.expect_installation(purpose);
-    let task = Task::Install(wanted.source, purpose);
-    Some((Job::Install(wanted, is_save), task))
+    Some((Job::Install(wanted), Task::Install(wanted.source, purpose)))
 }
 
 fn purpose(set: &Set, wanted: &Wanted) -> Purpose {
+    let versions = &set.versions;
     let digest = wanted.files.digest;
+    let goes_back = versions.earlier().any(|it| it == digest);
     // A holder whose agent has just started again looks like a spare.
     let runs_elsewhere = set.usage.is_held_elsewhere || set.usage.activity.is_none();
-    let is_revert = set.versions.shelf.is_first_step(digest) && !is_worth_a_return(set);
-    match wanted.source {
-        Source::Newest if set.versions.fallback.has_tried(digest) => Purpose::Retry,
-        Source::Newest if is_revert => Purpose::Follow,
-        Source::Newest => Purpose::Change,
-        Source::Kept(_) if set.is_spare() && runs_elsewhere => Purpose::Follow,
-        Source::Kept(_) => Purpose::Return,
+    let has_not_lasted = versions.is_on_trial()
+        || versions.search.case().is_some()
+        || !(set.works() || set.is_spare());
+    match &versions.search {
+        _ if versions.is_change(wanted) && goes_back && has_not_lasted => Purpose::Follow,
+        search if versions.is_change(wanted) && search.is_running() => Purpose::Advance,
+        _ if versions.is_change(wanted) => Purpose::Change,
+        _ if set.is_spare() && runs_elsewhere => Purpose::Follow,
+        Search::Searching(..) if goes_back => Purpose::Search,
+        Search::Searching(..) | Search::Waiting(..) => Purpose::Retry,
+        Search::Confirming(..) if !goes_back => Purpose::Advance,
+        Search::Confirming(..) | Search::Rejected(..) | Search::Settled => Purpose::Return,
     }
 }
 
-/// A stopped service does not wait for the check of files that were installed before: its start tells more.
+/// The files of a search have passed the check before. Nor does a stopped service wait for the check of kept files.
 fn needs_vetting(set: &Set, wanted: &Wanted) -> bool {
-    let digest = wanted.files.digest;
-    let is_known = wanted.source != Source::Newest || set.versions.fallback.has_tried(digest);
+    let digest = Some(wanted.files.digest);
     let is_down = set.usage.is_awaited || set.uptake.monitor.has_ended();
+    let is_exempt =
+        set.versions.search.files() == digest || (is_down && wanted.source != Source::Newest);
     let is_checked_first = set.rules.has_check && !set.rules.is_app();
-    is_checked_first && set.agenda.vetted != Some(digest) && !(is_known && is_down)
-}
-
-/// Whether the service should go back to the installed files if the next ones fail. Those of a rollout may be reverted.
-fn is_worth_a_return(set: &Set) -> bool {
-    let Some(installed) = set.versions.installed.filter(|it| !it.is_staged) else {
-        return false;
-    };
-    let is_long_loaded = set.uptake.loading.evidence().is_some() && set.uptake.is_over();
-    let has_worked = set.is_spare()
-        || is_long_loaded
-        || set.uptake.has_lasted(installed.digest)
-        || set.uptake.works(&set.rules, &set.usage)
-        || set.versions.shelf.slot_of(installed.digest).is_some();
-    let has_failed = set.uptake.is_ailing(&set.usage) || set.versions.is_stepping();
-    has_worked && !has_failed
+    is_checked_first && set.agenda.vetted != digest && !is_exempt
 }
 
 fn load(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
@@ -312,7 +278,9 @@ fn load(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
     let is_stopped =
         set.uptake.loading.is_restarting() || set.usage.activity == Some(Activity::Stopped);
     let subject = set.subject().filter(|_| can_load || is_stopped)?;
-    let task = set.uptake.next(clock, &set.rules, &set.usage, subject)?;
+    let task = set
+        .uptake
+        .next(clock, &set.rules, &set.usage, &set.versions.search, subject)?;
     Some((Job::Load(task.clone()), task))
 }
 
@@ -325,14 +293,16 @@ fn capture(set: &mut Set, clock: &Clock) -> Option<Task> {
         return None;
     }
     let is_clustered = set.rules.unit == Some(UnitKind::Clustered);
-    let rejection = set.versions.rejection();
+    let (rejection, step_back) = set.versions.step_back().unzip();
     let role = match set.usage.activity {
         _ if !set.rules.captures() => Role::Editor,
         Some(Activity::Spare) if !set.usage.is_known => return None,
         Some(Activity::Spare) => Role::Spare {
             is_held_elsewhere: set.usage.is_held_elsewhere,
         },
-        _ if rejection.is_some_and(|it| it.is_second_step) => Role::Frozen,
+        _ if set.is_searching() => Role::Delayed("the agent tries which files work"),
+        _ if step_back == Some(StepBack::Second) => Role::Frozen,
+        _ if !set.uptake.is_sound(&set.usage) => Role::Delayed("the service is not healthy"),
         activity => Role::Saver(Publication {
             paths: Vec::new(),
             fence: set.usage.fence.clone(),
@@ -348,7 +318,7 @@ fn capture(set: &mut Set, clock: &Clock) -> Option<Task> {
 
 /// The check of an app also depends on what is installed on the machine, so a spare repeats it.
 fn check_spare(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
-    let is_needed = set.rules.is_app() && set.rules.has_check && set.digest().is_some();
+    let is_needed = set.rules.checks_in_place() && set.digest().is_some();
     if set.usage.activity != Some(Activity::Spare) {
         set.agenda.spare_check = None;
         return None;
@@ -360,24 +330,13 @@ fn check_spare(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
     (is_needed && is_due).then_some((Job::CheckSpare, Task::Check { is_spare: true }))
 }
 
-/// Keeps the proven files and the installed ones.
-fn keep(set: &mut Set, clock: &Clock) -> Option<Task> {
-    let shared = set.usage.shared;
-    // Files that several services need are proven when they are for each.
-    let is_final = |digest: &Digest| {
-        let elsewhere = set.usage.proven_elsewhere.unwrap_or(u64::MAX);
-        set.versions
-            .files(*digest)
-            .is_some_and(|it| !it.is_staged && it.since <= elsewhere)
-    };
-    let proven = set.proven(clock).filter(is_final);
-    let is_worth_keeping = set.is_spare() || set.uptake.works(&set.rules, &set.usage);
-    let versions = &mut set.versions;
-    let candidate = set.uptake.candidate();
-    proven
-        .and_then(|digest| versions.prove(clock, digest))
-        .or_else(|| versions.follow_proof(clock, &shared))
-        .or_else(|| versions.tidy(is_worth_keeping, candidate))
+fn tidy(set: &mut Set) -> Option<(Job, Task)> {
+    // Without values, the executor has not read the shelf, and its slots only seem to be empty.
+    if set.versions.newest.revision() == 0 {
+        return None;
+    }
+    let has_got = set.uptake.loading.evidence().is_some();
+    shelve(set.versions.tidy(has_got, set.uptake.candidate())?)
 }
 
 /// A slow check or hook must not keep a service down.

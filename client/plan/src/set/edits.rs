@@ -17,7 +17,7 @@ use crate::{Time, time::Clock};
 pub struct Inspection {
     /// What only a new installation repairs.
     pub damage: Option<String>,
-    /// In the order of their paths.
+    /// The local changes of an app, in the order of their paths.
     pub edits: Vec<Edit>,
     /// What the package manager of this machine does.
     pub packages: Packages,
@@ -26,7 +26,7 @@ pub struct Inspection {
 /// A path of an app that differs from the installed files.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edit {
-    /// As in the manifest.
+    /// The path, as the manifest spells it.
     pub path: String,
     /// Differs with the content, the mode and the owner.
     pub version: u64,
@@ -70,7 +70,7 @@ pub struct Publication {
 pub struct EditMemory {
     /// The edits that a package manager has made.
     pub packaged: BTreeSet<String>,
-    /// Those before the changes that are not proven. They may return if the set goes back.
+    /// Such edits that a change has replaced since the proven files. They may return if the set goes back.
     pub packaged_before: BTreeSet<String>,
     /// The last run of the package manager whose edits are known.
     pub package_run: Option<u64>,
@@ -99,7 +99,9 @@ pub(super) enum Role {
     Editor,
     /// It runs here. The publication lacks only its paths.
     Saver(Publication),
-    /// It runs here with files from the second step back.
+    /// Its saves have to wait, for this reason.
+    Delayed(&'static str),
+    /// It runs here with files that lack more than the last change.
     Frozen,
     Spare {
         is_held_elsewhere: bool,
@@ -113,8 +115,6 @@ pub(super) struct Edits {
     /// Whether an installation has left edits that no inspection has listed since.
     are_unlisted: bool,
     is_package_manager_running: bool,
-    /// Whether the service has worked since edits were last set aside.
-    has_worked_without: bool,
     /// When a program has touched the files after the last inspection began.
     touched_at: Option<Time>,
     /// When to look again, apart from the regular inspections.
@@ -140,7 +140,7 @@ enum Capture {
     #[default]
     Unchecked,
     Checked,
-    /// Until the next inspection.
+    /// Nothing more is published until the next inspection.
     Ended,
 }
 
@@ -207,7 +207,7 @@ impl Edits {
     pub(super) fn expect_installation(&mut self, purpose: Purpose) {
         let memory = &mut self.memory;
         memory.packaged_before.extend(memory.packaged.clone());
-        if matches!(purpose, Purpose::Return | Purpose::Follow) {
+        if matches!(purpose, Purpose::Search | Purpose::Return | Purpose::Follow) {
             memory.packaged.extend(memory.packaged_before.clone());
         }
     }
@@ -270,19 +270,17 @@ impl Edits {
 
     /// Returns whether there are edits to set aside.
     pub(super) fn set_aside(&mut self) -> bool {
-        let is_tried = self.memory.are_aside && !self.has_worked_without;
-        let can = self.exist() && !is_tried && !self.is_package_manager_running;
+        let can = self.exist() && !self.is_package_manager_running;
         if can {
-            self.has_worked_without = false;
             self.order = Some(Order::SetAside);
             self.memory.are_aside = true;
         }
         can
     }
 
-    /// The service works, so edits that appear from now on are a new mistake.
-    pub(super) fn note_success(&mut self) {
-        self.has_worked_without |= !self.exist();
+    /// The steps of a search set aside the edits that are in their way.
+    pub(super) fn expect_search(&mut self) {
+        self.memory.are_aside |= self.exist();
     }
 
     pub(super) fn bring_back(&mut self) {
@@ -313,14 +311,12 @@ impl Edits {
         self.order == Some(Order::SetAside) && self.are_unlisted
     }
 
-    pub(super) fn take_set_aside(&mut self) -> Option<Task> {
-        self.order.take_if(|order| *order == Order::SetAside)?;
-        Some(Task::SetAside(self.paths(|_| true)))
-    }
-
-    pub(super) fn take_bring_back(&mut self) -> Option<Task> {
-        self.order.take_if(|order| *order == Order::BringBack)?;
-        Some(Task::BringBack)
+    /// The task that sets edits aside or brings them back, if one is due.
+    pub(super) fn take_move(&mut self) -> Option<Task> {
+        match self.order.take_if(|order| *order != Order::PublishLast)? {
+            Order::SetAside => Some(Task::SetAside(self.paths(|_| true))),
+            _ => Some(Task::BringBack),
+        }
     }
 
     pub(super) fn skip_last_publication(&mut self) {
@@ -366,6 +362,10 @@ impl Edits {
         }
         let mut publication = match role {
             Role::Saver(publication) => publication,
+            Role::Delayed(why) => {
+                self.delay(now, why);
+                return None;
+            }
             Role::Frozen => {
                 let why = "the service runs with older files than the stored ones";
                 self.end(Unpublished::Refused(why.to_owned()));

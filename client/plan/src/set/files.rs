@@ -11,7 +11,7 @@ pub struct Digest(#[serde(with = "hex")] pub [u8; 32]);
 /// The files of a set in one state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Files {
-    /// Tells them from others.
+    /// Equal digests mean equal files.
     pub digest: Digest,
     /// All revisions from this one to `revision` give these files.
     pub since: u64,

@@ -1,7 +1,7 @@
 //! What a service with failover needs to know of a set.
 
-use super::{Evidence, Files, Set};
-use crate::{Time, time::Clock};
+use super::{Evidence, Files, Set, StepBack, Symptom};
+use crate::Time;
 
 /// Whether a service could start with the files of a set.
 pub(crate) struct Fitness {
@@ -32,8 +32,9 @@ pub(crate) enum FileState {
 /// What a holder can tell the other nodes.
 pub(crate) struct Findings {
     pub(crate) proven: Option<Files>,
-    /// With whether they are from the second step back.
-    pub(crate) running: Option<(Files, bool)>,
+    /// The files with which the service works.
+    pub(crate) running: Option<Files>,
+    pub(crate) step_back: StepBack,
     pub(crate) rejected: Option<u64>,
 }
 
@@ -54,7 +55,6 @@ impl Fitness {
             }
             (_, Some(_)) => FileState::Broken,
         };
-        let is_checked_in_place = set.rules.is_app() && set.rules.has_check;
         Self {
             files,
             busy_since: set.agenda.busy_since(),
@@ -62,31 +62,28 @@ impl Fitness {
             passes_check: set
                 .agenda
                 .passes_check()
-                .or((!is_checked_in_place).then_some(true)),
+                .or((!set.rules.checks_in_place()).then_some(true)),
         }
     }
 }
 
 impl Findings {
-    pub(crate) fn of(set: &Set, clock: &Clock) -> Self {
+    pub(crate) fn of(set: &Set) -> Self {
         let versions = &set.versions;
-        let own = set.proven(clock).and_then(|digest| versions.files(digest));
-        let proven = own.or(versions.shelf.proven());
-        let works = set.uptake.works(&set.rules, &set.usage);
-        let rejection = versions.active_rejection().filter(|_| works);
+        let works = set.works() && !set.is_searching() && !versions.newest.is_unknown();
+        let (case, step_back) = versions.step_back().filter(|_| works).unzip();
         let was_loaded = !matches!(
             set.uptake.loading.evidence(),
             Some(Evidence::InPlace | Evidence::Unread)
         );
-        let is_news = works && !versions.newest.is_unknown() && (was_loaded || rejection.is_some());
-        let running = versions.installed.filter(|it| is_news && !it.is_staged);
-        let is_staged = versions.newest.built().is_some_and(|it| it.files.is_staged);
+        let is_news = works && (was_loaded || case.is_some());
+        let rejection =
+            case.filter(|it| it.symptom != Symptom::Harmless && !versions.newest.is_staged());
         Self {
-            proven: proven.filter(|it| !it.is_staged).copied(),
-            running: running.map(|it| (it, rejection.is_some_and(|it| it.is_second_step))),
-            rejected: rejection
-                .filter(|it| !it.is_harmless && !is_staged)
-                .map(|it| it.revision),
+            proven: set.proven().or(versions.shelf.proven()).copied(),
+            running: versions.installed.filter(|it| is_news && !it.is_staged),
+            step_back: step_back.unwrap_or_default(),
+            rejected: rejection.map(|it| it.revision),
         }
     }
 }

@@ -19,9 +19,9 @@ pub(super) struct Loading {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// `None`: no attempt is left.
+    /// The time of the next attempt, if one is left.
     Waiting(Option<Time>),
-    /// With whether the service has these files already.
+    /// With evidence, the service has these files already, and needs no hook.
     Check(Option<Evidence>),
     Hook,
     Stop,
@@ -44,12 +44,16 @@ enum Starter {
 
 /// What the next step depends on.
 pub(super) struct Circumstances {
-    /// Of all services that need the set.
+    /// What all services that need the set do.
     pub(super) activity: Option<Activity>,
-    /// Of the one that a restart is meant for.
+    /// What the service does that a restart is meant for.
     pub(super) restarted: Option<Activity>,
     /// Whether a push has asked for a restart, or a reload would not help the service.
     pub(super) needs_restart: bool,
+    /// Whether the service has failed. A start then tells more than the check, which may even need a running service.
+    pub(super) skips_check: bool,
+    /// Whether the service may fail for another reason than this certificate.
+    pub(super) skips_probe: bool,
 }
 
 impl Loading {
@@ -173,7 +177,7 @@ impl Loading {
                 },
                 Stage::Waiting(Some(time)) if clock.has_reached(time) => Stage::Check(None),
                 Stage::Waiting(_) => return None,
-                Stage::Check(_) if rules.is_app() && rules.has_check => {
+                Stage::Check(_) if rules.checks_in_place() && !now.skips_check => {
                     return Some(Task::Check { is_spare: false });
                 }
                 Stage::Check(known) => known.map_or(Stage::Hook, Stage::Done),
@@ -185,7 +189,10 @@ impl Loading {
                 }
                 Stage::Hook => return Some(Task::Reload),
                 Stage::Starting => Stage::Probe(Evidence::Started),
-                Stage::Probe(_) if rules.kind == (Kind::Certificate { has_probe: true }) => {
+                Stage::Probe(_)
+                    if rules.kind == (Kind::Certificate { has_probe: true })
+                        && !now.skips_probe =>
+                {
                     return Some(Task::Probe);
                 }
                 Stage::Probe(evidence) => Stage::Done(evidence),

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{EditMemory, Evidence, Rejection, Slot};
+use super::{Digest, EditMemory, Evidence, Label, Search, Slot};
 
 /// The part of the state that cannot be found out again.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -10,13 +10,15 @@ use super::{EditMemory, Evidence, Rejection, Slot};
 pub struct Memory {
     /// How far the service has got the installed files.
     pub load: Load,
-    /// Whether the installed files have a change that may turn out to be bad.
-    pub doubt: Doubt,
-    /// The slot with the files from just before the last change. Without one, these are the proven files.
-    pub previous: Option<Slot>,
-    /// The files that have failed, while others are used instead.
-    pub rejection: Option<Rejection>,
-    /// About the edits of an app.
+    /// Whether the service has yet to be healthy for ten minutes since the last change. A save is no change.
+    pub has_recent_change: bool,
+    /// The slots of the shelf, from the newest state to the oldest.
+    pub kept: Vec<(Slot, Label)>,
+    /// The newest published files, and those before them. Going back to any others takes more than the last change.
+    pub last_stored: [Option<Digest>; 2],
+    /// Which files have failed, and which are used instead.
+    pub search: Search,
+    /// Who has made the edits of an app, and whether some are set aside.
     pub edits: EditMemory,
 }
 
@@ -38,17 +40,4 @@ pub enum Load {
     },
     /// Nothing is left to do.
     Done(Evidence),
-}
-
-/// Whether files have a change that is not proven. A save by the service is no change on its own node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Doubt {
-    /// They have none.
-    #[default]
-    None,
-    /// They have one, but the service has not loaded them in the last ten minutes.
-    Unproven,
-    /// It has, so an end or ill health counts against them.
-    OnTrial,
 }

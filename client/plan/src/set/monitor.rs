@@ -1,6 +1,6 @@
 //! Follows the unit and the health check of a set.
 
-use std::time::Duration;
+use std::{mem::discriminant, time::Duration};
 
 use super::{Failure, Rules, UnitKind};
 use crate::{Time, time::Clock};
@@ -30,7 +30,7 @@ pub enum Unit {
     Ended {
         /// Names its last start.
         run: u64,
-        /// For the operator.
+        /// How it has ended, for the operator.
         why: String,
     },
     /// Someone has stopped it.
@@ -59,7 +59,17 @@ pub(super) struct Monitor {
     healthy_run: Option<u64>,
     /// While the service may be starting: until when that excuses it.
     excused_until: Option<Time>,
+    alarm: Alarm,
     poll: Poll,
+}
+
+/// Each end or illness is reported once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Alarm {
+    Armed,
+    Reported,
+    /// A later observation has found the same failure, so nothing else has restarted the service.
+    Lasting,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -78,6 +88,7 @@ impl Monitor {
             unit: None,
             healthy_run: None,
             excused_until: None,
+            alarm: Alarm::Armed,
             poll: Poll::At(Time::default()),
         }
     }
@@ -96,15 +107,13 @@ impl Monitor {
         self.health = self.health.clone().outdated();
         self.ill_since = None;
         self.excused_until = None;
+        self.alarm = Alarm::Armed;
         let delay = match rules.unit {
             Some(UnitKind::Clustered) => Duration::ZERO,
             Some(UnitKind::Local) => UNIT_INTERVAL,
             None => FIRST_CHECK_DELAY,
         };
-        self.poll = match self.poll {
-            Poll::At(time) => Poll::At(time.min(now + delay)),
-            Poll::Running | Poll::Outdated => Poll::Outdated,
-        };
+        self.observe_anew(now + delay);
     }
 
     /// The service has just been started, or may have been. Until its `start_timeout`, failed checks say nothing.
@@ -119,7 +128,7 @@ impl Monitor {
         &mut self,
         now: Time,
         rules: &Rules,
-        is_on_trial: bool,
+        is_on_probation: bool,
         observation: Observation,
     ) -> bool {
         if self.poll == Poll::Outdated {
@@ -140,9 +149,15 @@ impl Monitor {
             Some(Unit::Changing) => Err("the service starts or stops".to_owned()),
             Some(Unit::Running { .. }) | None => health.unwrap_or(Ok(())),
         };
+        let state = |unit: &Unit| (discriminant(unit), unit.run());
+        let is_same = result.is_err() && unit.as_ref().map(state) == self.unit.as_ref().map(state);
+        self.alarm = match self.alarm {
+            Alarm::Reported | Alarm::Lasting if is_same => Alarm::Lasting,
+            _ => Alarm::Armed,
+        };
         self.unit = unit;
         self.judge(now, result);
-        self.poll = Poll::At(now + self.interval(rules, is_on_trial));
+        self.poll = Poll::At(now + self.interval(rules, is_on_probation));
         is_new_run
             && matches!(
                 self.unit,
@@ -172,12 +187,38 @@ impl Monitor {
 
     /// Whether the unit is known not to run.
     pub(super) fn is_down(&self) -> bool {
-        self.has_ended() || self.unit == Some(Unit::Stopped)
+        self.has_ended() || self.is_stopped()
     }
 
-    /// Each round of attempts doubles the time for ill health, so that a slow service starts in the end.
+    pub(super) fn is_stopped(&self) -> bool {
+        self.unit == Some(Unit::Stopped)
+    }
+
+    /// Like [`Self::is_ill`], but also while a start excuses the failed checks.
+    pub(super) fn is_failing(&self) -> bool {
+        self.is_ill() || self.ill_since.is_some()
+    }
+
+    pub(super) fn unit(&self) -> Option<Unit> {
+        self.unit.clone()
+    }
+
+    /// This set or another has reported a failure of the unit in this state.
+    pub(super) fn note_report(&mut self, now: Time, unit: Option<Unit>) {
+        (self.alarm, self.unit) = (Alarm::Reported, unit);
+        self.observe_anew(now);
+    }
+
+    /// When a reported failure began, if it lasts.
+    pub(super) fn lasting_since(&self) -> Option<Time> {
+        self.ill_since.filter(|_| self.alarm == Alarm::Lasting)
+    }
+
+    /// A failure that is not reported yet. Each search in vain doubles the time for ill health, so that a slow service starts in the end.
     pub(super) fn failure(&self, clock: &Clock, rules: &Rules, rounds: u32) -> Option<Failure> {
-        let (Health::Unhealthy(why), Some(since)) = (&self.health, self.ill_since) else {
+        let (Health::Unhealthy(why), Some(since), Alarm::Armed) =
+            (&self.health, self.ill_since, self.alarm)
+        else {
             return None;
         };
         let failed = || format!("the service failed: {why}");
@@ -198,6 +239,13 @@ impl Monitor {
         }
     }
 
+    fn observe_anew(&mut self, latest: Time) {
+        self.poll = match self.poll {
+            Poll::At(time) => Poll::At(time.min(latest)),
+            Poll::Running | Poll::Outdated => Poll::Outdated,
+        };
+    }
+
     fn judge(&mut self, now: Time, result: Result<(), String>) {
         let Err(why) = result else {
             self.health = Health::Healthy;
@@ -207,7 +255,7 @@ impl Monitor {
             return;
         };
         // The time for ill health does not run while someone keeps the service stopped.
-        if self.unit == Some(Unit::Stopped) || self.ill_since.is_none() {
+        if self.is_stopped() || self.ill_since.is_none() {
             self.ill_since = Some(now);
         }
         let is_down = self.is_down();
@@ -219,10 +267,10 @@ impl Monitor {
         }
     }
 
-    fn interval(&self, rules: &Rules, is_on_trial: bool) -> Duration {
+    fn interval(&self, rules: &Rules, is_on_probation: bool) -> Duration {
         let of_unit = match rules.unit {
             Some(UnitKind::Clustered) => Some(CLUSTERED_INTERVAL),
-            Some(UnitKind::Local) if is_on_trial => Some(UNIT_INTERVAL),
+            Some(UnitKind::Local) if is_on_probation && !self.is_stopped() => Some(UNIT_INTERVAL),
             Some(UnitKind::Local) | None => None,
         };
         let while_starting = self.excused_until.map(|_| START_INTERVAL);

@@ -21,7 +21,7 @@ pub enum Offer {
         revision: u64,
         /// Whether a quorum has confirmed that revision.
         is_confirmed: bool,
-        /// For the operator.
+        /// The cause, for the operator.
         why: String,
     },
     /// The cluster confirms that the installed certificate was deleted.
@@ -31,14 +31,12 @@ pub enum Offer {
 /// The newest files.
 #[derive(Clone, Debug, Default)]
 pub struct Built {
-    /// Which they are.
+    /// Their digest and their revisions.
     pub files: Files,
     /// Whether a quorum has confirmed their revision. Otherwise they may be from a cache.
     pub is_confirmed: bool,
-    /// Whether they differ from the installed ones only by what the service has saved on this node.
-    pub is_own_save: bool,
-    /// Whether they differ from the installed ones only by a request to restart.
-    pub is_only_restart: bool,
+    /// Whether they differ from the installed ones only by what the service has saved.
+    pub is_save: bool,
     /// What they lack. They are installed nevertheless.
     pub shortcoming: Option<String>,
     /// Why the values no longer follow the cluster.
@@ -84,6 +82,10 @@ impl Newest {
 
     pub(super) fn digest(&self) -> Option<Digest> {
         self.built().map(|built| built.files.digest)
+    }
+
+    pub(super) fn is_staged(&self) -> bool {
+        self.built().is_some_and(|built| built.files.is_staged)
     }
 
     pub(super) fn revision(&self) -> u64 {

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{
-    Activity, Digest, Failure, Hook, Inspection, Job, Load, Outcome, Packages, Set, Source, Task,
-    Wanted, Written, recovery,
+    Digest, Failure, Hook, Inspection, Job, Load, Outcome, Packages, Search, Set, Suspects,
+    Symptom, Task, Wanted, Written,
 };
 use crate::{Time, time::Clock};
 
@@ -15,24 +15,21 @@ pub(super) fn apply(set: &mut Set, now: Time, outcome: Outcome) {
     match (job, outcome) {
         (Job::Build, Outcome::Aborted) => set.versions.newest.note_change(now),
         (_, Outcome::Aborted) => {}
-        (Job::Build, Outcome::Built(offer)) => {
-            let is_correction = set.versions.accept(now, offer);
-            set.corrections += u64::from(is_correction);
-        }
+        (Job::Build, Outcome::Built(offer)) => set.versions.accept(now, offer),
         (Job::Inspect(is_regular), Outcome::Inspected(inspection)) => {
             inspected(set, now, inspection, is_regular);
         }
         (Job::Vet(wanted), Outcome::Succeeded) => set.agenda.note_vetted(wanted.files.digest),
-        (Job::Install(wanted, is_save), Outcome::Installed(written)) => {
-            installed(set, now, wanted, is_save, written);
+        (Job::Install(wanted), Outcome::Installed(written)) => {
+            installed(set, now, wanted, written);
         }
-        (Job::Vet(wanted) | Job::Install(wanted, _), Outcome::Refused(why)) => {
+        (Job::Vet(wanted) | Job::Install(wanted), Outcome::Refused(why)) => {
             set.versions.refuse(now, wanted.source, why, false);
         }
-        (Job::Vet(wanted) | Job::Install(wanted, _), Outcome::Failed(why)) => {
+        (Job::Vet(wanted) | Job::Install(wanted), Outcome::Failed(why)) => {
             set.versions.refuse(now, wanted.source, why, true);
         }
-        (Job::Install(wanted, _), Outcome::Interrupted(why)) => {
+        (Job::Install(wanted), Outcome::Interrupted(why)) => {
             set.versions.refuse(now, wanted.source, why, true);
             set.versions.note_interruption();
         }
@@ -50,8 +47,9 @@ pub(super) fn apply(set: &mut Set, now: Time, outcome: Outcome) {
             };
             set.agenda.note_spare_check(has_passed, now + pause);
         }
-        (Job::Shelve, Outcome::Identified(digest)) => set.versions.note_identified(digest),
-        (Job::Shelve, Outcome::Succeeded) => set.versions.shelf.note_success(),
+        (Job::Shelve(Task::Identify(revision, _)), Outcome::Identified(digest)) => {
+            set.follower.note_identified(revision, digest)
+        }
         _ => {}
     }
 }
@@ -67,111 +65,106 @@ fn inspected(set: &mut Set, now: Time, inspection: Inspection, is_regular: bool)
     if had_edits || set.edits.exist() {
         set.agenda.repeat_spare_check(now + RECHECK_DELAY);
     }
-    if let Some(subject) = set.subject().filter(|_| !set.agenda.has_inspected()) {
-        set.uptake.resume_trial(now, subject);
-    }
     if is_regular {
         set.agenda.note_inspection(now);
     }
 }
 
-fn installed(set: &mut Set, now: Time, wanted: Wanted, is_save: bool, mut written: Written) {
+fn installed(set: &mut Set, now: Time, wanted: Wanted, mut written: Written) {
     let before = set.digest();
     let digest = wanted.files.digest;
     // The executor has noted that with the files.
     if set.saved.load != Load::Restarting {
         set.saved.load = Load::Pending;
     }
-    let is_failing = set.usage.activity == Some(Activity::Stopped) && !set.usage.is_awaited;
-    let is_correction = set.versions.note_installed(wanted)
-        || (is_failing && !is_save && !set.versions.fallback.has_tried(digest));
-    set.corrections += u64::from(is_correction && before != Some(digest));
+    if set.versions.is_change(&wanted) {
+        set.edits.leave_aside();
+    }
+    set.versions.note_installed(wanted);
     if set.rules.is_app() {
         set.edits.note_installed(now, written.leaves_edits);
         set.agenda.repeat_spare_check(now);
     }
-
-    if !is_save && wanted.source == Source::Newest && !set.versions.fallback.has_tried(digest) {
-        set.edits.leave_aside();
-        set.versions.fallback.forget();
-    }
     // Only the first files, and those that were captured, can be in use already.
     written.was_in_place &=
         before.is_none() || (set.rules.captures() && before != Some(Digest::default()));
-    if before.is_some()
-        && written.was_in_place
-        && !written.asks_restart
-        && set.uptake.note_save(before, digest)
-    {
+    let is_save = written.was_in_place && !written.asks_restart;
+    if is_save && before.is_some_and(|before| set.uptake.note_save(before, digest)) {
         return;
     }
     written.was_in_place &= before.is_none();
-    set.uptake.note_installed(
-        now,
-        &set.rules,
-        &set.usage,
-        digest,
-        written,
-        before != Some(digest),
-    );
+    let has_failed =
+        set.versions.search.symptom() == Some(Symptom::Service) || set.uptake.monitor.has_ended();
+    let unless_loaded = Some(digest).filter(|_| before != Some(digest) && !has_failed);
+    set.uptake.setback = None;
+    set.uptake
+        .load_again(now, &set.rules, &set.usage, written, unless_loaded);
 }
 
 fn loaded(set: &mut Set, now: Time, task: &Task, outcome: Outcome) {
     let Some(subject) = set.subject() else {
         return;
     };
-    let (why, is_known_bad) = match outcome {
-        Outcome::CannotReload => return set.uptake.loading.restart_instead(),
-        // The service must start again, whatever it finds.
-        _ if *task == Task::Reinstall => {
-            set.note_stop(now);
-            return set
-                .uptake
-                .succeed(now, &set.rules, &set.usage, task, subject);
-        }
-        Outcome::Refused(why) => (why, false),
-        Outcome::RefusedElsewhere(why) => (why, true),
-        Outcome::Failed(why) => return set.uptake.loading.fail(now, &set.rules, why),
-        _ => {
-            return set
-                .uptake
-                .succeed(now, &set.rules, &set.usage, task, subject);
-        }
-    };
-    set.uptake.loading.fail(now, &set.rules, why.clone());
-    if is_known_bad && set.versions.rejection().is_none() {
-        set.versions.fallback.confirm(subject.digest);
+    // After that task, the service must start again, whatever it finds.
+    let is_reinstalled = *task == Task::Reinstall;
+    if is_reinstalled {
+        set.note_stop(now);
     }
+    match outcome {
+        Outcome::CannotReload => {
+            set.versions.search.note_restart();
+            set.uptake.loading.restart_instead();
+        }
+        Outcome::Failed(why) if !is_reinstalled => set.uptake.loading.fail(now, &set.rules, why),
+        Outcome::Refused(why) if !is_reinstalled => refused(set, now, task, why),
+        Outcome::RefusedElsewhere(why) => {
+            refused(set, now, task, why);
+            // The other node has made the experiment.
+            if matches!(set.versions.search, Search::Searching(..)) && *task != Task::Start {
+                set.versions.search.stay(now);
+            }
+        }
+        _ => set
+            .uptake
+            .succeed(now, &set.rules, &set.usage, task, subject),
+    }
+}
+
+fn refused(set: &mut Set, now: Time, task: &Task, why: String) {
+    set.uptake.loading.fail(now, &set.rules, why.clone());
     // A service that starts during another attempt would find the files of an app at their real paths.
-    let is_harmless =
-        !set.rules.is_app() && (set.rules.hook != Hook::Restart || *task == Task::Probe);
-    let refusal = |why| Failure::Refusal { why, is_harmless };
-    let failure = match task {
-        Task::Start => Failure::Start(format!("the service did not start: {why}")),
+    let is_harmless = !set.rules.is_app() && set.rules.hook != Hook::Restart;
+    let avoided = set.versions.search.avoided();
+    let (symptom, why) = match task {
+        Task::Start => {
+            set.failure = Some(Failure::Start(format!("the service did not start: {why}")));
+            return;
+        }
         // The service may not use the earlier certificate either. That does not clear the new one.
-        Task::Probe if set.versions.rejection().is_some() => return,
-        Task::Probe => refusal(format!("the service did not use the new one: {why}")),
-        Task::Check { .. } => refusal(why),
-        _ => refusal(format!("the hook failed: {why}")),
+        Task::Probe if avoided.is_some_and(|it| it.symptom == Symptom::Harmless) => {
+            return set.versions.search.stay(now);
+        }
+        Task::Probe => (
+            Symptom::Harmless,
+            format!("the service did not use the new one: {why}"),
+        ),
+        Task::Check { .. } if set.uptake.monitor.has_ended() => (Symptom::Hook, why),
+        Task::Check { .. } => (Symptom::Check, why),
+        _ if is_harmless => (Symptom::Harmless, format!("the hook failed: {why}")),
+        _ => (Symptom::Hook, format!("the hook failed: {why}")),
     };
-    recovery::react(set, &Clock::new(now), &failure);
+    Suspects::among(vec![set], &Clock::new(now), &Failure::Refusal(symptom, why)).search(now);
 }
 
 /// Edits were set aside or brought back, so the disk differs from what the service has.
 fn moved_edits(set: &mut Set, now: Time, task: &Task, outcome: &Outcome) {
     let has_succeeded = matches!(outcome, Outcome::Succeeded);
     set.edits.note_moved(now, task, has_succeeded);
-    if let Some(digest) = set.digest().filter(|_| has_succeeded) {
-        set.uptake.note_installed(
-            now,
-            &set.rules,
-            &set.usage,
-            digest,
-            Written::default(),
-            false,
-        );
+    if has_succeeded {
+        set.uptake
+            .load_again(now, &set.rules, &set.usage, Written::default(), None);
     }
 }
 
-/// After a failure or an edit.
+/// How soon a spare repeats its check after a failure or an edit.
 const RECHECK_DELAY: Duration = Duration::from_secs(5);

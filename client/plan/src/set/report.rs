@@ -1,6 +1,6 @@
 //! What people and other nodes may know of a set.
 
-use super::{Activity, Doubt, Evidence, Health, Set, Unpublished, uptake};
+use super::{Activity, Evidence, Health, Set, Symptom, Unpublished};
 
 /// The state of a set, for people and for other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -19,13 +19,13 @@ pub struct Report {
     pub progress: Progress,
     /// How it has got them, apart from what it has saved since.
     pub evidence: Option<Evidence>,
-    /// `None`: nothing tells.
+    /// Whether the service works. `None` if the set has no health check.
     pub health: Option<Health>,
     /// Whether the service runs on another node.
     pub is_spare: bool,
     /// How far it has gone back, if the newest files have failed and others are installed.
     pub step_back: Option<StepBack>,
-    /// Whether the service is known to work with the files that are installed instead of the newest.
+    /// Whether the newest files are rejected or refused, and the hook has succeeded with earlier ones.
     pub has_working_fallback: bool,
     /// The revision of the proven files, or 0.
     pub proven: u64,
@@ -38,12 +38,15 @@ pub struct Report {
 }
 
 /// Which files are installed instead of those that have failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum StepBack {
-    /// Those from just before the change.
+    /// The files from just before the last change.
+    #[default]
     First,
-    /// The proven ones, which are older.
+    /// Older files. Nothing is captured, because that would drop the changes in between from the store.
     Second,
+    /// Files that a search tries. The newer ones are not rejected yet.
+    Unconfirmed,
 }
 
 /// How far the service has got the installed files.
@@ -76,30 +79,29 @@ impl Report {
         let versions = &set.versions;
         let is_spare = set.is_spare();
         let waits_for = set.awaited_node().map(str::to_owned);
-        let (offered, problem) = versions.problem().unzip();
+        let (offered, problem) = versions.problem().filter(|_| !awaits_verdict(set)).unzip();
         let progress = progress(set);
         let proven = versions.shelf.proven().map_or(0, |files| files.revision);
-        let works = set.uptake.works(&set.rules, &set.usage);
-        let can_be_proven = set.uptake.candidate().is_some() || set.rules.is_certificate();
+        let probation = set.digest().and_then(|it| set.uptake.probation_of(it));
+        let can_be_proven = set.uptake.candidate().is_some() || !set.has_service();
         Self {
             revision: versions.installed.map_or(0, |files| files.revision),
             offered: offered
                 .or(waits_for.as_ref().map(|_| versions.newest.revision()))
                 .unwrap_or(0),
-            has_working_fallback: problem.is_some() && progress == Progress::Done,
-            step_back: versions
-                .active_rejection()
-                .map(|it| match it.is_second_step {
-                    true => StepBack::Second,
-                    false => StepBack::First,
-                }),
+            has_working_fallback: problem.is_some()
+                && progress == Progress::Done
+                && !versions.search.is_running(),
+            step_back: versions.step_back().map(|(_, step)| step),
             damage: versions.damage.clone(),
-            evidence: set.digest().and_then(|it| set.uptake.evidence(it)),
+            evidence: set
+                .uptake
+                .loading
+                .evidence()
+                .and(probation)
+                .and_then(|it| it.evidence),
             health: health(set),
-            lacks_proof: proven == 0
-                && works
-                && !can_be_proven
-                && uptake::has_service(&set.rules, &set.usage),
+            lacks_proof: proven == 0 && set.works() && !can_be_proven,
             unpublished: set.edits.unpublished().cloned(),
             is_tried: set.agenda.is_tried(),
             problem,
@@ -111,10 +113,18 @@ impl Report {
     }
 }
 
+/// A check or a hook is repeated at once. Whoever waits for a push should hear the result, and not edit files in between.
+fn awaits_verdict(set: &Set) -> bool {
+    let versions = &set.versions;
+    let is_quick =
+        versions.search.is_running() && versions.search.symptom() < Some(Symptom::Service);
+    is_quick && set.is_changing() && !versions.newest.is_staged() && !versions.is_behind()
+}
+
 fn progress(set: &Set) -> Progress {
     let loading = &set.uptake.loading;
     match (loading.evidence(), loading.failures()) {
-        _ if set.versions.is_stepping() && set.versions.problem().is_none() => Progress::Pending,
+        _ if set.versions.is_about_to_step() => Progress::Pending,
         (Some(_), _) => Progress::Done,
         (None, None) => Progress::Pending,
         (None, Some((attempts, why))) => Progress::Failed {
@@ -125,16 +135,16 @@ fn progress(set: &Set) -> Progress {
     }
 }
 
-/// While a change is on trial, a service with failover speaks for a set that has no check of its own.
+/// Soon after a change, a service with failover speaks for a set that has no check of its own.
 fn health(set: &Set) -> Option<Health> {
-    let is_on_trial = set.uptake.doubt() == Doubt::OnTrial;
+    let is_recent = set.uptake.has_recent_change;
     let own = set.uptake.monitor.health().clone();
     match set.usage.activity {
-        Some(Activity::Failed) if is_on_trial => {
+        Some(Activity::Failed) if is_recent => {
             Some(Health::Unhealthy("the service has failed".to_owned()))
         }
-        Some(Activity::Stopped | Activity::Changing) if is_on_trial => Some(Health::Unchecked),
-        Some(Activity::Ailing) if is_on_trial && !set.uptake.monitor.is_ill() => {
+        Some(Activity::Stopped | Activity::Changing) if is_recent => Some(Health::Unchecked),
+        Some(Activity::Ailing) if is_recent && !set.uptake.monitor.is_ill() => {
             Some(Health::Unchecked)
         }
         _ if set.rules.health_interval.is_none() => None,

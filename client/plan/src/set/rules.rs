@@ -7,7 +7,7 @@ use holdfast_proto::Backoff;
 /// The settings of a set.
 #[derive(Clone, Debug)]
 pub struct Rules {
-    /// As services name it.
+    /// The name by which services need the set.
     pub name: String,
     /// What its files are.
     pub kind: Kind,
@@ -81,6 +81,15 @@ impl Rules {
 
     pub(crate) fn captures(&self) -> bool {
         self.kind == Kind::App { captures: true }
+    }
+
+    pub(crate) fn checks_in_place(&self) -> bool {
+        self.is_app() && self.has_check
+    }
+
+    /// Whether the set itself observes its service.
+    pub(crate) fn is_monitored(&self) -> bool {
+        self.health_interval.is_some() || self.unit.is_some()
     }
 
     pub(crate) fn can_restart(&self) -> bool {

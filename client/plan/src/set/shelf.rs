@@ -1,22 +1,15 @@
-//! The files that a node keeps, so that it can return to them without servers.
+//! The files that a node keeps, so that it can return to them without servers: the proven ones, and the last five states since.
 
-use holdfast_proto::Backoff;
 use serde::{Deserialize, Serialize};
 
-use super::{Digest, Files, Origin, Shared, Task};
-use crate::time::{Clock, Retry};
+use super::{Digest, Files, Origin, Task};
 
-/// A place on the shelf. The two beside the proven files take turns for the installed files and those before them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Slot {
-    /// Has only files that are proven.
-    Proven,
-    /// Has recent files.
-    First,
-    /// Has recent files.
-    Second,
-}
+/// A place on the shelf, by its position.
+pub type Slot = usize;
+
+/// One slot is for the proven files, and one takes a new state before the oldest is discarded.
+pub const SLOTS: usize = RECENT_STATES + 2;
+const RECENT_STATES: usize = 5;
 
 /// The content of a slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -30,37 +23,51 @@ pub enum Stored {
     Files(Files),
 }
 
-#[derive(Default)]
-pub(super) struct Shelf {
-    slots: [Stored; 3],
-    /// See [`Memory::previous`](super::Memory::previous).
-    pub(super) previous: Option<Slot>,
-    /// Whether the executor may still have the values of the installed files.
-    has_values: bool,
-    /// For copies from other slots and from the history.
-    retry: Retry,
+/// What the planner remembers of the files in a slot.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Label {
+    /// A person has changed them, or their origin is unknown.
+    Change,
+    /// The service has saved them.
+    Save,
+    /// The set never goes further back.
+    Proven,
 }
 
-impl Slot {
-    /// In the order of [`Event::Shelved`](super::Event::Shelved).
-    pub const ALL: [Self; 3] = [Self::Proven, Self::First, Self::Second];
-    const RECENT: [Self; 2] = [Self::First, Self::Second];
+#[derive(Default)]
+pub(super) struct Shelf {
+    slots: [Stored; SLOTS],
+    /// See [`Memory::kept`](super::Memory::kept).
+    pub(super) kept: Vec<(Slot, Label)>,
 }
 
 impl Shelf {
-    pub(super) fn new(previous: Option<Slot>) -> Self {
+    pub(super) fn new(mut kept: Vec<(Slot, Label)>) -> Self {
+        kept.retain(|(slot, _)| *slot < SLOTS);
         Self {
-            previous,
-            has_values: true,
+            kept,
             ..Self::default()
         }
     }
 
-    /// The executor does not know which later revisions give the same files, also when it copies them to another slot.
-    pub(super) fn update(&mut self, slots: [Stored; 3]) {
+    /// Files from the history, or from an agent of an earlier release, get their place by their revision.
+    pub(super) fn update(&mut self, slots: [Stored; SLOTS]) {
+        // The executor does not know which later revisions give the same files.
         for known in std::mem::replace(&mut self.slots, slots) {
             if let Stored::Files(known) = known {
                 self.extend(&known, None);
+            }
+        }
+        for slot in (0..SLOTS).filter(|slot| slots[*slot] != Stored::Empty) {
+            if self.kept.iter().all(|(known, _)| *known != slot) {
+                let revision = |slot: Slot| self.get(slot).map(|files| files.revision);
+                let last_newer = self
+                    .kept
+                    .iter()
+                    .rposition(|(other, _)| revision(*other) > revision(slot));
+                self.kept
+                    .insert(last_newer.map_or(0, |it| it + 1), (slot, Label::Change));
             }
         }
     }
@@ -75,101 +82,92 @@ impl Shelf {
         }
     }
 
-    pub(super) fn get(&self, slot: Slot) -> Option<&Files> {
-        match &self.slots[slot as usize] {
+    /// The files that may be installed, newest first.
+    pub(super) fn states(&self) -> impl Iterator<Item = (Slot, &Files)> {
+        let slots = self.kept.iter().map(|(slot, _)| *slot);
+        slots.filter_map(|slot| Some((slot, self.get(slot)?)))
+    }
+
+    pub(super) fn find(&self, fits: impl Fn(&Files) -> bool) -> Option<&Files> {
+        self.states()
+            .map(|(_, files)| files)
+            .find(|files| fits(files))
+    }
+
+    pub(super) fn slot_of(&self, digest: Digest) -> Option<Slot> {
+        let (slot, _) = self.states().find(|(_, files)| files.digest == digest)?;
+        Some(slot)
+    }
+
+    pub(super) fn proven(&self) -> Option<&Files> {
+        let (slot, _) = self
+            .kept
+            .iter()
+            .find(|(_, label)| *label == Label::Proven)?;
+        self.get(*slot)
+    }
+
+    /// Does nothing unless these files are kept.
+    pub(super) fn prove(&mut self, digest: Digest) {
+        let proven = self.slot_of(digest);
+        for (_, label) in self
+            .kept
+            .iter_mut()
+            .filter(|(slot, _)| Some(*slot) == proven)
+        {
+            *label = Label::Proven;
+        }
+    }
+
+    /// Fills a free slot. With a label, the files are the newest state.
+    pub(super) fn keep(&mut self, origin: Origin, label: Option<Label>) -> Option<Task> {
+        let free = self.slots.iter().position(|slot| *slot == Stored::Empty)?;
+        self.kept.retain(|(slot, _)| *slot != free);
+        self.kept.splice(..0, label.map(|label| (free, label)));
+        Some(Task::Keep(free, origin))
+    }
+
+    /// A slot to which the set will not return. States after `chosen` were rejected or undone. `candidate` may become proven.
+    pub(super) fn needless(
+        &self,
+        chosen: Option<Digest>,
+        candidate: Option<Digest>,
+    ) -> Option<Slot> {
+        let [chosen, candidate] = [chosen, candidate].map(|it| self.slot_of(it?));
+        let recent = || {
+            self.filled()
+                .take_while(|(_, label)| *label != Label::Proven)
+        };
+        let before_proof = self.filled().nth(recent().count() + 1);
+        let undone = recent()
+            .next()
+            .filter(|(slot, _)| chosen.is_some_and(|it| it != *slot));
+        // Consecutive saves are one state. The newest save stays apart, because it may be the one that fails.
+        let earlier_saves =
+            recent()
+                .skip(1)
+                .zip(recent().skip(2))
+                .filter_map(|(later, earlier)| {
+                    (later.1 == Label::Save && earlier.1 == Label::Save).then_some(earlier)
+                });
+        let mut surplus = earlier_saves.chain(recent().skip(RECENT_STATES));
+        let surplus = surplus.find(|(slot, _)| Some(*slot) != candidate);
+        before_proof.or(undone).or(surplus).map(|(slot, _)| slot)
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.filled().count() >= RECENT_STATES
+    }
+
+    pub(super) fn filled(&self) -> impl Iterator<Item = (Slot, Label)> {
+        let kept = self.kept.iter().copied();
+        kept.filter(|(slot, _)| self.slots[*slot] != Stored::Empty)
+    }
+
+    fn get(&self, slot: Slot) -> Option<&Files> {
+        match &self.slots[slot] {
             Stored::Files(files) => Some(files),
             Stored::Empty | Stored::Unusable => None,
         }
     }
-
-    pub(super) fn proven(&self) -> Option<&Files> {
-        self.get(Slot::Proven)
-    }
-
-    /// Whether these are the files from just before the last change.
-    pub(super) fn is_first_step(&self, digest: Digest) -> bool {
-        let files = self.get(self.previous.unwrap_or(Slot::Proven));
-        files.is_some_and(|files| files.digest == digest)
-    }
-
-    /// Files with later saves than the proven ones stay the first step back.
-    pub(super) fn drop_step_before_proof(&mut self) {
-        let proven = self.proven().map_or(0, |files| files.revision);
-        let previous = self.previous.and_then(|slot| self.get(slot));
-        if previous.is_none_or(|files| files.since <= proven) {
-            self.previous = None;
-        }
-    }
-
-    pub(super) fn slot_of(&self, digest: Digest) -> Option<Slot> {
-        self.find(|files| files.digest == digest)
-    }
-
-    pub(super) fn find(&self, fits: impl Fn(&Files) -> bool) -> Option<Slot> {
-        let mut slots = Slot::ALL.into_iter();
-        slots.find(|slot| self.get(*slot).is_some_and(&fits))
-    }
-
-    /// The files of a slot, if they may replace `installed`. Nothing is used that is older than what is proven on any node.
-    pub(super) fn usable(&self, slot: Slot, installed: &Files, shared: &Shared) -> Option<&Files> {
-        let files = self.get(slot)?;
-        let goes_back = files.digest != installed.digest && files.revision < installed.revision;
-        let is_barred = goes_back && (files.is_irreversible || installed.is_irreversible);
-        let proven = self.proven().map_or(0, |proven| proven.since);
-        (files.revision >= proven.max(shared.proven) && !is_barred).then_some(files)
-    }
-
-    /// A slot for recent files that has none of `wanted`. That of the previous files comes last.
-    pub(super) fn free_slot(&self, wanted: &[Option<Digest>]) -> Option<Slot> {
-        let mut slots = Slot::RECENT;
-        slots.sort_by_key(|slot| self.previous == Some(*slot));
-        slots.into_iter().find(|slot| !self.serves(*slot, wanted))
-    }
-
-    /// A slot that serves no purpose any more. It may have secrets.
-    pub(super) fn needless_slot(&self, wanted: &[Option<Digest>]) -> Option<Slot> {
-        Slot::RECENT.into_iter().find(|slot| {
-            let is_filled = self.slots[*slot as usize] != Stored::Empty;
-            is_filled && self.previous != Some(*slot) && !self.serves(*slot, wanted)
-        })
-    }
-
-    pub(super) fn filled_slot(&self) -> Option<Slot> {
-        let mut slots = Slot::ALL.into_iter();
-        slots.find(|slot| self.slots[*slot as usize] != Stored::Empty)
-    }
-
-    pub(super) fn note_values(&mut self) {
-        self.has_values = true;
-    }
-
-    /// Each build of the installed files gives one attempt to keep them.
-    pub(super) fn keep_installed(&mut self, slot: Slot) -> Option<Task> {
-        std::mem::take(&mut self.has_values).then_some(Task::Keep(slot, Origin::Installed))
-    }
-
-    /// Fills a slot from elsewhere. The same attempt is not repeated at once, even if it seems to succeed.
-    pub(super) fn copy(&mut self, clock: &Clock, slot: Slot, origin: Origin) -> Option<Task> {
-        self.retry.is_due(clock).then(|| {
-            self.retry.fail(clock.now, BACKOFF);
-            Task::Keep(slot, origin)
-        })
-    }
-
-    /// Whether the last copy has failed.
-    pub(super) fn has_failed(&self) -> bool {
-        self.retry.failures > 0
-    }
-
-    pub(super) fn note_success(&mut self) {
-        self.retry.failures = 0;
-    }
-
-    fn serves(&self, slot: Slot, wanted: &[Option<Digest>]) -> bool {
-        self.get(slot).is_some_and(|files| {
-            wanted.contains(&Some(files.digest)) && self.slot_of(files.digest) == Some(slot)
-        })
-    }
 }
-
-const BACKOFF: Backoff = Backoff::from_millis(500, 300_000);

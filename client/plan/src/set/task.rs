@@ -1,7 +1,7 @@
 //! What the planner asks the executor of a set to do, and what it learns in return.
 
 use super::{
-    Digest, Files, Inspection, Memory, Observation, Offer, Publication, Shared, Slot, Stored,
+    Digest, Files, Inspection, Memory, Observation, Offer, Publication, SLOTS, Shared, Slot, Stored,
 };
 
 /// An effect for a set.
@@ -51,13 +51,13 @@ pub enum Task {
     Keep(Slot, Origin),
     /// Empties a slot. [`Event::Shelved`] comes before its end.
     Discard(Slot),
-    /// Finds out which files a revision gives. Ends with [`Outcome::Identified`].
-    Identify(u64),
+    /// Finds out which files a revision gives, with the templates that have this digest. Ends with [`Outcome::Identified`].
+    Identify(u64, Option<u64>),
     /// Publishes edits that the last inspection has found.
     Publish(Publication),
     /// Undoes the edits of these paths, and keeps copies of them.
     SetAside(Vec<String>),
-    /// Puts back what was last set aside.
+    /// Puts back the edits that were set aside, or replaced by a search.
     BringBack,
 }
 
@@ -73,11 +73,15 @@ pub enum Source {
 /// Why files are installed. That decides what happens to the local changes of an app that are in their way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// They are new. The edits that they replace return if the set goes back.
+    /// The files are new. The edits that they replace return if the set goes back.
     Change,
-    /// They have failed before. The edits that they replace have had their chance, and stay copies.
+    /// A search goes back to the files. The edits that they replace are set aside.
+    Search,
+    /// The files replace those that a search has tried. Unlike a change, they also replace what the service has saved since.
+    Advance,
+    /// No files have worked, so the newest return. The edits that they replace stay copies.
     Retry,
-    /// The service goes back to them. What it has saved since becomes a copy.
+    /// Newer files are rejected. What the service has saved in those becomes a copy.
     Return,
     /// A spare follows the holder back to them, or a node follows the store back from a trial or a failure.
     Follow,
@@ -88,8 +92,6 @@ pub enum Purpose {
 pub enum Origin {
     /// The installed ones.
     Installed,
-    /// Those of another slot.
-    Slot(Slot),
     /// Those of a revision in the store's history, with the templates that have this digest.
     History(u64, Option<u64>),
 }
@@ -106,7 +108,7 @@ pub enum Event {
     /// A program has touched the files of an app.
     Touched,
     /// The shelf has this now.
-    Shelved([Stored; 3]),
+    Shelved(Box<[Stored; SLOTS]>),
     /// What the nodes of a [clustered](super::UnitKind::Clustered) unit report.
     Shared(Shared),
     /// The end of [`Effect::Observe`].
@@ -129,27 +131,27 @@ pub struct Opened {
 /// How a task has ended.
 #[derive(Debug)]
 pub enum Outcome {
-    /// As intended.
+    /// The task has done what it should.
     Succeeded,
     /// It may succeed later.
     Failed(String),
     /// The files are at fault: a check, a hook or a probe has refused them, or they cannot be published.
     Refused(String),
-    /// The same, and another node has gone back from these files.
+    /// The files are refused here, and another node has rejected them.
     RefusedElsewhere(String),
-    /// By [`Effect::Abort`].
+    /// [`Effect::Abort`] has ended the task.
     Aborted,
     /// The unit is stopped or has no reload.
     CannotReload,
     /// An installation has failed halfway.
     Interrupted(String),
-    /// Of [`Task::Build`].
+    /// The result of [`Task::Build`].
     Built(Offer),
-    /// Of [`Task::Inspect`].
+    /// The result of [`Task::Inspect`].
     Inspected(Inspection),
-    /// Of [`Task::Identify`].
+    /// The result of [`Task::Identify`].
     Identified(Digest),
-    /// Of [`Task::Install`].
+    /// The result of [`Task::Install`].
     Installed(Written),
 }
 

@@ -1,43 +1,37 @@
 //! What the service does with the installed files: whether it has loaded them, and how it fares.
 
+use std::time::Duration;
+
 use super::{
-    Activity, Circumstances, Digest, Doubt, Evidence, Failure, Health, Hook, Load, Loading,
-    Monitor, Rules, Task, Trial, UnitKind, Usage, Written,
+    Activity, Circumstances, Digest, Evidence, Failure, Health, Load, Loading, Memory, Monitor,
+    Probation, Rules, Search, Subject, Symptom, Task, UnitKind, Usage, Written,
 };
 use crate::{Time, time::Clock};
 
 pub(super) struct Uptake {
     pub(super) loading: Loading,
     pub(super) monitor: Monitor,
-    trial: Option<Trial>,
-    /// Whether the installed files have a change that is not proven.
-    has_change: bool,
-    /// The last files that have worked and had none.
-    unchanged: Option<Digest>,
-    /// Whether the trial is still running. It follows the clock.
-    is_on_trial: bool,
+    /// `None` while the service has no files on this node.
+    pub(super) probation: Option<Probation>,
+    /// See [`Memory::has_recent_change`].
+    pub(super) has_recent_change: bool,
+    /// If the service has ended or fallen ill during its probation: how long it had been healthy.
+    pub(super) setback: Option<Duration>,
+    /// Whether the service has been healthy since it last started or failed.
+    was_healthy: bool,
     /// What the last installation has asked of the next load.
     written: Written,
 }
 
-/// What a trial that begins now would be about.
-#[derive(Clone, Copy)]
-pub(super) struct Subject {
-    pub(super) digest: Digest,
-    pub(super) has_edits: bool,
-    /// Whether no files are known to have worked.
-    pub(super) is_first: bool,
-}
-
 impl Uptake {
-    pub(super) fn resume(load: Load, doubt: Doubt, asks_restart: bool) -> Self {
+    pub(super) fn resume(memory: &Memory, asks_restart: bool) -> Self {
         Self {
-            loading: Loading::resume(load),
+            loading: Loading::resume(memory.load.clone()),
             monitor: Monitor::new(),
-            trial: None,
-            has_change: doubt != Doubt::None,
-            unchanged: None,
-            is_on_trial: doubt == Doubt::OnTrial,
+            probation: None,
+            has_recent_change: memory.has_recent_change,
+            setback: None,
+            was_healthy: false,
             written: Written {
                 asks_restart,
                 ..Written::default()
@@ -45,58 +39,13 @@ impl Uptake {
         }
     }
 
-    /// Continues the trial of the last agent, from its beginning.
-    pub(super) fn resume_trial(&mut self, now: Time, subject: Subject) {
-        let Some(evidence) = self.loading.evidence().filter(|_| self.trial.is_none()) else {
-            return;
-        };
-        let mut trial = Trial::begin(now, subject.digest, subject.has_edits, subject.is_first);
-        trial.confirm(evidence);
-        self.trial = Some(match self.is_on_trial {
-            true => trial,
-            false => trial.already_over(),
-        });
-    }
-
-    pub(super) fn doubt(&self) -> Doubt {
-        match (self.has_change, self.is_on_trial) {
-            (false, _) => Doubt::None,
-            (true, false) => Doubt::Unproven,
-            (true, true) => Doubt::OnTrial,
-        }
-    }
-
-    pub(super) fn note_change(&mut self) {
-        self.has_change = true;
-    }
-
-    /// The service works with these files, and they stay. A change that is undone is no longer a change.
-    pub(super) fn note_lasting(&mut self, installed: Digest) {
-        self.has_change &= self.unchanged != Some(installed);
-        if !self.has_change {
-            self.unchanged = Some(installed);
-        }
-    }
-
-    /// Whether the service has worked with these files, and they have no change that is in doubt.
-    pub(super) fn has_lasted(&self, installed: Digest) -> bool {
-        self.unchanged == Some(installed)
-    }
-
-    /// Returns whether the service has had no other files since these proven ones.
-    pub(super) fn note_proof(&mut self, installed: Digest) -> bool {
-        let is_latest = self.trial.as_ref().is_none_or(|it| it.digest == installed);
-        self.has_change &= !is_latest;
-        is_latest
-    }
-
-    /// The service has saved the files `after` itself, or another node has saved the same.
-    pub(super) fn note_save(&mut self, before: Option<Digest>, after: Digest) -> bool {
+    /// The service has saved the files `after` itself. Returns false if it has yet to load the files before them.
+    pub(super) fn note_save(&mut self, before: Digest, after: Digest) -> bool {
         let Some(evidence) = self.loading.evidence() else {
             return false;
         };
-        if let Some(trial) = self.trial.as_mut().filter(|it| Some(it.digest) == before) {
-            trial.note_save(after);
+        if let Some(probation) = self.probation.as_mut().filter(|it| it.digest == before) {
+            probation.digest = after;
         }
         if evidence != Evidence::Unread {
             self.loading = Loading::resume(Load::Done(Evidence::InPlace));
@@ -104,21 +53,16 @@ impl Uptake {
         true
     }
 
-    /// The disk has other files than before. `is_known`: the service may have these already.
-    pub(super) fn note_installed(
+    /// The service has to load what is on the disk now, unless it has the files `unless_loaded` already.
+    pub(super) fn load_again(
         &mut self,
         now: Time,
         rules: &Rules,
         usage: &Usage,
-        digest: Digest,
         written: Written,
-        is_known: bool,
+        unless_loaded: Option<Digest>,
     ) {
-        let trial = self
-            .trial
-            .as_ref()
-            .filter(|it| it.digest == digest && is_known && !it.has_edits());
-        let known = match trial.and_then(Trial::known) {
+        let known = match unless_loaded.and_then(|files| self.probation_of(files)?.known()) {
             _ if written.asks_restart => None,
             None if written.was_in_place => Some(Evidence::InPlace),
             // Otherwise nodes whose services rewrite a file at each reload would reload each other forever.
@@ -128,62 +72,57 @@ impl Uptake {
         self.written = written;
         self.loading.begin(usage.activity, known);
         self.monitor.reset(now, rules);
-        if let Some(trial) = &mut self.trial {
-            trial.interrupt();
-        }
     }
 
     /// The service reads the files now.
-    fn begin_trial(&mut self, now: Time, rules: &Rules, subject: Subject) {
-        let trial = Trial::begin(now, subject.digest, subject.has_edits, subject.is_first);
-        self.trial = Some(trial.with_echoes(self.written.echoes));
-        self.is_on_trial = true;
-        self.monitor.reset(now, rules);
-    }
-
-    /// The service has been started with the files.
-    pub(super) fn note_start(&mut self, now: Time, rules: &Rules, subject: Subject) {
-        self.begin_trial(now, rules, subject);
-        self.confirm(Evidence::Started);
-        self.written.asks_restart = false;
-        self.monitor.excuse(now, rules);
-    }
-
-    /// One service has been started with the files, while another runs with earlier ones. What is known about that one stays.
-    pub(super) fn note_start_of_one(
+    pub(super) fn begin_probation(
         &mut self,
         now: Time,
         rules: &Rules,
         subject: Subject,
-        service: usize,
+        evidence: Option<Evidence>,
     ) {
-        self.begin_trial(now, rules, subject);
-        if let Some(trial) = &mut self.trial {
-            trial.note_effect();
-        }
-        self.loading
-            .note_start_of_one(rules.service == Some(service));
-        if let Some(evidence) = self.loading.evidence() {
-            self.confirm(evidence);
-        }
+        self.probation = Some(Probation::begin(now, subject, evidence));
+        self.monitor.reset(now, rules);
+    }
+
+    /// The agent starts the service with the files.
+    pub(super) fn note_start(&mut self, now: Time, rules: &Rules, subject: Subject) {
+        self.begin_probation(now, rules, subject, Some(Evidence::Started));
+        self.written.asks_restart = false;
+        self.was_healthy = false;
+        self.monitor.excuse(now, rules);
     }
 
     /// Something else than the agent has started the unit with the files, and the monitor has just seen that.
     pub(super) fn note_foreign_start(&mut self, now: Time, subject: Subject) {
-        let trial = Trial::begin(now, subject.digest, subject.has_edits, subject.is_first);
-        self.trial = Some(trial);
-        self.is_on_trial = true;
-        self.confirm(Evidence::Started);
+        self.probation = Some(Probation::begin(now, subject, Some(Evidence::Started)));
         self.loading = Loading::resume(Load::Done(Evidence::Started));
     }
 
-    pub(super) fn is_over(&self) -> bool {
-        !self.is_on_trial
+    /// Returns whether this is at least the second end or illness before the installed files have been healthy for ten minutes.
+    pub(super) fn note_failure(&mut self, installed: Digest, failure: &Failure) -> bool {
+        let was_healthy = std::mem::take(&mut self.was_healthy);
+        let Some(probation) = self.probation.as_mut().filter(|it| it.digest == installed) else {
+            return false;
+        };
+        let is_setback = match failure {
+            // Services that share the set may end together.
+            Failure::End(_) => was_healthy && !probation.is_over(),
+            Failure::Illness(_) => !probation.is_over(),
+            Failure::Refusal(..) | Failure::Start(_) => false,
+        };
+        let lasted = std::mem::take(&mut probation.lasted);
+        probation.healthy_since = None;
+        is_setback && self.setback.replace(lasted).is_some()
     }
 
-    pub(super) fn end_trial(&mut self) {
-        self.trial = None;
-        self.is_on_trial = false;
+    /// How long the service had been healthy before this failure.
+    pub(super) fn lasted(&self, failure: &Failure) -> Duration {
+        match failure {
+            Failure::End(_) | Failure::Illness(_) => self.setback.unwrap_or_default(),
+            Failure::Refusal(..) | Failure::Start(_) => Duration::ZERO,
+        }
     }
 
     /// The next task that gives the files to the service.
@@ -192,6 +131,7 @@ impl Uptake {
         clock: &Clock,
         rules: &Rules,
         usage: &Usage,
+        search: &Search,
         subject: Subject,
     ) -> Option<Task> {
         let is_clustered = rules.unit == Some(UnitKind::Clustered);
@@ -200,22 +140,26 @@ impl Uptake {
         if self.loading.evidence().is_some() || awaits_unit {
             return None;
         }
-        let is_spare = self.is_spare(rules, usage);
         // A reload would not bring back a service that has ended, or hangs since the last change.
-        let is_broken = self.monitor.has_ended() || (self.monitor.is_ill() && self.is_on_trial);
+        let has_ended = self.monitor.has_ended();
+        let hangs = self.monitor.is_ill() && self.has_recent_change && rules.unit.is_some();
+        let has_failed = search.symptom() == Some(Symptom::Service);
         let circumstances = Circumstances {
-            activity: is_spare.then_some(Activity::Spare).or(usage.activity),
+            activity: self
+                .is_spare(rules, usage)
+                .then_some(Activity::Spare)
+                .or(usage.activity),
             restarted: usage.restarted,
-            needs_restart: self.written.asks_restart || (is_broken && rules.unit.is_some()),
+            needs_restart: self.written.asks_restart || has_ended || hangs || has_failed,
+            skips_probe: has_failed && !matches!(search, Search::Confirming(..)),
+            skips_check: has_failed || (has_ended && search.case().is_some()),
         };
         let task = self.loading.next(clock, rules, &circumstances);
         match task {
-            Some(Task::Reload) => self.begin_trial(clock.now, rules, subject),
+            Some(Task::Reload) => self.begin_probation(clock.now, rules, subject, None),
             Some(Task::Start) => self.note_start(clock.now, rules, subject),
             _ => self.note_progress(clock.now, rules, usage, subject),
         }
-        // The load may have ended without a task. First files are then proven at once, and need no other slot.
-        self.review(clock, rules, usage);
         task
     }
 
@@ -232,7 +176,7 @@ impl Uptake {
         if matches!(task, Task::Reload | Task::Start) {
             self.monitor.reset(now, rules);
         }
-        // Without a unit, nothing tells whether the command of an app has restarted the service.
+        // Without a unit, the agent cannot see whether the command of an app has restarted the service.
         let may_have_started = *task == Task::Reload && rules.is_app() && rules.unit.is_none();
         if *task == Task::Start || may_have_started {
             self.monitor.excuse(now, rules);
@@ -240,12 +184,16 @@ impl Uptake {
         self.note_progress(now, rules, usage, subject);
     }
 
-    /// Follows the clock and the health of the service.
-    pub(super) fn review(&mut self, clock: &Clock, rules: &Rules, usage: &Usage) {
+    /// Follows the clock and the health of the service. A probation that an earlier agent has begun starts again.
+    pub(super) fn review(&mut self, clock: &Clock, rules: &Rules, usage: &Usage, subject: Subject) {
+        let evidence = self.loading.evidence();
+        if self.probation.is_none() && evidence.is_some() {
+            self.probation = Some(Probation::begin(clock.now, subject, evidence));
+        }
+        self.was_healthy |= self.is_healthy(rules, usage);
         let works = self.works(rules, usage);
-        if let Some(trial) = &mut self.trial {
-            trial.note_health(clock.now, works);
-            self.is_on_trial = !trial.is_over(clock);
+        if let Some(probation) = &mut self.probation {
+            probation.note_health(clock, works);
         }
     }
 
@@ -256,102 +204,54 @@ impl Uptake {
 
     /// Whether the service has got the files, and passes all its checks.
     pub(super) fn works(&self, rules: &Rules, usage: &Usage) -> bool {
-        let passes = !is_monitored(rules) || *self.monitor.health() == Health::Healthy;
-        let runs = usage.activity.is_none_or(|it| it == Activity::Healthy);
-        self.loading.evidence().is_some() && passes && runs
+        self.loading.evidence().is_some() && self.is_healthy(rules, usage)
     }
 
-    /// Whether the service fails, and its last change may be the cause.
-    pub(super) fn is_ailing(&self, usage: &Usage) -> bool {
-        let fails = self.monitor.is_ill() || usage.activity > Some(Activity::Healthy);
-        self.doubt() == Doubt::OnTrial && (fails || self.loading.failures().is_some())
+    /// Whether saves can be trusted: the service is healthy, or it was stopped in an orderly way.
+    pub(super) fn is_sound(&self, usage: &Usage) -> bool {
+        let is_ailing = self.monitor.is_failing() || usage.activity > Some(Activity::Healthy);
+        (self.was_healthy && !is_ailing) || self.monitor.is_stopped()
     }
 
-    /// How the service has got the installed files, apart from its own saves.
-    pub(super) fn evidence(&self, installed: Digest) -> Option<Evidence> {
-        let trial = self.trial.as_ref().filter(|it| it.digest == installed)?;
-        self.loading.evidence().and(trial.evidence)
+    /// The probation, if the service has these files.
+    pub(super) fn probation_of(&self, files: Digest) -> Option<&Probation> {
+        self.probation.as_ref().filter(|it| it.digest == files)
     }
 
     pub(super) fn candidate(&self) -> Option<Digest> {
-        self.trial.as_ref()?.candidate()
+        self.probation.as_ref()?.candidate()
     }
 
-    /// The files that the service has proven on this node.
-    pub(super) fn proven(
-        &self,
-        clock: &Clock,
-        rules: &Rules,
-        usage: &Usage,
-        installed: Digest,
-    ) -> Option<Digest> {
-        let is_loaded = self.loading.evidence() != Some(Evidence::Unread);
-        match !has_service(rules, usage) || (rules.is_certificate() && is_loaded) {
-            true => self.works(rules, usage).then_some(installed),
-            false => self.trial.as_ref()?.proven(clock),
-        }
-    }
-
+    /// For a save at this time: how many reloads in a row have led to it.
     pub(super) fn echoes(&self, now: Time) -> Option<u8> {
-        self.trial.as_ref()?.echoes(now)
+        let may_echo = self.probation.as_ref()?.may_echo(now);
+        may_echo.then(|| self.written.echoes.saturating_add(1))
     }
 
-    /// Whether a failure counts against the installed files. `has_gone_back`: they stand in for others.
-    pub(super) fn is_to_blame(
-        &self,
-        failure: &Failure,
-        installed: Digest,
-        has_gone_back: bool,
-    ) -> bool {
-        let has_read = self.trial.as_ref().is_some_and(|it| it.digest == installed);
-        let is_recent = self.doubt() == Doubt::OnTrial;
-        match failure {
-            Failure::Refusal { .. } => true,
-            Failure::Start(_) => has_read || self.loading.failures().is_some(),
-            Failure::End(_) => has_read && is_recent,
-            Failure::Illness(_) => has_read && (is_recent || has_gone_back),
-        }
+    fn is_healthy(&self, rules: &Rules, usage: &Usage) -> bool {
+        let passes = !rules.is_monitored() || *self.monitor.health() == Health::Healthy;
+        passes && usage.activity.is_none_or(|it| it == Activity::Healthy)
     }
 
-    /// Whether the service has neither started nor been healthy since it was given the files.
-    pub(super) fn is_untouched(&self) -> bool {
-        self.trial.as_ref().is_some_and(|it| !it.has_had_effect())
-    }
-
-    /// Completes the trial's record when the load is done.
+    /// Gives the probation its evidence when the load is done.
     fn note_progress(&mut self, now: Time, rules: &Rules, usage: &Usage, subject: Subject) {
         let Some(evidence) = self.loading.evidence() else {
             return;
         };
         self.written.asks_restart = false;
         // A service without failover and without a hook may still notice its files.
-        let is_told = evidence != Evidence::Unread || usage.activity.is_none();
-        if is_told
-            && self
-                .trial
-                .as_ref()
-                .is_none_or(|it| it.digest != subject.digest)
+        if evidence == Evidence::Unread && usage.activity.is_some() {
+            return;
+        }
+        match self
+            .probation
+            .as_mut()
+            .filter(|it| it.digest == subject.digest)
         {
-            self.begin_trial(now, rules, subject);
-        }
-        if is_told {
-            self.confirm(evidence);
+            Some(probation) => probation.evidence = probation.evidence.or(Some(evidence)),
+            None => self.begin_probation(now, rules, subject, Some(evidence)),
         }
     }
-
-    fn confirm(&mut self, evidence: Evidence) {
-        if let Some(trial) = self.trial.as_mut().filter(|it| it.evidence.is_none()) {
-            trial.confirm(evidence);
-        }
-    }
-}
-
-pub(super) fn is_monitored(rules: &Rules) -> bool {
-    rules.health_interval.is_some() || rules.unit.is_some()
-}
-
-pub(super) fn has_service(rules: &Rules, usage: &Usage) -> bool {
-    rules.hook != Hook::None || is_monitored(rules) || usage.activity.is_some()
 }
 
 const MAX_ECHOES: u8 = 3;

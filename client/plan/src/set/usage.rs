@@ -1,28 +1,42 @@
-//! What a set knows of the services with failover that need it.
+//! What a set knows of the services with failover that need it, and of their other sets.
 
 use holdfast_model::service::ServiceName;
+
+use super::StepBack;
 
 /// The sum of all these services. Each keeps its own facts, and the planner derives this from them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Usage {
-    /// `None`: no such service needs the set.
+    /// `None` if no such service needs the set.
     pub(crate) activity: Option<Activity>,
-    /// That of [`Rules::service`](super::Rules::service) alone.
+    /// The activity of [`Rules::service`](super::Rules::service) alone.
     pub(crate) restarted: Option<Activity>,
-    /// Whether one of them waits for the files to start.
+    /// Whether a service waits for the files to start.
     pub(crate) is_awaited: bool,
-    /// Whether one that runs here has started with other files than the installed ones.
+    /// Whether a service that this node holds is stopped or paused.
+    pub(crate) is_halted: bool,
+    /// Whether a service runs here that has started with other files than the installed ones.
     pub(crate) has_earlier_start: bool,
-    /// One that this node holds, with the fencing token.
+    /// A service that this node holds, with the fencing token.
     pub(crate) fence: Option<(ServiceName, u64)>,
-    /// Whether another node holds one.
+    /// Whether another node holds one of the services.
     pub(crate) is_held_elsewhere: bool,
-    /// Whether the agent has seen the record of each.
+    /// Whether the agent has seen the record of each service.
     pub(crate) is_known: bool,
     pub(crate) shared: Shared,
-    /// The oldest revision that is proven for one that does not run here.
+    /// The oldest revision that is proven for a service that does not run here.
     pub(crate) proven_elsewhere: Option<u64>,
+    pub(crate) siblings: Siblings,
     pub(crate) is_ending: bool,
+}
+
+/// What any of the other sets of the planner does.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Siblings {
+    /// It is about to give other files to the service.
+    pub(crate) are_changing: bool,
+    pub(crate) are_searching: bool,
+    pub(crate) are_confirming: bool,
 }
 
 /// What a service does on this node. Of several services, the greatest counts.
@@ -46,12 +60,40 @@ pub(crate) enum Activity {
 pub struct Shared {
     /// The revision of the proven files.
     pub proven: u64,
+    /// False if an agent of an earlier release has proven those files, for which a check or a reload was enough.
+    pub is_proven_by_start: bool,
     /// The digest of their templates.
     pub templates: Option<u64>,
     /// The revision of the files with which the service was last healthy.
     pub running: u64,
-    /// Whether those are from the second step back.
-    pub is_second_step: bool,
     /// The revision that has failed last.
     pub rejected: u64,
+    /// How far the service has gone back from that revision.
+    pub step_back: StepBack,
+}
+
+impl Usage {
+    /// Whether this node holds none of the services. Until it has seen their records, it may still adopt one.
+    pub(super) fn has_left(&self) -> bool {
+        self.activity == Some(Activity::Spare) && self.is_known
+    }
+
+    pub(super) fn allows_experiments(&self) -> bool {
+        !self.is_halted && !self.is_ending && !self.siblings.are_changing
+    }
+}
+
+impl Shared {
+    /// No node goes back to an older revision.
+    pub(crate) fn limit(&self) -> u64 {
+        if self.is_proven_by_start {
+            self.proven
+        } else {
+            0
+        }
+    }
+
+    pub(crate) fn has_gone_back(&self) -> bool {
+        (1..self.rejected).contains(&self.running)
+    }
 }

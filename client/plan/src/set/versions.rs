@@ -7,8 +7,8 @@
 use holdfast_proto::Backoff;
 
 use super::{
-    Digest, Fallback, Files, Newest, Offer, Origin, Rejection, Shared, Shelf, Slot, Source, Step,
-    Stored, Task,
+    Case, Digest, Files, Label, Memory, Newest, Offer, Origin, Search, Shared, Shelf, Source,
+    StepBack, Task,
 };
 use crate::{
     Time,
@@ -18,19 +18,18 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Versions {
     pub(super) installed: Option<Files>,
-    /// What is wrong with them on the disk.
+    /// What is wrong with the installed files on the disk.
     pub(super) damage: Option<String>,
     pub(super) newest: Newest,
     pub(super) shelf: Shelf,
-    pub(super) fallback: Fallback,
+    pub(super) search: Search,
+    pub(super) shared: Shared,
+    /// See [`Memory::last_stored`].
+    pub(super) last_stored: [Option<Digest>; 2],
+    /// The label with which to keep the installed files. Each build of them allows one attempt.
+    unkept: Option<Label>,
     /// Why kept files could not be installed, and when to try again.
     obstacle: Option<(String, Retry)>,
-    /// The last revision that the holder has rejected, with its files if they could be found out.
-    rejected_by_holder: (u64, Option<Digest>),
-    /// The revision that the holder uses, with its files once they are fetched. The shelf may know them by a later revision.
-    used_by_holder: (u64, Option<Digest>),
-    /// Files that the service has not read, and the same with a request to restart. A failure of these is one of those.
-    restart: Option<(Digest, Digest)>,
     /// Whether the shelf has files of a history that the cluster no longer has.
     is_shelf_void: bool,
 }
@@ -40,18 +39,17 @@ pub(super) struct Versions {
 pub(super) struct Wanted {
     pub(super) source: Source,
     pub(super) files: Files,
+    pub(super) label: Label,
 }
 
 impl Versions {
-    pub(super) fn resume(
-        installed: Option<Files>,
-        previous: Option<Slot>,
-        rejection: Option<Rejection>,
-    ) -> Self {
+    pub(super) fn resume(installed: Option<Files>, memory: &Memory) -> Self {
         Self {
             installed,
-            shelf: Shelf::new(previous),
-            fallback: Fallback::new(rejection),
+            shelf: Shelf::new(memory.kept.clone()),
+            search: memory.search.clone(),
+            last_stored: memory.last_stored,
+            unkept: Some(Label::Change),
             ..Self::default()
         }
     }
@@ -62,36 +60,55 @@ impl Versions {
 
     /// The kept or installed files with this digest.
     pub(super) fn files(&self, digest: Digest) -> Option<&Files> {
-        let kept = self
-            .shelf
-            .slot_of(digest)
-            .and_then(|slot| self.shelf.get(slot));
-        kept.or(self.installed.as_ref().filter(|it| it.digest == digest))
+        let is_it = |files: &Files| files.digest == digest;
+        self.shelf
+            .find(is_it)
+            .or(self.installed.as_ref().filter(|it| is_it(it)))
     }
 
-    pub(super) fn rejection(&self) -> Option<&Rejection> {
-        self.fallback.rejection.as_ref()
+    /// Whether the installed files belong to a push or a rollout that is not published yet.
+    pub(super) fn is_on_trial(&self) -> bool {
+        self.installed.is_some_and(|files| files.is_staged)
     }
 
-    /// The rejection, once other files are installed.
-    pub(super) fn active_rejection(&self) -> Option<&Rejection> {
-        let instead = self.shelf.get(self.rejection()?.instead)?;
-        self.rejection()
-            .filter(|_| self.digest() == Some(instead.digest))
-    }
-
-    /// Whether other files are about to replace the installed ones after a failure.
+    /// Whether the search has chosen other files than the installed ones.
     pub(super) fn is_stepping(&self) -> bool {
-        match self.rejection() {
-            Some(_) => self.active_rejection().is_none(),
-            None => self.newest.digest().is_some_and(|newest| {
-                self.fallback.has_tried(newest) && self.digest() != Some(newest)
-            }),
-        }
+        self.search
+            .files()
+            .is_some_and(|files| self.digest() != Some(files))
     }
 
-    /// Returns whether the offer ends a rejection.
-    pub(super) fn accept(&mut self, now: Time, offer: Offer) -> bool {
+    /// Like [`Self::is_stepping`], unless an attempt to install those files has failed.
+    pub(super) fn is_about_to_step(&self) -> bool {
+        let needs_newest = self
+            .search
+            .files()
+            .is_some_and(|it| self.shelf.slot_of(it).is_none());
+        let is_stuck = self.obstacle.is_some() || (needs_newest && self.is_behind());
+        self.is_stepping() && !is_stuck
+    }
+
+    /// If earlier files are installed because of a failure: its case, and how far the set has gone back.
+    pub(super) fn step_back(&self) -> Option<(&Case, StepBack)> {
+        let (case, files) = self.search.open()?;
+        let step = if self.search.is_running() {
+            StepBack::Unconfirmed
+        } else if self.last_stored.contains(&Some(files)) {
+            StepBack::First
+        } else {
+            StepBack::Second
+        };
+        (files != case.suspect && !self.is_stepping()).then_some((case, step))
+    }
+
+    /// The kept states before the installed files, newest first.
+    pub(super) fn earlier(&self) -> impl Iterator<Item = Digest> {
+        let states = || self.usable().map(|it| it.files.digest);
+        let installed = states().position(|it| Some(it) == self.digest());
+        states().skip(installed.map_or(0, |position| position + 1))
+    }
+
+    pub(super) fn accept(&mut self, now: Time, offer: Offer) {
         let before = self.newest.digest();
         if let Some(installed) = &mut self.installed
             && offer.is_confirmed()
@@ -104,96 +121,77 @@ impl Versions {
         }
         self.newest.accept(now, offer);
         let Some(built) = self.newest.built() else {
-            return false;
+            return;
         };
-        self.shelf.extend(&built.files, before);
-        if let Some((unread, restarted)) = self.restart
-            && unread == built.files.digest
-            && self.fallback.rejects(restarted)
-        {
-            self.fallback.blame(&built.files);
-        }
-        let installed = self.installed.as_mut();
-        let Some(installed) = installed.filter(|it| it.digest == built.files.digest) else {
-            return false;
-        };
-        installed.extend(&built.files, before);
-        self.shelf.note_values();
-        // A cache may lack the rejected revision.
-        let ends = |it: &mut Rejection| {
-            it.digest != built.files.digest
-                && (built.is_confirmed || built.files.revision >= it.revision)
-        };
-        self.fallback.rejection.take_if(ends).is_some()
-    }
-
-    pub(super) fn note_restart(&mut self, unread: Digest, restarted: Digest) {
-        self.restart = Some((unread, restarted));
-    }
-
-    pub(super) fn shelved(&mut self, slots: [Stored; 3]) {
-        for slot in slots {
-            if let Stored::Files(files) = slot
-                && files.are_of(self.used_by_holder.0)
-            {
-                self.used_by_holder.1 = Some(files.digest);
+        let files = built.files;
+        // A cache may lack the revision that has failed.
+        let is_current = built.is_confirmed
+            || self
+                .search
+                .case()
+                .is_none_or(|it| files.revision >= it.revision);
+        if is_current && !files.is_staged {
+            self.shelf.extend(&files, before);
+            self.search.follow_revert(&files);
+            if self.last_stored[0] != Some(files.digest) {
+                self.last_stored = [Some(files.digest), self.last_stored[0]];
             }
         }
-        self.shelf.update(slots);
-        // Files that have become proven move to their slot.
-        if let Some(rejection) = &mut self.fallback.rejection
-            && let Some(instead) = self.shelf.get(rejection.instead)
+        if let Some(installed) = self
+            .installed
+            .as_mut()
+            .filter(|it| it.digest == files.digest)
         {
-            rejection.instead = self
-                .shelf
-                .slot_of(instead.digest)
-                .unwrap_or(rejection.instead);
-        }
-        let kept = Slot::ALL.into_iter().filter_map(|it| self.shelf.get(it));
-        // After a restart, only the shelf knows whether the installed files are those of a trial.
-        for files in kept {
-            if let Some(installed) = &mut self.installed
-                && (files.revision > installed.revision || files.is_staged)
-            {
-                installed.extend(files, None);
+            installed.extend(&files, before);
+            self.unkept.get_or_insert(Label::Change);
+            if is_current && !self.is_suspect(files.digest) {
+                self.search = Search::Settled;
             }
         }
     }
 
-    /// `waits`: another node tries the newest files first.
-    pub(super) fn wanted(&self, clock: &Clock, shared: &Shared, waits: bool) -> Option<Wanted> {
+    /// The files to install now. `waits` says that another node tries the newest files first.
+    pub(super) fn wanted(&self, clock: &Clock, waits: bool) -> Option<Wanted> {
+        let is_allowed = |digest| !self.is_suspect(digest) || self.search.files() == Some(digest);
         let newest = self.newest.installable(clock, self.installed.as_ref());
-        let newest = newest.filter(|it| !waits && !self.fallback.rejects(it.files.digest));
-        let wanted = match newest {
+        let wanted = match newest.filter(|it| !waits && is_allowed(it.files.digest)) {
             Some(built) => Wanted {
                 source: Source::Newest,
                 files: built.files,
+                label: if built.is_save {
+                    Label::Save
+                } else {
+                    Label::Change
+                },
             },
-            None => self.stand_in(clock, shared)?,
+            None => self.stand_in(clock)?,
         };
         let is_in_place = self.digest() == Some(wanted.files.digest) && self.damage.is_none();
         (!is_in_place).then_some(wanted)
     }
 
-    /// Returns whether the installation ends a rejection.
-    pub(super) fn note_installed(&mut self, wanted: Wanted) -> bool {
+    /// Whether these files come from the store, and are no step of a search.
+    pub(super) fn is_change(&self, wanted: &Wanted) -> bool {
+        wanted.source == Source::Newest && !self.is_suspect(wanted.files.digest)
+    }
+
+    pub(super) fn note_installed(&mut self, wanted: Wanted) {
         // Files from a cache may not know the latest revision that gives them.
         let same = self.installed.filter(|it| it.digest == wanted.files.digest);
         let later = same.filter(|it| it.revision > wanted.files.revision);
         self.installed = Some(later.unwrap_or(wanted.files));
         self.damage = None;
         self.obstacle = None;
+        self.unkept = Some(wanted.label);
         if self.newest.digest() == Some(wanted.files.digest) {
             self.newest.note_installed();
         }
-        if wanted.source != Source::Newest {
-            return false;
+        if self.is_change(&wanted) {
+            self.search = Search::Settled;
         }
-        self.shelf.note_values();
-        self.fallback.rejection.take().is_some()
     }
 
-    /// `is_local`: the fault is that of this node, and not of the files.
+    /// Files were not installed. `is_local` says that this node is at fault, and not the files.
     pub(super) fn refuse(&mut self, now: Time, source: Source, why: String, is_local: bool) {
         if source == Source::Newest {
             return self.newest.refuse(now, why, is_local);
@@ -224,174 +222,87 @@ impl Versions {
 
     /// Why the set is not up to date, with the revision that is to blame, or 0.
     pub(super) fn problem(&self) -> Option<(u64, String)> {
-        let of_rejection = self.rejection().and_then(|rejection| {
-            // A correction that is about to be installed is not to blame.
-            let revision = match self.newest.digest() == Some(rejection.digest) {
-                true => self.newest.revision(),
-                false => rejection.revision,
+        let of_search = || {
+            let case = self.search.case()?;
+            let why = match &self.search {
+                _ if self.digest() != Some(case.suspect) => &case.why,
+                Search::Confirming(..) => SECOND_TRY,
+                _ => &self.obstacle.as_ref()?.0,
             };
-            let is_replaced = self.digest() != Some(rejection.digest);
-            let obstacle = self.obstacle.as_ref().map(|(why, _)| why);
-            let why = is_replaced.then_some(&rejection.why).or(obstacle)?;
-            Some((revision, why.clone()))
-        });
+            // A correction that is about to be installed is not to blame.
+            let is_newest = self.newest.digest() == Some(case.suspect);
+            let revision = if is_newest {
+                self.newest.revision()
+            } else {
+                case.revision
+            };
+            Some((revision, why.to_owned()))
+        };
         self.newest
             .problem(self.installed.as_ref())
-            .or(of_rejection)
+            .or_else(of_search)
     }
 
-    /// The next files to try after a failure of the installed ones.
-    pub(super) fn next_step(&self, shared: &Shared, is_harmless: bool) -> Option<Step> {
-        let installed = self.installed.as_ref()?;
-        let step = |slot: Slot, is_second: bool| {
-            let files = self.shelf.usable(slot, installed, shared)?;
-            let is_other = files.digest != installed.digest && !self.fallback.rejects(files.digest);
-            is_other.then_some(Step {
-                slot,
-                is_second,
-                is_harmless,
-            })
+    /// Ends a search whose files are no longer available.
+    pub(super) fn review_search(&mut self) {
+        let (Some(files), Some(newest)) = (self.search.files(), self.newest.digest()) else {
+            return;
         };
-        match (self.rejection(), self.shelf.previous) {
-            (Some(_), _) => step(Slot::Proven, true),
-            (None, Some(previous)) => step(previous, false).or_else(|| step(Slot::Proven, true)),
-            (None, None) => step(Slot::Proven, false),
+        let is_kept = self.usable().any(|it| it.files.digest == files);
+        let is_in_place = self.is_suspect(files) && !self.is_stepping();
+        if !is_kept && !is_in_place && files != newest {
+            self.search = Search::Settled;
         }
     }
 
-    /// Lets the rejected files return if nothing can take their place any more.
-    pub(super) fn review_rejection(&mut self, shared: &Shared) {
-        let installed = self.installed.unwrap_or_default();
-        let shelf = &self.shelf;
-        let newest = self.newest.digest();
-        self.fallback.rejection.take_if(|it| {
-            let instead = shelf.usable(it.instead, &installed, shared);
-            newest == Some(it.digest) && instead.is_none_or(|files| files.digest == it.digest)
-        });
-    }
-
-    /// Makes the installed files the first step back, before a change replaces them. They may have to be kept first.
-    pub(super) fn make_previous(&mut self, candidate: Option<Digest>) -> Option<Task> {
-        let Some(slot) = self.shelf.slot_of(self.digest()?) else {
-            let free = self.shelf.free_slot(&[candidate])?;
-            return self.shelf.keep_installed(free);
-        };
-        self.shelf.previous = Some(slot).filter(|slot| *slot != Slot::Proven);
-        None
-    }
-
-    /// Puts proven files into their slot.
-    pub(super) fn prove(&mut self, clock: &Clock, digest: Digest) -> Option<Task> {
-        match self.shelf.slot_of(digest) {
-            Some(Slot::Proven) => None,
-            Some(slot) => self.shelf.copy(clock, Slot::Proven, Origin::Slot(slot)),
-            None if self.digest() == Some(digest) => self.shelf.keep_installed(Slot::Proven),
-            None => None,
-        }
-    }
-
-    /// Keeps the installed files if they are `worth_keeping`, and drops what is no longer needed.
-    pub(super) fn tidy(&mut self, worth_keeping: bool, candidate: Option<Digest>) -> Option<Task> {
-        let instead = self.rejection().and_then(|it| self.shelf.get(it.instead));
-        let wanted = [self.digest(), candidate, instead.map(|files| files.digest)];
-        let is_kept = self
+    /// Discards the states that are no longer needed. Then keeps the installed files, if the service `has_got` them.
+    pub(super) fn tidy(&mut self, has_got: bool, candidate: Option<Digest>) -> Option<Task> {
+        let installed = self
             .digest()
-            .is_none_or(|it| self.shelf.slot_of(it).is_some());
-        let free = self.shelf.free_slot(&wanted);
-        if let Some(free) = free.filter(|slot| self.shelf.previous != Some(*slot))
-            && worth_keeping
-            && !is_kept
-            && let Some(task) = self.shelf.keep_installed(free)
+            .filter(|_| !self.search.is_running() && !self.is_on_trial())?;
+        let is_chosen = self.search.files().or(self.newest.digest()) == Some(installed);
+        if let Some(slot) = self
+            .shelf
+            .needless(is_chosen.then_some(installed), candidate)
         {
-            return Some(task);
+            return Some(Task::Discard(slot));
         }
-        self.shelf.needless_slot(&wanted).map(Task::Discard)
+        let is_new = self.shelf.slot_of(installed).is_none() && !self.is_stepping();
+        let label = self.unkept.take_if(|_| has_got && is_new)?;
+        self.shelf.keep(Origin::Installed, Some(label))
     }
 
     /// Empties the shelf after the cluster has lost its history, or the certificate.
     pub(super) fn discard_void(&mut self) -> Option<Task> {
-        let slot = self.shelf.filled_slot().filter(|_| self.is_shelf_void);
-        self.is_shelf_void = slot.is_some();
-        slot.map(Task::Discard)
+        let filled = self.shelf.filled().next().filter(|_| self.is_shelf_void);
+        self.is_shelf_void = filled.is_some();
+        filled.map(|(slot, _)| Task::Discard(slot))
     }
 
-    /// Fetches the files that are proven on another node.
-    pub(super) fn follow_proof(&mut self, clock: &Clock, shared: &Shared) -> Option<Task> {
-        let local_templates = self.newest.built().map(|built| built.files.templates);
-        let is_known = |proven: &Files| {
-            let has_templates = proven.templates == shared.templates
-                || local_templates != Some(shared.templates)
-                || proven.since > shared.proven;
-            proven.revision >= shared.proven && has_templates
-        };
-        if shared.proven == 0 || self.shelf.proven().is_some_and(is_known) {
-            return None;
-        }
-        // This node may have missed a change and its undoing, so the history knows better about the revisions in between.
-        let is_sure = |it: &Files| it.since == shared.proven || self.shelf.has_failed();
-        let is_it = |it: &Files| {
-            it.are_of(shared.proven) && is_sure(it) && it.templates == shared.templates
-        };
-        let origin = match self.shelf.find(is_it) {
-            Some(slot) => Origin::Slot(slot),
-            None => Origin::History(shared.proven, shared.templates),
-        };
-        self.shelf.copy(clock, Slot::Proven, origin)
+    fn is_suspect(&self, files: Digest) -> bool {
+        self.search.case().is_some_and(|case| case.suspect == files)
     }
 
-    /// Lets a spare use the holder's files while the newest have failed there, or cannot be installed here.
-    pub(super) fn follow_holder(&mut self, clock: &Clock, shared: &Shared) -> Option<Task> {
-        let running = shared.running.max(shared.proven);
-        self.fallback.rejection.take_if(|it| running >= it.revision);
-        let has_rejected = shared.rejected > running && running > 0;
-        if has_rejected && self.rejected_by_holder.0 != shared.rejected {
-            self.rejected_by_holder = (shared.rejected, None);
-            return Some(Task::Identify(shared.rejected));
-        }
-        let newest = self.newest.built().map(|built| built.files);
-        let rejected =
-            newest.filter(|it| has_rejected && Some(it.digest) == self.rejected_by_holder.1);
-        let is_behind = self.installed.is_none_or(|it| it.revision < running)
-            && running > 0
-            && self.is_behind();
-        if rejected.is_none() && !is_behind {
-            return None;
-        }
-        let is_used =
-            |it: &Files| it.are_of(running) || self.used_by_holder == (running, Some(it.digest));
-        let Some(slot) = self.shelf.find(is_used) else {
-            self.used_by_holder = (running, None);
-            let free = self.shelf.free_slot(&[self.digest()])?;
-            let task = self
-                .shelf
-                .copy(clock, free, Origin::History(running, shared.templates))?;
-            self.shelf.previous = Some(free);
-            return Some(task);
-        };
-        self.shelf.previous = Some(slot).filter(|slot| *slot != Slot::Proven);
-        let rejected = rejected.filter(|it| self.shelf.slot_of(it.digest) != Some(slot))?;
-        let why =
-            "the last good files were restored, because the service failed on the active node";
-        let earlier = self.fallback.rejection.take();
-        let earlier = earlier.filter(|it| it.digest == rejected.digest);
-        self.fallback.rejection = Some(Rejection {
-            digest: rejected.digest,
-            revision: shared.rejected,
-            why: earlier.map_or_else(|| why.to_owned(), |it| it.why),
-            instead: slot,
-            is_second_step: shared.is_second_step,
-            is_harmless: false,
-            is_confirmed: true,
-        });
-        None
-    }
-
-    pub(super) fn note_identified(&mut self, digest: Digest) {
-        self.rejected_by_holder.1 = Some(digest);
+    /// The kept states that may replace the installed files, newest first. None is older than what is proven on any node.
+    fn usable(&self) -> impl Iterator<Item = Wanted> {
+        let installed = self.installed.unwrap_or_default();
+        let proven = self.shelf.proven();
+        let limit = self.shared.limit().max(proven.map_or(0, |it| it.since));
+        self.shelf.states().filter_map(move |(slot, files)| {
+            let goes_back = files.digest != installed.digest && files.revision < installed.revision;
+            let is_barred = goes_back && (files.is_irreversible || installed.is_irreversible);
+            let is_duplicate = self.shelf.slot_of(files.digest) != Some(slot);
+            let is_usable = files.revision >= limit && !is_barred && !is_duplicate;
+            is_usable.then_some(Wanted {
+                source: Source::Kept(slot),
+                files: *files,
+                label: Label::Change,
+            })
+        })
     }
 
     /// The kept files that belong on the disk while the newest do not.
-    fn stand_in(&self, clock: &Clock, shared: &Shared) -> Option<Wanted> {
+    fn stand_in(&self, clock: &Clock) -> Option<Wanted> {
         let must_wait = self
             .obstacle
             .as_ref()
@@ -399,31 +310,26 @@ impl Versions {
         if self.is_shelf_void || must_wait {
             return None;
         }
-        let installed = self.installed.unwrap_or_default();
-        let usable = |slot: Slot| {
-            let files = *self.shelf.usable(slot, &installed, shared)?;
-            let source = Source::Kept(slot);
-            (!self.fallback.rejects(files.digest)).then_some(Wanted { source, files })
-        };
-        if let Some(instead) = self.rejection().and_then(|it| usable(it.instead)) {
-            return Some(instead);
+        if let Some(chosen) = self
+            .usable()
+            .find(|it| self.search.files() == Some(it.files.digest))
+        {
+            return Some(chosen);
         }
         // The shelf shares its disk with the cache, so it may be as outdated.
         if self.newest.is_outdated(self.installed.as_ref()) {
             return None;
         }
-        let same = self.shelf.slot_of(installed.digest);
-        let slots = [Some(Slot::Proven), self.shelf.previous, same];
-        let all = slots.into_iter().flatten().filter_map(usable);
-        let best = all.max_by_key(|wanted| wanted.files.revision)?;
-        (self.damage.is_some() || best.files.revision > installed.revision).then_some(best)
+        let best = self.usable().next()?;
+        let is_newer = best.files.revision > self.installed.unwrap_or_default().revision;
+        (self.damage.is_some() || is_newer).then_some(best)
     }
 
     fn void_shelf(&mut self) {
         self.is_shelf_void = true;
-        self.shelf.previous = None;
-        self.fallback.forget();
+        self.search = Search::Settled;
     }
 }
 
+const SECOND_TRY: &str = "the service has failed with the newest files, and tries them once more";
 const OBSTACLE_BACKOFF: Backoff = Backoff::from_millis(2_000, 60_000);

@@ -18,6 +18,8 @@ pub(crate) struct Cluster {
     pub(crate) revision: u64,
     /// Each manifest with the revision that wrote it.
     pub(crate) history: Vec<(u64, Manifest)>,
+    /// The manifest of a trial, with the revision that began it.
+    pub(crate) staged: Option<(u64, Manifest)>,
     pub(crate) services: Vec<Arc<Service>>,
 }
 
@@ -36,6 +38,7 @@ impl Cluster {
         Self {
             revision: 1,
             history: vec![(1, manifest)],
+            staged: None,
             services: setup.guarded().map(service).collect(),
         }
     }
@@ -60,6 +63,22 @@ pub(crate) fn publish(world: &mut World, manifest: Manifest) {
         "store",
         format!("has {} at {}", show(&manifest.tree), world.cluster.revision),
     );
+    world.cluster.staged = None;
+    tell_nodes(world);
+}
+
+/// Begins or reverts a trial.
+pub(crate) fn stage(world: &mut World, manifest: Option<Manifest>) {
+    world.cluster.revision += 1;
+    world.cluster.staged = manifest.map(|it| (world.cluster.revision, it));
+    world.note(
+        "store",
+        format!("tries {:?}", manifest.map(|it| show(&it.tree))),
+    );
+    tell_nodes(world);
+}
+
+fn tell_nodes(world: &mut World) {
     for node in 0..3 {
         if world.nodes[node].is_connected() {
             world.tell_set(node, set::Event::Changed);

@@ -10,6 +10,7 @@ use holdfast_plan::set::Digest;
 pub(crate) const PATHS: [&str; 3] = ["main", "site", "state"];
 /// The file that the service's package brings.
 pub(crate) const MAIN: usize = 0;
+pub(crate) const SITE: usize = 1;
 pub(crate) const STATE: usize = 2;
 
 /// By the positions in [`PATHS`].
@@ -47,10 +48,14 @@ pub(crate) struct Manifest {
 
 impl Manifest {
     pub(crate) fn digest(&self) -> Digest {
-        let mut digest = Digest::default();
-        digest.0[..8].copy_from_slice(&hash((self.tree, self.restart)).to_le_bytes());
-        digest
+        digest((self.tree, self.restart))
     }
+}
+
+pub(crate) fn digest(value: impl Hash) -> Digest {
+    let mut digest = Digest::default();
+    digest.0[..8].copy_from_slice(&hash(value).to_le_bytes());
+    digest
 }
 
 pub(crate) fn has(tree: &Tree, flaw: Flaw) -> bool {

@@ -14,7 +14,7 @@ use crate::{
     process::{self, State},
     properties,
     setup::{LEASE, SERVICES},
-    world::{NAMES, Package, Sabotage, World, seconds},
+    world::{NAMES, Package, World, seconds},
 };
 
 #[derive(Default)]
@@ -153,15 +153,13 @@ pub(crate) fn announce(world: &mut World, node: usize, service: usize) {
         return;
     }
     candidacy.announced = Some(report.clone());
-    let is_told = |it: &&holdfast_plan::service::Obstacle| {
-        !it.can_stand_in || world.sabotage != Some(Sabotage::ClaimReadiness)
-    };
-    let obstacle = report.obstacle.as_ref().filter(is_told);
+    let obstacle = report.obstacle.as_ref();
     let readiness = Readiness {
         problem: obstacle.map(|it| it.why.clone()),
         can_stand_in: obstacle.is_some_and(|it| it.can_stand_in),
         refused_set: report.refused_set.clone(),
         can_stop: true,
+        preference: world.setup.move_back.map(|_| node),
         ..Readiness::default()
     };
     let agent = Some(Agent { lease, readiness });
@@ -192,7 +190,7 @@ pub(crate) fn execute(world: &mut World, node: usize, service: usize, effect: Ef
         Effect::Start { lease, token } => start(world, node, service, lease, token),
         Effect::Stop(_) => stop(world, node, service),
         Effect::Check(number) => world.after_on(node, seconds(0.005), move |world| {
-            let result = process::health(&world.nodes[node].processes[service]);
+            let result = process::health(world, node, service);
             let has_lost_link = false;
             world.tell_service(
                 node,
@@ -291,4 +289,17 @@ fn write(world: &mut World, node: usize, service: usize) {
 
 fn ended() -> Process {
     Process::Ended("it has ended".to_owned())
+}
+
+/// Agents renew their leases twice a second.
+pub(crate) fn keep_leases(world: &mut World) {
+    for node in 0..3 {
+        world
+            .setup
+            .guarded()
+            .for_each(|service| renew(world, node, service));
+    }
+    if world.setup.has_failover {
+        world.after(seconds(0.5), keep_leases);
+    }
 }

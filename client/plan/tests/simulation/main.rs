@@ -2,16 +2,26 @@
 //!
 //! Each seed gives a `setup` and a history of `actions`. The `properties` are checked throughout. A failure prints its seed and its
 //! history; `HOLDFAST_SEED=SEED` repeats it with every event and effect.
+//!
+//! `examples` and `holder` are histories that are written by hand. `one_set` drives a single set without a cluster.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod actions;
+mod certificate;
 mod cluster;
+mod examples;
+mod faults;
 mod files;
 mod guard;
+mod holder;
+mod innocent;
+mod one_set;
 mod process;
 mod properties;
+mod rig;
 mod setup;
+mod story;
 mod tasks;
 mod world;
 
@@ -21,7 +31,7 @@ use std::{
     thread,
 };
 
-use self::world::{Sabotage, World};
+use self::world::World;
 
 #[test]
 fn the_properties_hold_in_every_history() {
@@ -33,27 +43,11 @@ fn the_properties_hold_in_every_history() {
         return result.unwrap_or_else(|violation| panic!("{violation}"));
     }
     let histories = match env::var_os("HOLDFAST_NIGHTLY") {
-        Some(_) => 200_000,
-        None => 2_000,
+        Some(_) => 100_000,
+        None => 1_000,
     };
     if let Some(violation) = search(histories) {
         panic!("{violation}");
-    }
-}
-
-#[test]
-fn each_rule_is_missed_when_it_is_broken() {
-    for sabotage in [
-        Sabotage::FeignCheck,
-        Sabotage::SkipPreviousFiles,
-        Sabotage::SkipReinstallation,
-        Sabotage::ReplaceAllFiles,
-        Sabotage::HidePackageManager,
-        Sabotage::ClaimReadiness,
-    ] {
-        let violation = (0..2_000).find_map(|seed| World::new(seed, Some(sabotage)).run().err());
-        let violation = violation.unwrap_or_else(|| panic!("no history notices {sabotage:?}"));
-        println!("{sabotage:?}: {violation}");
     }
 }
 

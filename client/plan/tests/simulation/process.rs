@@ -3,7 +3,8 @@
 use holdfast_plan::{Time, set};
 
 use crate::{
-    files::{Flaw, MAIN, STATE, Tree, has, show},
+    faults,
+    files::{Content, Flaw, MAIN, STATE, Tree, has, show},
     guard,
     setup::{Reload, SERVICES},
     world::{NAMES, Node, Package, World, seconds},
@@ -14,13 +15,14 @@ pub(crate) struct Process {
     pub(crate) state: State,
     /// The settings in its memory.
     pub(crate) loaded: Tree,
+    pub(crate) certificate: Option<Content>,
     /// Differs with each start.
     pub(crate) run: u64,
     pub(crate) started_at: Time,
     /// Differs with each start and reload.
     load: u64,
-    /// An earlier run that has ended, and that systemd has restarted before an agent saw it.
-    pub(crate) unseen_end: Option<u64>,
+    /// For each set: an earlier run that has ended, and that systemd has restarted before the set saw it.
+    pub(crate) unseen_end: [Option<u64>; 2],
     /// The restarts by systemd since the last other start.
     restarts: u32,
 }
@@ -33,6 +35,16 @@ pub(crate) enum State {
     Serving,
     Stopping,
     Ended,
+}
+
+/// What the service depends on, besides its files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Database {
+    Up,
+    /// The service runs, but fails its health check.
+    Busy,
+    /// It also ends at each start.
+    Down,
 }
 
 impl Process {
@@ -68,7 +80,7 @@ pub(crate) fn is_good(node: &Node, tree: &Tree) -> bool {
 pub(crate) fn start(world: &mut World, node: usize, service: usize) {
     let process = &mut world.nodes[node].processes[service];
     process.restarts = 0;
-    process.unseen_end = None;
+    process.unseen_end = [None; 2];
     launch(world, node, service);
 }
 
@@ -100,7 +112,21 @@ fn launch(world: &mut World, node: usize, service: usize) {
         ),
     );
     world.oracle.note_activity(now);
-    load(world, node, service);
+    let is_unlucky = std::mem::take(&mut world.nodes[node].fails_next_start);
+    if is_unlucky {
+        world.oracle.note_disturbance(now);
+        world.after(seconds(20.0), faults::start_units);
+    }
+    let machine = &world.nodes[node];
+    world
+        .oracle
+        .starts
+        .push((node, machine.disk, machine.certificate.content()));
+    let can_start = accepts_disk(machine) && !is_unlucky && world.database != Database::Down;
+    load(world, node, service, can_start);
+    if can_start && world.setup.saves_when_it_starts {
+        save(world, node, STATE);
+    }
     world.after(world.setup.start_time, move |world| {
         let process = &mut world.nodes[node].processes[service];
         if process.run == run && process.state == State::Starting {
@@ -111,21 +137,26 @@ fn launch(world: &mut World, node: usize, service: usize) {
 
 pub(crate) fn reload(world: &mut World, node: usize, service: usize) {
     let machine = &world.nodes[node];
-    let ignores = world.setup.reload == Reload::Lenient && !can_load(machine, &machine.disk);
+    let is_loadable = accepts_disk(machine);
+    let ignores = world.setup.reload == Reload::Lenient && !is_loadable;
     if machine.processes[service].runs() && !ignores {
-        load(world, node, service);
+        load(world, node, service, is_loadable);
     }
 }
 
-fn load(world: &mut World, node: usize, service: usize) {
+fn accepts_disk(node: &Node) -> bool {
+    can_load(node, &node.disk) && node.certificate.content().flaw == Flaw::None
+}
+
+fn load(world: &mut World, node: usize, service: usize, is_loadable: bool) {
     let id = world.unique();
     let machine = &mut world.nodes[node];
-    let is_loadable = can_load(machine, &machine.disk);
     let tree = machine.disk;
     let process = &mut machine.processes[service];
     process.load = id;
     if is_loadable {
         process.loaded = tree;
+        process.certificate = Some(machine.certificate.content());
     } else if process.state == State::Starting {
         process.state = State::Stopping;
     }
@@ -158,7 +189,7 @@ pub(crate) fn end(world: &mut World, node: usize, service: usize) {
             let process = &mut world.nodes[node].processes[service];
             if process.run == run && process.state == State::Ended {
                 process.restarts += 1;
-                process.unseen_end.get_or_insert(run);
+                process.unseen_end = process.unseen_end.map(|it| it.or(Some(run)));
                 launch(world, node, service);
             }
         });
@@ -210,6 +241,7 @@ pub(crate) fn save(world: &mut World, node: usize, path: usize) {
     let earlier = world.nodes[node].processes[0].loaded[path];
     // The setting is one line of the file.
     let content = world.content(earlier.map_or(Flaw::None, |it| it.flaw));
+    world.oracle.origins.push((content, earlier));
     world.note(NAMES[node], format!("the service saves {content:?}"));
     world.nodes[node].processes[0].loaded[path] = Some(content);
     world
@@ -234,15 +266,18 @@ fn save_all(world: &mut World, node: usize, loaded: Tree) {
 }
 
 /// What systemd and the health check say of a service without failover.
-pub(crate) fn observe(world: &mut World, node: usize) -> set::Observation {
+pub(crate) fn observe(world: &mut World, node: usize, set: usize) -> set::Observation {
     let machine = &mut world.nodes[node];
-    let written_at = *machine.written_at.iter().max().unwrap();
+    let written_at = [
+        *machine.written_at.iter().max().unwrap(),
+        machine.certified_at,
+    ][set];
     let process = &mut machine.processes[0];
     let ended = |run| set::Unit::Ended {
         run,
         why: "its unit has failed".to_owned(),
     };
-    let unit = match (process.unseen_end.take(), process.state) {
+    let unit = match (process.unseen_end[set].take(), process.state) {
         (_, State::Stopped) => set::Unit::Stopped,
         (Some(run), _) => ended(run),
         (_, State::Ended) => ended(process.run),
@@ -255,13 +290,12 @@ pub(crate) fn observe(world: &mut World, node: usize) -> set::Observation {
     };
     set::Observation {
         unit: Some(unit),
-        health: Some(health(process)),
+        health: (set == 0).then(|| health(world, node, 0)),
     }
 }
 
-pub(crate) fn health(process: &Process) -> Result<(), String> {
-    process
-        .answers()
+pub(crate) fn health(world: &World, node: usize, service: usize) -> Result<(), String> {
+    (world.nodes[node].processes[service].answers() && world.database == Database::Up)
         .then_some(())
         .ok_or_else(|| "no answer".to_owned())
 }

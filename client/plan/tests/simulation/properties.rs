@@ -12,15 +12,13 @@
 
 use std::time::Duration;
 
-use holdfast_plan::{
-    Time,
-    set::{Evidence, Slot},
-};
+use holdfast_plan::{Time, set::Evidence};
 
 use crate::{
     files::{Content, Flaw, Tree, differences, has, show},
+    innocent::Mishap,
     process::{is_good, is_valid},
-    setup::{Reload, SERVICES},
+    setup::{Check, Reload, SERVICES},
     world::{NAMES, Node, Package, World, seconds},
 };
 
@@ -31,6 +29,14 @@ pub(crate) struct Oracle {
     pub(crate) faults: u32,
     /// Set while a person acts on a cluster that is at rest.
     pub(crate) before_push: Option<BeforePush>,
+    /// Set in a history whose files are all good.
+    pub(crate) mishap: Option<Mishap>,
+    /// The last push of each file.
+    pub(crate) pushed: Tree,
+    /// Each save, with the content that the service had loaded.
+    pub(crate) origins: Vec<(Content, Option<Content>)>,
+    /// The node, the files and the certificate of each start.
+    pub(crate) starts: Vec<(usize, Tree, Content)>,
     contents: u32,
     /// Those that nobody has replaced on purpose.
     saves: Vec<Content>,
@@ -52,6 +58,11 @@ impl Oracle {
     pub(crate) fn next_content(&mut self) -> u32 {
         self.contents += 1;
         self.contents + 3
+    }
+
+    pub(crate) fn stems_from(&self, content: Option<Content>, ancestor: Content) -> bool {
+        let origin = |it: &Content| self.origins.iter().find(|(save, _)| save == it)?.1;
+        std::iter::successors(content, origin).any(|it| it == ancestor)
     }
 
     pub(crate) fn note_disturbance(&mut self, now: Time) {
@@ -151,10 +162,9 @@ pub(crate) fn check_end(world: &mut World) {
 }
 
 /// Rule 1. A package that has changed since is no fault of the proof.
-pub(crate) fn check_proof(world: &mut World, node: usize, tree: &Tree) {
+pub(crate) fn check_proof(world: &mut World, tree: &Tree, is_first: bool) {
     let flaws = [Flaw::Typo, Flaw::Fatal, Flaw::Hang];
     // A restore can take away the proven files, and the first that start then count at once.
-    let is_first = world.nodes[node].record.shelf[Slot::Proven as usize].is_none();
     if flaws.iter().any(|flaw| has(tree, *flaw)) || (has(tree, Flaw::Late) && !is_first) {
         world.violate("proof", format!("{} are not good", show(tree)));
     }
@@ -179,7 +189,8 @@ pub(crate) fn check_start(world: &mut World, node: usize) {
     let is_old = |path: usize| machine.written_at[path] + seconds(60.0) < world.now;
     let has_edits = differences(machine.record.manifest().tree, machine.disk).any(is_old);
     let is_fresh = machine.processes[0].started_at + seconds(300.0) < world.now;
-    if is_first && is_fresh && has_edits && world.oracle.faults == 0 {
+    let is_forced = state.moving.as_ref().is_some_and(|it| it.keeps_edits);
+    if is_first && is_fresh && has_edits && !is_forced && world.oracle.faults == 0 {
         world.violate(
             "ready",
             format!("{} takes over with its edits", NAMES[node]),
@@ -201,9 +212,14 @@ pub(crate) fn expect_push(world: &World) -> Option<BeforePush> {
         is_installed && has_it && is_good(node, &node.disk) && node.crashes_after.is_none()
     };
     let is_serving = (0..world.setup.services).all(|service| answers(world, service));
-    (is_at_rest && is_serving && world.nodes.iter().all(is_plain)).then(|| BeforePush {
-        stored,
-        disks: world.nodes.each_ref().map(|node| node.disk),
+    let is_plain_push = world.cluster.staged.is_none()
+        && !world.setup.saves_when_it_starts
+        && !has_bad_certificate(world);
+    (is_at_rest && is_serving && is_plain_push && world.nodes.iter().all(is_plain)).then(|| {
+        BeforePush {
+            stored,
+            disks: world.nodes.each_ref().map(|node| node.disk),
+        }
     })
 }
 
@@ -212,7 +228,9 @@ pub(crate) fn follow_push(world: &mut World, path: usize, pushed: Tree) {
     let (Some(before), pushed_at) = (world.oracle.before_push, world.now) else {
         return;
     };
-    world.after(seconds(190.0), move |world| {
+    // A late crash takes two ends on each node, the time with the earlier files, and the second try.
+    let is_slow = has(&pushed, Flaw::Late) || has(&pushed, Flaw::Hang);
+    world.after(seconds(if is_slow { 600.0 } else { 190.0 }), move |world| {
         if world.oracle.disturbed_at != pushed_at {
             return;
         }
@@ -324,7 +342,13 @@ fn check_status(world: &mut World, node: usize) {
             .any(|(_, it)| it.tree[path] == process.loaded[path])
     };
     let is_outdated = differences(process.loaded, stored).any(is_published);
-    let may_ignore = world.setup.reload == Reload::Lenient && machine.package != Package::Installed;
+    // No rule can see that a reload ignores files which the check has passed.
+    let has_hidden_flaw = machine.package != Package::Installed
+        || has(&stored, Flaw::Fatal)
+        || has_bad_certificate(world);
+    let may_ignore = world.setup.reload == Reload::Lenient
+        && report.evidence == Some(Evidence::Checked)
+        && has_hidden_flaw;
     if is_well && (!process.answers() || machine.disk != stored || (is_outdated && !may_ignore)) {
         world.violate(
             "true",
@@ -343,7 +367,7 @@ fn check_readiness(world: &mut World, node: usize) {
     };
     let is_spare = record.state.node.as_deref() != Some(NAMES[node]);
     let has_edits = machine.disk != machine.record.manifest().tree;
-    let fails_check = world.setup.has_check && !is_valid(machine, &machine.disk);
+    let fails_check = world.setup.check != Check::None && !is_valid(machine, &machine.disk);
     if is_spare
         && record.obstacle(NAMES[node]).is_none()
         && world.setup.is_app()
@@ -362,6 +386,13 @@ fn is_barred(world: &World, node: usize) -> bool {
     services.any(|it| it.state.failed.contains_key(NAMES[node]) && it.active() != Some(NAMES[node]))
 }
 
+fn has_bad_certificate(world: &World) -> bool {
+    world
+        .certificates
+        .iter()
+        .any(|(_, it)| it.flaw != Flaw::None)
+}
+
 fn answers(world: &World, service: usize) -> bool {
     world
         .nodes
@@ -373,7 +404,7 @@ fn answers(world: &World, service: usize) -> bool {
 fn can_run(world: &World, node: &Node) -> bool {
     let installed = node.record.manifest().tree;
     let newest = world.cluster.newest().1.tree;
-    let proven = node.record.shelf[Slot::Proven as usize].map(|(_, manifest)| manifest.tree);
+    let proven = node.record.proven();
     let with_edits = |mut tree: Tree| {
         for path in differences(installed, node.disk).filter(|path| {
             [newest, proven.unwrap_or(newest)]
@@ -390,6 +421,6 @@ fn can_run(world: &World, node: &Node) -> bool {
     works(newest) || proven.is_some_and(works)
 }
 
-/// Each of three states may get a minute to start, with and without the edits. Then the service moves.
-const TIME_TO_RETURN: Duration = Duration::from_secs(8 * 60);
-pub(crate) const TIME_TO_CALM: Duration = Duration::from_secs(12 * 60);
+/// Each node may get a minute to start. The last one gives as much to each state, with and without the edits.
+const TIME_TO_RETURN: Duration = Duration::from_secs(15 * 60);
+pub(crate) const TIME_TO_CALM: Duration = Duration::from_secs(20 * 60);

@@ -14,11 +14,15 @@ pub(crate) struct Setup {
     pub(crate) has_failover: bool,
     /// With failover, a second one may share the set.
     pub(crate) services: usize,
-    pub(crate) has_check: bool,
+    pub(crate) has_certificate: bool,
+    pub(crate) check: Check,
     pub(crate) reload: Reload,
+    pub(crate) saves_when_it_starts: bool,
     pub(crate) saves_when_it_stops: bool,
     /// Whether systemd starts a unit again that has failed.
     pub(crate) is_restarted: bool,
+    /// With this, the nodes are preferred in their order.
+    pub(crate) move_back: Option<Duration>,
     pub(crate) start_time: Duration,
     pub(crate) stop_time: Duration,
 }
@@ -33,6 +37,15 @@ pub(crate) enum Reload {
     Impossible,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Check {
+    None,
+    /// It notices typos, but not every flaw.
+    Plain,
+    /// It also fails while the service does not run.
+    NeedsService,
+}
+
 impl Setup {
     pub(crate) fn choose(random: &mut SmallRng) -> Self {
         let kinds = [
@@ -45,16 +58,31 @@ impl Setup {
         let has_failover = random.random_bool(0.6);
         let is_shared = has_failover && kind == set::Kind::Rendered && random.random_bool(0.5);
         let reloads = [Reload::Strict, Reload::Lenient, Reload::Impossible];
+        let checks = [
+            Check::None,
+            Check::None,
+            Check::Plain,
+            Check::Plain,
+            Check::NeedsService,
+        ];
+        let is_local_app = kind != set::Kind::Rendered && !has_failover;
         Self {
             kind,
             has_failover,
             services: 1 + usize::from(is_shared),
-            has_check: random.random(),
+            has_certificate: !is_shared && random.random_bool(0.3),
+            check: *checks[..4 + usize::from(is_local_app)]
+                .choose(random)
+                .unwrap(),
+            saves_when_it_starts: kind == set::Kind::App { captures: true }
+                && has_failover
+                && random.random_bool(0.2),
             reload: *reloads[..3 - usize::from(is_shared)]
                 .choose(random)
                 .unwrap(),
             saves_when_it_stops: kind != set::Kind::Rendered && random.random_bool(0.3),
             is_restarted: !has_failover && random.random(),
+            move_back: None,
             start_time: seconds(*[0.1, 0.1, 2.0, 25.0].choose(random).unwrap()),
             stop_time: seconds(*[0.05, 0.05, 3.0].choose(random).unwrap()),
         }
@@ -72,7 +100,7 @@ impl Setup {
         let set = set::Rules {
             name: SET.to_owned(),
             kind: self.kind,
-            has_check: self.has_check,
+            has_check: self.check != Check::None,
             hook: set::Hook::Reload,
             service: (self.has_failover && self.services == 1).then_some(0),
             unit: (!self.has_failover).then_some(set::UnitKind::Local),
@@ -83,19 +111,29 @@ impl Setup {
             settle: seconds(0.001),
             inspect: seconds(60.0),
         };
+        let certificate = set::Rules {
+            name: "certificate".to_owned(),
+            kind: set::Kind::Certificate { has_probe: true },
+            has_check: false,
+            health_interval: None,
+            ..set.clone()
+        };
+        let mut sets = vec![set];
+        sets.extend(self.has_certificate.then_some(certificate));
+        let needs = Vec::from_iter(0..sets.len());
         let service = |index: usize| service::Rules {
             name: SERVICES[index].parse().unwrap(),
             index,
             node: NAMES[node].to_owned(),
-            needs: vec![0],
+            needs: needs.clone(),
             lease: LEASE,
             restarts: 3,
-            move_back: None,
+            move_back: self.move_back,
             start_timeout: None,
             has_health_check: true,
             health_interval: HEALTH_INTERVAL,
         };
-        Planner::new(vec![set], self.guarded().map(service).collect())
+        Planner::new(sets, self.guarded().map(service).collect())
     }
 
     /// The positions of the services with failover.

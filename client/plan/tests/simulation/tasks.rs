@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use holdfast_plan::set::{
-    Built, Digest, Edit, Effect, Event, Files, Inspection, Load, Memory, Offer, Opened, Origin,
-    Outcome, Packages, Publication, Purpose, Slot, Source, Stored, Task, Written,
+    Built, Digest, Edit, Effect, Event, Files, Inspection, Label, Load, Memory, Offer, Opened,
+    Origin, Outcome, Packages, Publication, Purpose, SLOTS, Search, Slot, Source, Stored, Task,
+    Written,
 };
 
 use crate::{
     cluster,
     files::{Content, Manifest, PATHS, Tree, differences, hash, show},
-    process, properties,
-    setup::Reload,
-    world::{NAMES, Sabotage, World, seconds},
+    innocent, process, properties,
+    setup::{Check, Reload},
+    world::{NAMES, World, seconds},
 };
 
 /// What an agent keeps on its disk.
@@ -20,7 +21,7 @@ use crate::{
 pub(crate) struct Record {
     memory: Memory,
     pub(crate) installed: Option<(Files, Manifest)>,
-    pub(crate) shelf: [Option<(Files, Manifest)>; 3],
+    pub(crate) shelf: [Option<(Files, Manifest)>; SLOTS],
     /// The newest files that its cache has.
     cache: Option<(Files, Manifest)>,
     /// The paths that were changed since the service last accepted its files.
@@ -40,6 +41,7 @@ impl Record {
             memory: self.memory.clone(),
             installed: self.installed.map(|(files, _)| Files {
                 since: files.revision,
+                is_staged: false,
                 ..files
             }),
             asks_restart: self.manifest().restart != self.restart,
@@ -52,7 +54,20 @@ impl Record {
             .unwrap_or_default()
     }
 
+    pub(crate) fn proven(&self) -> Option<Tree> {
+        let mut kept = self.memory.kept.iter();
+        let (slot, _) = kept.find(|(_, label)| *label == Label::Proven)?;
+        Some(self.shelf[*slot]?.1.tree)
+    }
+
+    pub(crate) fn is_at_rest(&self) -> bool {
+        matches!(self.memory.search, Search::Settled | Search::Rejected(..))
+    }
+
     fn save(&mut self, memory: Memory) {
+        if !memory.edits.are_aside {
+            self.aside.clear();
+        }
         if let Load::Done(evidence) = memory.load {
             self.restart = self.manifest().restart;
             if evidence.is_acceptance() {
@@ -78,7 +93,7 @@ pub(crate) fn execute(world: &mut World, node: usize, effect: Effect) {
             });
         }
         Effect::Observe => world.after_on(node, seconds(0.01), move |world| {
-            let observation = process::observe(world, node);
+            let observation = process::observe(world, node, 0);
             world.tell_set(node, Event::Observed(observation));
         }),
         Effect::Log(line) => world.note(NAMES[node], line),
@@ -90,7 +105,12 @@ pub(crate) fn save(world: &mut World, node: usize) {
     let machine = &mut world.nodes[node];
     let agent = machine.agent.as_mut().filter(|_| !machine.is_full);
     if let Some(memory) = agent.and_then(|it| it.unsaved.take()) {
+        let before = machine.record.proven();
         machine.record.save(memory);
+        if let Some(proven) = machine.record.proven().filter(|it| before != Some(*it)) {
+            world.note(NAMES[node], format!("takes {} as proven", show(&proven)));
+            properties::check_proof(world, &proven, before.is_none());
+        }
     }
 }
 
@@ -121,7 +141,7 @@ fn begin(world: &mut World, node: usize, task: Task) {
 fn duration(world: &World, node: usize, task: &Task) -> Duration {
     seconds(match task {
         Task::Vet(_) | Task::Check { .. } if world.nodes[node].has_slow_check => 25.0,
-        Task::Publish(_) | Task::Identify(_) if world.nodes[node].is_cut_off => 3.0,
+        Task::Publish(_) | Task::Identify(..) if world.nodes[node].is_cut_off => 3.0,
         _ => 0.01,
     })
 }
@@ -142,7 +162,11 @@ fn complete(world: &mut World, node: usize, task: Task) -> Outcome {
     match task {
         Task::Build => Outcome::Built(build(world, node)),
         Task::Inspect => Outcome::Inspected(inspect(world, node)),
-        Task::Vet(_) | Task::Check { .. } if !world.setup.has_check => Outcome::Succeeded,
+        Task::Check { .. }
+            if world.setup.check == Check::NeedsService && !machine.processes[0].runs() =>
+        {
+            verdict(false)
+        }
         Task::Vet(source) => verdict(
             files(world, node, source).is_some_and(|(_, it)| process::is_valid(machine, &it.tree)),
         ),
@@ -150,21 +174,17 @@ fn complete(world: &mut World, node: usize, task: Task) -> Outcome {
         Task::Install(source, purpose) => install(world, node, source, purpose),
         Task::Reload => reload(world, node),
         Task::Reinstall => reinstall(world, node),
-        Task::Start => {
-            process::kill(world, node, 0);
-            process::start(world, node, 0);
-            Outcome::Succeeded
-        }
+        Task::Start => start(world, node),
         Task::Keep(slot, origin) => keep(world, node, slot, origin),
         Task::Discard(slot) => {
-            world.nodes[node].record.shelf[slot as usize] = None;
+            world.nodes[node].record.shelf[slot] = None;
             report_shelf(world, node);
             Outcome::Succeeded
         }
-        Task::Identify(_) | Task::Publish(_) if machine.is_cut_off => {
+        Task::Identify(..) | Task::Publish(_) if machine.is_cut_off => {
             Outcome::Failed("no server answers".to_owned())
         }
-        Task::Identify(revision) => Outcome::Identified(world.cluster.at(revision).digest()),
+        Task::Identify(revision, _) => Outcome::Identified(world.cluster.at(revision).digest()),
         Task::Publish(publication) => publish(world, node, &publication),
         Task::SetAside(paths) => set_aside(world, node, &paths),
         Task::BringBack => bring_back(world, node),
@@ -176,22 +196,22 @@ fn build(world: &mut World, node: usize) -> Offer {
     if world.nodes[node].agent.as_ref().unwrap().newest.is_none() {
         report_shelf(world, node);
     }
-    let (since, manifest) = world.cluster.newest();
+    let (since, manifest) = world.cluster.staged.unwrap_or(world.cluster.newest());
     let machine = &mut world.nodes[node];
     if !machine.is_cut_off {
-        let files = describe(&manifest, since, world.cluster.revision);
+        let mut files = describe(&manifest, since, world.cluster.revision);
+        files.is_staged = world.cluster.staged.is_some();
         machine.record.cache = Some((files, manifest));
     }
     let (files, manifest) = machine.record.cache.unwrap();
     machine.agent.as_mut().unwrap().newest = Some((files, manifest));
     let installed = machine.record.manifest();
-    let is_own = |path: usize| manifest.captured_by[path] == Some(node);
+    let is_saved = |path: usize| manifest.captured_by[path].is_some();
     Offer::Files(Built {
         files,
         is_confirmed: !machine.is_cut_off,
-        is_own_save: manifest.restart == installed.restart
-            && differences(installed.tree, manifest.tree).all(is_own),
-        is_only_restart: manifest.tree == installed.tree,
+        is_save: manifest.restart == installed.restart
+            && differences(installed.tree, manifest.tree).all(is_saved),
         ..Built::default()
     })
 }
@@ -222,7 +242,6 @@ fn inspect(world: &mut World, node: usize) -> Inspection {
         damage: None,
         edits: paths.map(edit).collect(),
         packages: match machine.packaged_at {
-            _ if world.sabotage == Some(Sabotage::HidePackageManager) => Packages::None,
             end if end > world.now => Packages::Running,
             end => Packages::Idle(hash(end.0)),
         },
@@ -233,7 +252,7 @@ fn files(world: &World, node: usize, source: Source) -> Option<(Files, Manifest)
     let machine = &world.nodes[node];
     match source {
         Source::Newest => machine.agent.as_ref().unwrap().newest,
-        Source::Kept(slot) => machine.record.shelf[slot as usize],
+        Source::Kept(slot) => machine.record.shelf[slot],
     }
 }
 
@@ -244,8 +263,9 @@ fn install(world: &mut World, node: usize, source: Source, purpose: Purpose) -> 
     let before = world.nodes[node].record.installed;
     let disk = world.nodes[node].disk;
     let base = before.map(|(_, manifest)| manifest);
-    let keeps_edits = world.setup.is_app() && world.sabotage != Some(Sabotage::ReplaceAllFiles);
-    let mut was_in_place = world.setup.is_app();
+    let keeps_edits = world.setup.is_app();
+    let follows_store = matches!(purpose, Purpose::Change | Purpose::Follow);
+    let mut was_in_place = world.setup.is_app() && follows_store;
     let mut changed = world.nodes[node].record.changed;
     let mut replaced = Edits::new();
     let is_push = base.is_some_and(|base| {
@@ -254,16 +274,12 @@ fn install(world: &mut World, node: usize, source: Source, purpose: Purpose) -> 
     for path in 0..PATHS.len() {
         let is_edited = base.is_some_and(|base| base.tree[path] != disk[path]);
         let is_changed = base.is_none_or(|base| base.tree[path] != next.tree[path]);
-        let is_own = next.captured_by[path] == Some(node) && source == Source::Newest;
+        let is_own = next.captured_by[path] == Some(node) && follows_store;
         changed[path] = if is_changed {
             !is_own || is_push
         } else {
             changed[path] && !is_edited
         };
-        world.nodes[node]
-            .record
-            .aside
-            .retain(|(other, _)| *other != path || !is_changed);
         was_in_place &= !is_changed || base.is_none() || next.captured_by[path].is_some();
         if disk[path] == next.tree[path] || (is_edited && keeps_edits && (!is_changed || is_own)) {
             continue;
@@ -282,8 +298,12 @@ fn install(world: &mut World, node: usize, source: Source, purpose: Purpose) -> 
         was_in_place = false;
         world.write(node, path, next.tree[path]);
     }
+    if purpose == Purpose::Search {
+        world.nodes[node].record.aside.extend(&replaced);
+        innocent::check_step_back(world, node);
+    }
     let earlier = &mut world.nodes[node].record.replaced;
-    if purpose == Purpose::Change {
+    if matches!(purpose, Purpose::Change | Purpose::Advance) {
         earlier.take_if(|(digest, _)| base.is_some_and(|base| base.digest() == *digest));
         if world.setup.is_app() && !replaced.is_empty() {
             *earlier = base.map(|base| (base.digest(), replaced));
@@ -296,7 +316,7 @@ fn install(world: &mut World, node: usize, source: Source, purpose: Purpose) -> 
     }
     world.note(
         NAMES[node],
-        format!("installs {source:?} {}", show(&next.tree)),
+        format!("installs {} ({purpose:?})", show(&next.tree)),
     );
     world.oracle.note_activity(world.now);
     let machine = &mut world.nodes[node];
@@ -315,7 +335,13 @@ fn install(world: &mut World, node: usize, source: Source, purpose: Purpose) -> 
     })
 }
 
-fn reload(world: &mut World, node: usize) -> Outcome {
+pub(crate) fn start(world: &mut World, node: usize) -> Outcome {
+    process::kill(world, node, 0);
+    process::start(world, node, 0);
+    Outcome::Succeeded
+}
+
+pub(crate) fn reload(world: &mut World, node: usize) -> Outcome {
     let runs = world.nodes[node].processes[0].runs();
     if world.setup.services == 1 && (world.setup.reload == Reload::Impossible || !runs) {
         return Outcome::CannotReload;
@@ -329,7 +355,7 @@ fn reinstall(world: &mut World, node: usize) -> Outcome {
     let installed = world.nodes[node].record.manifest();
     let changed = world.nodes[node].record.changed;
     for path in differences(installed.tree, world.nodes[node].disk) {
-        if changed[path] && world.sabotage != Some(Sabotage::SkipReinstallation) {
+        if changed[path] {
             world.note(NAMES[node], format!("installs {} again", PATHS[path]));
             let machine = &mut world.nodes[node];
             machine.copies.extend(machine.disk[path]);
@@ -342,9 +368,7 @@ fn reinstall(world: &mut World, node: usize) -> Outcome {
 fn keep(world: &mut World, node: usize, slot: Slot, origin: Origin) -> Outcome {
     let machine = &world.nodes[node];
     let kept = match origin {
-        _ if slot != Slot::Proven && world.sabotage == Some(Sabotage::SkipPreviousFiles) => None,
         Origin::Installed => machine.record.installed,
-        Origin::Slot(other) => machine.record.shelf[other as usize],
         Origin::History(..) if machine.is_cut_off => None,
         Origin::History(revision, _) => {
             let manifest = world.cluster.at(revision);
@@ -360,14 +384,7 @@ fn keep(world: &mut World, node: usize, slot: Slot, origin: Origin) -> Outcome {
     {
         files = newest;
     }
-    if slot == Slot::Proven {
-        world.note(
-            NAMES[node],
-            format!("takes {} as proven", show(&manifest.tree)),
-        );
-        properties::check_proof(world, node, &manifest.tree);
-    }
-    world.nodes[node].record.shelf[slot as usize] = Some((files, manifest));
+    world.nodes[node].record.shelf[slot] = Some((files, manifest));
     report_shelf(world, node);
     Outcome::Succeeded
 }
@@ -378,7 +395,7 @@ pub(crate) fn report_shelf(world: &mut World, node: usize) {
     };
     world.tell_set(
         node,
-        Event::Shelved(world.nodes[node].record.shelf.map(stored)),
+        Event::Shelved(Box::new(world.nodes[node].record.shelf.map(stored))),
     );
 }
 
@@ -390,6 +407,9 @@ fn publish(world: &mut World, node: usize, publication: &Publication) -> Outcome
         .and_then(|it| it.holder.as_ref());
     if publication.fence.as_ref().map(|(_, token)| *token) != holder.map(|it| it.token) {
         return Outcome::Failed("another node holds the service".to_owned());
+    }
+    if world.cluster.staged.is_some() && !publication.is_last {
+        return Outcome::Failed("another change is being tried".to_owned());
     }
     let (written, stored) = world.cluster.newest();
     let machine = &world.nodes[node];
@@ -415,6 +435,7 @@ fn publish(world: &mut World, node: usize, publication: &Publication) -> Outcome
             format!("captures {}", publication.paths.join(", ")),
         );
         world.oracle.note_activity(world.now);
+        innocent::check_capture(world, &next.tree);
         cluster::publish(world, next);
     }
     outcome
@@ -423,7 +444,6 @@ fn publish(world: &mut World, node: usize, publication: &Publication) -> Outcome
 fn set_aside(world: &mut World, node: usize, paths: &[String]) -> Outcome {
     world.note(NAMES[node], format!("sets aside {}", paths.join(", ")));
     world.oracle.note_activity(world.now);
-    world.nodes[node].record.aside.clear();
     for path in paths.iter().map(|path| position(path)) {
         let machine = &mut world.nodes[node];
         machine.copies.extend(machine.disk[path]);
@@ -445,6 +465,7 @@ fn bring_back(world: &mut World, node: usize) -> Outcome {
 fn restore(world: &mut World, node: usize, installed: &Tree, edits: Edits) {
     for (path, content) in edits {
         if world.nodes[node].disk[path] == installed[path] {
+            world.nodes[node].record.changed[path] = false;
             world.write(node, path, content);
         }
     }

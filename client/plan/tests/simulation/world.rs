@@ -10,11 +10,12 @@ use holdfast_plan::{Effect, Event, Planner, Time, service, set};
 use rand::{SeedableRng as _, rngs::SmallRng};
 
 use crate::{
-    actions,
+    actions, certificate,
     cluster::Cluster,
     files::{Content, Flaw, Manifest, Tree},
     guard::{self, Candidacy},
-    process::{self, Process},
+    innocent::{self, Mishap},
+    process::{self, Database, Process},
     properties::{self, Oracle},
     setup::Setup,
     tasks::{self, Record},
@@ -26,7 +27,9 @@ pub(crate) struct World {
     pub(crate) now: Time,
     pub(crate) random: SmallRng,
     pub(crate) setup: Setup,
-    pub(crate) sabotage: Option<Sabotage>,
+    pub(crate) database: Database,
+    /// Each certificate with the revision that wrote it.
+    pub(crate) certificates: Vec<(u64, Content)>,
     pub(crate) cluster: Cluster,
     pub(crate) nodes: [Node; 3],
     pub(crate) oracle: Oracle,
@@ -41,37 +44,14 @@ pub(crate) struct World {
 
 type Happening = Box<dyn FnOnce(&mut World)>;
 
-/// An executor that breaks one of the six rules behind the planner's back.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Sabotage {
-    /// A service without a check gets one that always passes, so that a mere signal proves files.
-    FeignCheck,
-    SkipPreviousFiles,
-    SkipReinstallation,
-    ReplaceAllFiles,
-    HidePackageManager,
-    ClaimReadiness,
-}
-
-impl Sabotage {
-    /// The property that stands for the broken rule.
-    fn property(self) -> &'static str {
-        match self {
-            Self::FeignCheck => "proof",
-            Self::SkipPreviousFiles => "one step",
-            Self::SkipReinstallation => "push",
-            Self::ReplaceAllFiles => "edits stay",
-            Self::HidePackageManager => "packages",
-            Self::ClaimReadiness => "ready",
-        }
-    }
-}
-
 #[derive(Default)]
 pub(crate) struct Node {
     pub(crate) disk: Tree,
     pub(crate) written_at: [Time; 3],
     pub(crate) record: Record,
+    pub(crate) certificate: certificate::Record,
+    pub(crate) certified_at: Time,
+    pub(crate) fails_next_start: bool,
     pub(crate) copies: Vec<Content>,
     pub(crate) agent: Option<Agent>,
     pub(crate) processes: [Process; 2],
@@ -112,9 +92,9 @@ pub(crate) struct Agent {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, sabotage: Option<Sabotage>) -> Self {
+    pub(crate) fn new(seed: u64, setup: Option<Setup>) -> Self {
         let mut random = SmallRng::seed_from_u64(seed);
-        let setup = Setup::choose(&mut random);
+        let setup = setup.unwrap_or_else(|| Setup::choose(&mut random));
         let content = |id| {
             Some(Content {
                 id,
@@ -127,7 +107,8 @@ impl World {
             random,
             cluster: Cluster::new(&setup, first),
             setup,
-            sabotage,
+            database: Database::Up,
+            certificates: vec![(1, certificate::FIRST)],
             nodes: [(); 3].map(|()| Node {
                 disk: first,
                 ..Node::default()
@@ -149,30 +130,48 @@ impl World {
         }
     }
 
+    /// Runs the history of the seed.
     pub(crate) fn run(mut self) -> Result<(), String> {
-        (0..3).for_each(|node| self.boot(node));
-        let end = actions::plan(&mut self);
+        self.begin();
+        let end = match self.seed % 10 {
+            0 => innocent::plan(&mut self, Mishap::RareKills),
+            1..=3 => innocent::plan(&mut self, Mishap::Single),
+            _ => actions::plan(&mut self),
+        };
         properties::watch(&mut self);
-        while let Some(((time, _), happen)) = self.future.pop_first()
-            && time < end
+        self.run_until(end)?;
+        properties::check_end(&mut self);
+        innocent::check_end(&mut self);
+        self.verdict()
+    }
+
+    pub(crate) fn begin(&mut self) {
+        (0..3).for_each(|node| self.boot(node));
+        guard::keep_leases(self);
+    }
+
+    pub(crate) fn run_until(&mut self, end: Time) -> Result<(), String> {
+        while let Some(next) = self.future.first_entry()
+            && next.key().0 < end
             && self.violation.is_none()
         {
-            self.now = time;
-            happen(&mut self);
+            self.now = next.key().0;
+            next.remove()(self);
             if self.serial > MAX_STEPS {
                 self.violate("calm", "the agents act without a pause".to_owned());
-                break;
             }
         }
-        if self.violation.is_none() {
-            properties::check_end(&mut self);
-        }
-        let Some((property, why)) = self.violation else {
+        self.now = end;
+        self.verdict()
+    }
+
+    fn verdict(&self) -> Result<(), String> {
+        let Some((property, why)) = &self.violation else {
             return Ok(());
         };
         let recent = &self.history[self.history.len().saturating_sub(SHOWN_LINES)..];
         let seed = self.seed;
-        let setup = self.setup;
+        let setup = &self.setup;
         let history = recent.join("\n");
         Err(format!(
             "HOLDFAST_SEED={seed} violates \"{property}\": {why}\n{setup:?}\n{history}"
@@ -221,11 +220,8 @@ impl World {
         self.history.push(line);
     }
 
-    /// A sabotage must be noticed by its own property, so the history goes on after others.
     pub(crate) fn violate(&mut self, property: &'static str, why: String) {
-        if self.sabotage.is_none_or(|it| it.property() == property) {
-            self.violation.get_or_insert((property, why));
-        }
+        self.violation.get_or_insert((property, why));
     }
 
     pub(crate) fn write(&mut self, node: usize, path: usize, content: Option<Content>) {
@@ -249,10 +245,8 @@ impl World {
         if self.nodes[node].is_off || self.nodes[node].agent.is_some() {
             return;
         }
-        let mut setup = self.setup.clone();
-        setup.has_check |= self.sabotage == Some(Sabotage::FeignCheck);
         self.nodes[node].agent = Some(Agent {
-            planner: setup.planner(node),
+            planner: self.setup.planner(node),
             id: self.unique(),
             wake_at: None,
             unsaved: None,
@@ -266,6 +260,7 @@ impl World {
             .for_each(|service| guard::open(self, node, service));
         let opened = self.nodes[node].record.opened();
         self.tell_set(node, set::Event::Opened(opened));
+        certificate::open(self, node);
     }
 
     pub(crate) fn crash_agent(&mut self, node: usize) {
@@ -284,7 +279,7 @@ impl World {
     }
 
     /// The planner gets its events one after the other, and in their order.
-    fn tell(&mut self, node: usize, event: Event) {
+    pub(crate) fn tell(&mut self, node: usize, event: Event) {
         let Some(agent) = &mut self.nodes[node].agent else {
             return;
         };
@@ -347,7 +342,8 @@ impl World {
                 *left -= 1;
             }
             match effect {
-                Effect::Set(_, effect) => tasks::execute(self, node, effect),
+                Effect::Set(0, effect) => tasks::execute(self, node, effect),
+                Effect::Set(_, effect) => certificate::execute(self, node, effect),
                 Effect::Service(service, effect) => guard::execute(self, node, service, effect),
             }
         }

@@ -360,14 +360,22 @@ impl Service {
                     None => state.templates.remove(set),
                 };
                 state.worked.insert(set.clone(), *revision);
+                state.proven_by_start.insert(set.clone());
                 format!("works on {node} with revision {revision} of {set}")
             }
             Step::Uses(set, running) => {
+                // What an agent of an earlier release has proven can turn out to be bad.
+                if state.worked.get(set) > Some(&running.revision) {
+                    state.worked.remove(set);
+                    state.proven_by_start.remove(set);
+                }
                 state.running.insert(set.clone(), *running);
                 format!("uses revision {} of {set} on {node}", running.revision)
             }
             Step::Rejected(set, revision) => {
                 state.rejected.insert(set.clone(), *revision);
+                // The files were at fault, and not the nodes.
+                state.failed.clear();
                 format!(
                     "failed on {node} with revision {revision} of {set}, and uses the last good one"
                 )

@@ -9,7 +9,7 @@ use holdfast_tests::{
 use tokio::process::Command;
 
 use super::{
-    Machine, attached,
+    Machine, added, attached,
     failover::{SERVICE, lose_power, until_running_on},
 };
 use crate::{TIMEOUT, until};
@@ -142,7 +142,7 @@ async fn a_spare_with_an_edit_takes_over_only_without_it() {
 async fn an_edit_returns_if_the_service_also_fails_without_it() {
     let service =
         format!("cat $ROOT/etc/shop/a >>$ROOT/tried; [ -e $ROOT/down ] && exit 1; {SERVICE}");
-    let (_cluster, first, _second) = attached(&["--failover", "--exec", &service]).await;
+    let (_cluster, first) = added(&["--failover", "--exec", &service]).await;
     until_running_on(&first).await;
     first.admin.ok("service stop shop").await;
     first.write("a", "M");
@@ -190,7 +190,8 @@ async fn what_dpkg_writes_or_deletes_waits_for_a_push() {
     // Going back restores what a change has replaced, and it still waits.
     fs::write(first.root.join("needs"), "saved").unwrap();
     second.write("c", "other");
-    first.until_status("the hook failed").await;
+    until("the failure", || first.log().contains("a hook failed")).await;
+    first.until_file("c", "saved").await;
     first
         .until_status("a package manager has changed /etc/shop/c")
         .await;

@@ -34,6 +34,17 @@ async fn worked_on_one_node() -> Site {
     site
 }
 
+/// The service returns to the first node, which rejects the value for both.
+async fn move_in_vain(site: &Site) {
+    let value = |node: usize| site.agents[node].read("app/current/value");
+    until("the bad value", || [value(0), value(1)] == ["fatal"; 2]).await;
+    site.settled().await.unwrap();
+    let moved = site.operator.run("service move web --to n2").await;
+    moved.fails(1, &["the move to n2 has failed"]);
+    until("the rejection", || value(1) == "good").await;
+    site.settled().await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
 async fn a_node_that_has_missed_the_good_value_takes_over_with_it() {
@@ -48,16 +59,14 @@ async fn a_node_that_has_missed_the_good_value_takes_over_with_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn a_move_falls_back_from_a_value_with_which_the_service_does_not_start() {
+async fn a_value_that_fails_a_move_is_rejected_for_all_nodes() {
     let mut site = worked_on_one_node().await;
     site.start_all().await.unwrap();
     let operator = &site.operator;
     operator.ok("put app/value fatal").await;
-    for (node, name) in [(1, "n2"), (0, "n1")] {
-        site.settled().await.unwrap();
-        operator.ok(&format!("service move web --to {name}")).await;
-        assert_eq!(site.agents[node].read("app/current/value"), "good");
-    }
+    move_in_vain(&site).await;
+    operator.ok("service move web --to n2").await;
+    assert_eq!(site.agents[1].read("seen"), "good");
     let finding = wait::until("a finding", TIMEOUT, || operator.finding("client-rejected"))
         .await
         .unwrap();
@@ -71,12 +80,12 @@ async fn a_move_falls_back_from_a_value_with_which_the_service_does_not_start() 
 
     operator.ok("put app/value better").await;
     until("the correction", || {
-        site.agents[1].read("app/current/value") == "better"
+        site.agents[0].read("app/current/value") == "better"
     })
     .await;
     site.settled().await.unwrap();
-    operator.ok("service move web --to n2").await;
-    assert_eq!(site.agents[1].read("seen"), "better");
+    operator.ok("service move web --to n1").await;
+    assert_eq!(site.agents[0].read("seen"), "better");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -147,7 +156,7 @@ async fn a_service_that_takes_none_of_its_files_moves_only_by_force() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "ci: slow"]
-async fn a_harmless_change_of_another_set_returns_with_the_correction() {
+async fn a_harmless_change_of_another_set_is_not_rejected_with_a_bad_one() {
     let mut site = site(1, 2, "").await;
     let extra = "[[set]]\nname = 'extra'\nfolder = '@DIR@/extra'\nprefixes = ['extra/']\n\
                  file = [{ path = 'value', format = 'raw', key = 'extra/value' }]";
@@ -165,10 +174,8 @@ async fn a_harmless_change_of_another_set_returns_with_the_correction() {
     .unwrap();
     site.operator.ok("put extra/value new").await;
     site.operator.ok("put app/value fatal").await;
-    site.settled().await.unwrap();
-    site.operator.ok("service move web --to n2").await;
-    let extra = || site.agents[1].read("extra/current/value");
-    assert_eq!(extra(), "old");
-    site.operator.ok("put app/value good").await;
-    until("the harmless change", || extra() == "new").await;
+    move_in_vain(&site).await;
+    for agent in &site.agents {
+        assert_eq!(agent.read("extra/current/value"), "new");
+    }
 }

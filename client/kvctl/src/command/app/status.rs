@@ -160,10 +160,10 @@ fn show_nodes(
         true => format!(
             "`kvctl app push {name} --restart` starts it with them, which proves them after ten minutes"
         ),
-        false => "with --check or --unit, the agent could find that out".to_owned(),
+        false => "with --unit, it could".to_owned(),
     };
     output.line(format_args!(
-        "notice: no files are proven on {unproven}, because the service has only been signalled; {advice}"
+        "notice: no files are proven on {unproven}, because the agent has not seen the service start with them; {advice}"
     ))
 }
 

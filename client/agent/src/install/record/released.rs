@@ -1,0 +1,78 @@
+//! Reads the rejection from the record of an earlier release. Its kept files need no migration, and none counts as proven.
+
+use holdfast_plan::set::{Case, Digest, Search, Symptom};
+use serde::Deserialize;
+
+use super::Record;
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Released {
+    /// Up to 0.2.0.
+    failed: Option<Rejection>,
+    /// In 0.2.1.
+    memory: Memory,
+}
+
+#[derive(Default, Deserialize)]
+struct Memory {
+    rejection: Option<Rejection>,
+}
+
+#[derive(Deserialize)]
+struct Rejection {
+    digest: Digest,
+    revision: u64,
+    why: String,
+    is_harmless: bool,
+    #[serde(default)]
+    is_second_step: bool,
+}
+
+/// `record` was read from `text`. If the agent had not gone back yet, the next failure begins a search.
+pub(super) fn migrate(mut record: Record, text: &[u8]) -> Record {
+    let released: Released = serde_json::from_slice(text).unwrap_or_default();
+    let installed = record
+        .installed
+        .as_ref()
+        .and_then(|it| it.digest.parse().ok());
+    if let Some(rejection) = released.failed.or(released.memory.rejection)
+        && let Some(instead) = installed.filter(|it| *it != rejection.digest)
+    {
+        let symptom = if rejection.is_harmless {
+            Symptom::Harmless
+        } else {
+            Symptom::Service
+        };
+        let case = Case::new(rejection.digest, rejection.revision, symptom, rejection.why);
+        record.memory.last_stored = [
+            Some(case.suspect),
+            (!rejection.is_second_step).then_some(instead),
+        ];
+        record.memory.search = Search::Rejected(case, instead);
+    }
+    record
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn rejected_files_stay_rejected() {
+        let (bad, good) = (Digest([1; 32]), Digest([2; 32]));
+        let rejection = json!({ "digest": bad, "revision": 7, "why": "it ended", "is_harmless": false, "instead": "first" });
+        let memory = json!({ "doubt": "on_trial", "previous": "first", "rejection": rejection });
+        for (field, value) in [("failed", rejection), ("memory", memory)] {
+            let installed = json!({ "serial": 3, "revision": 5, "digest": good, "keys": 1, "at_ms": 0, "files": [] });
+            let text = json!({ "format": 1, "serial": 3, "installed": installed, field: value })
+                .to_string();
+            let memory = migrate(serde_json::from_str(&text).unwrap(), text.as_bytes()).memory;
+            let case = Case::new(bad, 7, Symptom::Service, "it ended".to_owned());
+            assert_eq!(memory.search, Search::Rejected(case, good));
+            assert_eq!(memory.last_stored, [Some(bad), Some(good)]);
+        }
+    }
+}

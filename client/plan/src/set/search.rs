@@ -1,0 +1,300 @@
+//! Rule 2: files are rejected only if they fail, earlier files then work, and they fail again.
+//!
+//! ```text
+//!            failure              earlier files work               newer files fail again
+//! Settled ───────────► Searching ───────────────────► Confirming ─────────────────────────► Rejected
+//!    ▲                   │   ▲                            │
+//!    │     nothing works ▼   │ failure after a pause      │
+//!    ├─────────────────  Waiting                          │
+//!    └───────────────── the newest files work ────────────┘
+//! ```
+//!
+//! A failure in `Rejected` begins a new search. Other files from the store end every search.
+
+use std::time::Duration;
+
+use holdfast_proto::Backoff;
+use serde::{Deserialize, Serialize};
+
+use super::{Digest, Files, probation::PROOF_TIME};
+use crate::{
+    Time,
+    time::{Clock, Retry},
+};
+
+/// The search for the newest files with which the service works.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Search {
+    /// The newest files belong on the disk.
+    #[default]
+    Settled,
+    /// The set tries these files, because all newer ones have failed.
+    Searching(Case, Digest),
+    /// These files get their second try, because the last of the case's states has worked.
+    Confirming(Case, Digest),
+    /// The set stays on these files, because all newer ones have failed twice.
+    Rejected(Case, Digest),
+    /// Nothing has worked, so the cause is elsewhere. The set waits on these files, which are the newest that are not rejected.
+    Waiting(Case, Digest),
+}
+
+/// The failure that a search examines.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Case {
+    /// The newest files that have failed.
+    pub suspect: Digest,
+    /// The first revision that is known to give the suspect.
+    pub(super) revision: u64,
+    /// The explanation for the operator.
+    pub why: String,
+    pub(super) symptom: Symptom,
+    /// The files to try, newest first.
+    states: Vec<Digest>,
+    /// How long the service had been healthy when it failed.
+    lasted: Duration,
+    is_without_edits: bool,
+    /// When to search again, or to repeat a harmless attempt.
+    #[serde(skip)]
+    retry: Retry,
+}
+
+/// What has failed, from the cheapest test to the dearest. A search repeats that test with other files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Symptom {
+    /// A reload or a probe outside an app. The service keeps running, so the attempt can be repeated at any time.
+    Harmless,
+    /// The check of an app. The service has not seen the files.
+    Check,
+    /// A hook that may have disturbed the service.
+    Hook,
+    /// The service itself. Each step of the search restarts it.
+    Service,
+}
+
+impl Case {
+    /// The files `suspect`, which `revision` gives, have failed.
+    pub fn new(suspect: Digest, revision: u64, symptom: Symptom, why: String) -> Self {
+        Self {
+            suspect,
+            revision,
+            why,
+            symptom,
+            states: vec![suspect],
+            lasted: Duration::ZERO,
+            is_without_edits: false,
+            retry: Retry::default(),
+        }
+    }
+
+    /// How long files must stay healthy to count as working. The margin covers a cause that takes about as long with all files.
+    pub(super) fn hold_time(&self) -> Duration {
+        PROOF_TIME.min(self.lasted * 2)
+    }
+
+    /// How many searches or harmless attempts have failed.
+    pub(super) fn rounds(&self) -> u32 {
+        self.retry.failures
+    }
+
+    pub(super) fn is_due(&self, clock: &Clock) -> bool {
+        self.retry.is_due(clock)
+    }
+
+    fn first(&self) -> Digest {
+        self.states.first().copied().unwrap_or(self.suspect)
+    }
+
+    fn position(&self, files: Digest) -> Option<usize> {
+        self.states.iter().position(|state| *state == files)
+    }
+
+    fn after(&self, files: Digest) -> Option<Digest> {
+        self.states.get(self.position(files)? + 1).copied()
+    }
+
+    /// Ends the search on these files.
+    fn close(mut self, now: Time, files: Digest) -> Search {
+        if files == self.suspect {
+            return Search::Settled;
+        }
+        if self.symptom == Symptom::Harmless {
+            self.retry.fail(now, ATTEMPT_BACKOFF);
+        }
+        Search::Rejected(self, files)
+    }
+}
+
+impl Search {
+    /// The search of another node, which has come to these files.
+    pub(super) fn continued(mut case: Case, files: Digest) -> Self {
+        case.states.push(files);
+        Self::Searching(case, files)
+    }
+
+    /// The case, and the files that belong on the disk for it.
+    pub(super) fn open(&self) -> Option<(&Case, Digest)> {
+        match self {
+            Self::Settled => None,
+            Self::Searching(case, files)
+            | Self::Confirming(case, files)
+            | Self::Rejected(case, files)
+            | Self::Waiting(case, files) => Some((case, *files)),
+        }
+    }
+
+    /// The case, while other files than its suspect belong on the disk.
+    pub fn avoided(&self) -> Option<&Case> {
+        let (case, files) = self.open()?;
+        (files != case.suspect).then_some(case)
+    }
+
+    pub(super) fn case(&self) -> Option<&Case> {
+        self.open().map(|(case, _)| case)
+    }
+
+    pub(super) fn files(&self) -> Option<Digest> {
+        self.open().map(|(_, files)| files)
+    }
+
+    pub(super) fn symptom(&self) -> Option<Symptom> {
+        self.case().map(|case| case.symptom)
+    }
+
+    /// Whether files are installed only to see if they work.
+    pub(super) fn is_running(&self) -> bool {
+        matches!(self, Self::Searching(..) | Self::Confirming(..))
+    }
+
+    /// `states` are the installed files, which have failed, and the kept ones before them. An open case continues.
+    pub(super) fn begin(&mut self, new: Case, mut states: Vec<Digest>, lasted: Duration) {
+        let (installed, symptom) = (new.suspect, new.symptom);
+        let earlier = self.case().cloned().unwrap_or(new);
+        if earlier.symptom == Symptom::Harmless && earlier.suspect != installed {
+            states.insert(0, earlier.suspect);
+        }
+        let case = Case {
+            symptom,
+            states,
+            lasted,
+            is_without_edits: false,
+            ..earlier
+        };
+        *self = Self::Searching(case, installed);
+    }
+
+    /// The installed files have failed. Returns whether there are earlier ones to try.
+    pub(super) fn step_back(&mut self, now: Time, symptom: Symptom) -> bool {
+        let (Self::Searching(case, files) | Self::Confirming(case, files)) = self else {
+            return false;
+        };
+        case.symptom = case.symptom.max(symptom);
+        let Some(next) = case.after(*files) else {
+            return false;
+        };
+        *files = next;
+        if let Self::Confirming(case, _) = self
+            && case.after(next).is_none()
+        {
+            *self = case.clone().close(now, next);
+        }
+        true
+    }
+
+    /// Going back needs a restart, so further attempts would not be harmless.
+    pub(super) fn note_restart(&mut self) {
+        if let Self::Searching(case, _) = self {
+            case.symptom = case.symptom.max(Symptom::Hook);
+        }
+    }
+
+    /// Rejected files are the last resort, since an upgraded service may need them. Returns whether they are tried now.
+    pub(super) fn try_rejected(&mut self) -> bool {
+        match self {
+            Self::Searching(case, files) if !case.states.contains(&case.suspect) => {
+                case.states.push(case.suspect);
+                *files = case.suspect;
+                true
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether all states have yet to be tried without the edits.
+    pub(super) fn has_second_pass(&self) -> bool {
+        matches!(self, Self::Searching(case, _) if !case.is_without_edits)
+    }
+
+    pub(super) fn begin_second_pass(&mut self) {
+        if let Self::Searching(case, files) = self {
+            case.is_without_edits = true;
+            *files = case.first();
+        }
+    }
+
+    /// No files have worked.
+    pub(super) fn wait(&mut self, now: Time) {
+        if let Self::Searching(case, _) = self {
+            case.retry.fail(now, SEARCH_BACKOFF);
+            *self = Self::Waiting(case.clone(), case.first());
+        }
+    }
+
+    /// The installed files work.
+    pub(super) fn pass(&mut self, now: Time) {
+        match self {
+            // The second try of a harmless failure is its next attempt.
+            Self::Searching(case, files)
+                if *files != case.first() && case.symptom != Symptom::Harmless =>
+            {
+                let newer = case.states.iter().take_while(|state| *state != files);
+                case.states = newer.chain([&*files]).copied().collect();
+                *self = Self::Confirming(case.clone(), case.first());
+            }
+            _ => self.stay(now),
+        }
+    }
+
+    /// Ends the search on its present files.
+    pub(super) fn stay(&mut self, now: Time) {
+        if let Self::Searching(case, files)
+        | Self::Confirming(case, files)
+        | Self::Waiting(case, files) = self
+        {
+            *self = case.clone().close(now, *files);
+        }
+    }
+
+    /// Ends the search without a result, because the service has left this node.
+    pub(super) fn abandon(&mut self, now: Time) {
+        if let Self::Searching(case, _) | Self::Confirming(case, _) | Self::Waiting(case, _) = self
+        {
+            *self = case.clone().close(now, case.first());
+        }
+    }
+
+    /// Gives rejected files another try.
+    pub(super) fn retry(&mut self) {
+        if let Self::Rejected(case, instead) = self {
+            case.states = vec![case.suspect, *instead];
+            *self = Self::Confirming(case.clone(), case.suspect);
+        }
+    }
+
+    /// If the store returns to files that have just failed, they become the suspect. A reload would hide their fault.
+    pub(super) fn follow_revert(&mut self, newest: &Files) {
+        if let Self::Searching(case, files) = self
+            && let Some(position) = case.position(newest.digest)
+            && case.suspect != newest.digest
+            && Some(position) < case.position(*files)
+        {
+            case.states.drain(..position);
+            (case.suspect, case.revision) = (newest.digest, newest.since);
+        }
+    }
+}
+
+/// Each attempt runs the hook twice.
+const ATTEMPT_BACKOFF: Backoff = Backoff::from_millis(2_000, 600_000);
+const SEARCH_BACKOFF: Backoff = Backoff::from_millis(5_000, 300_000);
