@@ -185,3 +185,34 @@ fn join(one: Shared, other: Shared) -> Shared {
         ..used
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_oldest_proof_counts_with_the_files_of_the_service_that_has_gone_back() {
+        let behind = Shared {
+            proven: 3,
+            is_proven_by_start: true,
+            templates: Some(1),
+            running: 9,
+            ..Shared::default()
+        };
+        let gone_back = Shared {
+            proven: 5,
+            running: 7,
+            rejected: 9,
+            ..Shared::default()
+        };
+        let both = Shared {
+            running: 7,
+            rejected: 9,
+            ..behind
+        };
+        assert_eq!(
+            [join(behind, gone_back), join(gone_back, behind)],
+            [both; 2]
+        );
+    }
+}

@@ -129,3 +129,21 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
 /// So many failed checks in a row are a failure of the service.
 const MAX_FAILURES: u32 = 3;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_from_before_a_restart_does_not_count() {
+        let (mut pulse, clock) = (Pulse::default(), Clock::new(Time::default()));
+        let [earlier, later] = [(); 2].map(|()| {
+            pulse.restart();
+            pulse.poll(&clock, Duration::ZERO).unwrap()
+        });
+        for number in [earlier, later] {
+            pulse.note(clock.now, number, Ok(()), false);
+            assert_eq!(pulse.is_passing(), number == later);
+        }
+    }
+}

@@ -1,5 +1,6 @@
 //! The edges of rules 1 and 2, one history each.
 
+use holdfast_model::service::Event;
 use holdfast_plan::set::{Evidence, Health, Progress, StepBack, Unpublished};
 
 use crate::{
@@ -294,4 +295,31 @@ fn a_move_publishes_the_last_save_and_a_failure_does_not() {
     assert_eq!(story.wait(5.0).starts(), "n2:4");
     story.world.database = Database::Busy;
     assert_eq!(story.wait(12.0).save(1).wait(30.0).stored(), 4);
+}
+
+#[test]
+fn nothing_is_captured_while_another_set_of_the_service_searches() {
+    let mut story = Story::begin(Setup {
+        has_certificate: true,
+        ..local()
+    });
+    story.renew(Flaw::None).kill().wait(60.0).kill().wait(30.0);
+    assert_eq!(story.save(0).stored(), 2);
+    assert_eq!(story.wait(300.0).stored(), 5);
+}
+
+#[test]
+fn the_second_try_waits_for_the_end_of_a_pause() {
+    let mut story = Story::begin(failover());
+    assert!(
+        story
+            .push(Flaw::Late)
+            .wait(270.0)
+            .starts()
+            .ends_with("n3:2")
+    );
+    cluster::record(&mut story.world, 0, &Event::Pause(String::new()));
+    assert_eq!(story.wait(300.0).starts(), "");
+    cluster::record(&mut story.world, 0, &Event::Resume);
+    assert_eq!(story.wait(60.0).starts(), "n3:4 n3:2");
 }

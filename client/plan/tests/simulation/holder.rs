@@ -145,3 +145,41 @@ fn the_target_of_a_forced_move_keeps_its_edits() {
     faults::force_move(&mut story.wait(5.0).world, 0);
     assert_eq!(story.wait(5.0).starts(), "n2:4");
 }
+
+#[test]
+fn a_stop_by_the_package_manager_restarts_the_service_and_blames_no_files() {
+    let mut story = Story::begin(failover());
+    story.push(Flaw::None);
+    for _ in 0..3 {
+        let stopped = holdfast_plan::service::Process::Interrupted(String::new());
+        story.world.tell_service(0, 0, Event::Process(stopped));
+        assert_eq!(story.wait(3.0).starts(), "n1:4");
+    }
+}
+
+#[test]
+fn a_check_that_fails_with_all_files_is_announced_at_its_second_attempt() {
+    let mut story = Story::begin(Setup {
+        check: Check::Plain,
+        ..failover()
+    });
+    story.world.nodes[0].package = Package::Upgraded;
+    crate::actions::good_push(&mut story.world, 0);
+    for (time, is_refused) in [(0.5, false), (1.0, true)] {
+        let agent = story.wait(time).world.nodes[0].agent.as_ref().unwrap();
+        assert_eq!(agent.planner.service(0).refused_set.is_some(), is_refused);
+    }
+}
+
+#[test]
+fn files_that_two_services_share_are_proven_only_when_both_have_started_with_them() {
+    let kind = holdfast_plan::set::Kind::Rendered;
+    let mut story = Story::begin(Setup {
+        kind,
+        services: 2,
+        ..failover()
+    });
+    assert_eq!(story.push(Flaw::None).kill().wait(700.0).shelf(0), [2, 4]);
+    process::end(&mut story.world, 0, 1);
+    assert_eq!(story.wait(700.0).shelf(0), [4]);
+}
