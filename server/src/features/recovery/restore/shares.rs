@@ -8,8 +8,6 @@ use std::{
 use holdfast_kernel::dir::{DirError, KeyUnlock, NodeDir, NodeKeyFileError, node_key};
 use holdfast_os::guarded_fs;
 use holdfast_seal::{RecoveryError, RecoveryKey, SecretBytes, ShareTextError};
-#[cfg(feature = "programs")]
-use holdfast_seal::{Share, ShareCollector};
 
 use super::Holder;
 
@@ -88,26 +86,25 @@ impl Holder {
             .map_err(|error| typo.unwrap_or(error.into()))
     }
 
-    /// Of shares that are typed, without showing them.
+    /// Of shares that are typed, without showing them. It asks until enough are good, or the line is empty.
     #[cfg(feature = "programs")]
     pub fn of_typed_shares() -> Result<Self, HolderError> {
-        let mut gathered = ShareCollector::default();
-        for number in 1.. {
+        let mut texts = zeroize::Zeroizing::new(Vec::<String>::new());
+        loop {
+            let number = texts.len() + 1;
             let typed = rpassword::prompt_password(format!("Recovery share {number}: "));
             let typed = typed.map_err(|source| HolderError::Read {
                 from: "the terminal".to_owned(),
                 source,
             })?;
-            let typed = zeroize::Zeroizing::new(typed);
-            let share = Share::parse_or_derive(typed.trim()).map_err(RecoveryError::from);
-            match share.and_then(|share| gathered.add(share)) {
-                Ok(0) => break,
-                Ok(_) => {}
-                Err(_) if typed.is_empty() => break,
-                Err(why) => anstream::eprintln!("{why}; type it again, or another share"),
+            texts.push(typed);
+            let all = Vec::from_iter(texts.iter().map(|text| text.trim()));
+            let warn = |at, why| anstream::eprintln!("entry {} is left out: {why}", at + 1);
+            match RecoveryKey::of_texts(&all, warn) {
+                Err(why) if !all.ends_with(&[""]) => anstream::eprintln!("{why}"),
+                key => return Ok(Self::Recovery(key?)),
             }
         }
-        Ok(Self::Recovery(gathered.combine()?))
     }
 
     /// From the folder of a former member. The folder is locked meanwhile, so the node cannot run.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use holdfast_client::guarded_fs;
-use holdfast_seal::{RecoveryKey, SetId, Share, ShareCollector, Split};
+use holdfast_seal::{RecoveryError, RecoveryKey, SetId, Share, Split};
 use zeroize::Zeroizing;
 
 use crate::{
@@ -105,28 +105,28 @@ pub(super) fn combine_files(
     key.map_err(|error| CommandError::failed(not_verified(error)))
 }
 
-/// Asks for shares without echo and combines them. A share with a typo is asked for again.
+/// Asks for shares without echo, until enough are good or the line is empty.
 pub(super) fn combine_typed(prompt: Prompt, split: Split) -> Result<RecoveryKey, CommandError> {
-    let mut gathered = ShareCollector::default();
+    let mut lines = Vec::new();
     let mut missing = split.threshold();
-    while missing > 0 {
+    loop {
         let question = match missing {
             1 => "Last share (not shown): ".to_owned(),
             missing => format!("Share, {missing} more needed (not shown): "),
         };
-        let line = prompt.ask_secret(&question)?;
-        let text = std::str::from_utf8(&line).unwrap_or_default();
-        let added = Share::parse_or_derive(text)
-            .map_err(|error| error.to_string())
-            .and_then(|share| gathered.add(share).map_err(|error| error.to_string()));
-        match added {
-            Ok(left) => missing = left,
-            Err(wrong) => prompt.print(&format!("{wrong}; type this share again"))?,
+        lines.push(prompt.ask_secret(&question)?);
+        let texts = lines.iter().map(|line| str::from_utf8(line));
+        let texts = Vec::from_iter(texts.map(Result::unwrap_or_default));
+        let warn = |at, why| drop(prompt.print(&format!("entry {} is left out: {why}", at + 1)));
+        match RecoveryKey::of_texts(&texts, warn) {
+            Ok(key) => return Ok(key),
+            Err(why) if texts.ends_with(&[""]) => {
+                return Err(CommandError::failed(not_verified(why)));
+            }
+            Err(RecoveryError::TooFew { have, threshold }) => missing = threshold - have,
+            Err(why) => prompt.print(&why.to_string())?,
         }
     }
-    gathered
-        .combine()
-        .map_err(|error| CommandError::failed(not_verified(error)))
 }
 
 fn not_verified(why: impl std::fmt::Display) -> String {
