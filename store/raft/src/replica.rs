@@ -335,6 +335,11 @@ impl Replica {
         }
     }
 
+    /// Keeps the present state from all peers until this replica stops, because its history has forked from theirs.
+    pub fn isolate(&self) {
+        *self.0.service.log_check.is_isolated.lock() = true;
+    }
+
     /// Asks a peer whether it has committed other entries than this node.
     pub async fn is_forked_from(&self, peer: &PeerNode) -> bool {
         let (service, check) = (&self.0.service, &self.0.service.log_check);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use holdfast_client::{Client, Consistency, KeyRange, RangeOptions, Severity};
+use holdfast_server::dir::NodeDir;
 use holdfast_tests::harness::{Cluster, ClusterOptions, fabric::Link, vm::VmSnapshot};
 
 use crate::{bandwidth::fill, findings::until_found_as};
@@ -181,6 +182,12 @@ async fn after_a_fork_the_only_node_with_the_writes_serves_no_reads_and_can_be_b
     assert!(refusal.to_string().contains("other writes"), "{refusal}");
     let made = client.backups().create(Some(id)).await.unwrap();
     assert!(made.backup.keys >= 5, "{made:?}");
+
+    setup.cluster.kill(keeper);
+    let dir = setup.cluster.folder().join(setup.cluster.name(keeper));
+    let refusal = NodeDir::open(&dir).err().unwrap();
+    assert!(refusal.to_string().contains("--save"), "{refusal}");
+    NodeDir::open_to_recover(&dir).unwrap();
 }
 
 /// The stopped founder of three nodes, with its folder from before the joins and the write of `later`.

@@ -14,7 +14,7 @@
 //! backups/            backups made by this node, unless node.toml names another folder
 //! data/               node (whose data this is), started, fenced (with the reason, if the node is fenced), members
 //!                     (their last addresses), cloned (if it was refused as a clone), and the store's log/, archive/, past/.
-//!                     After a recovery also generation, and before-REVISION/ or superseded
+//!                     After a recovery also generation, and before-REVISION/ or superseded; after a fork also forked
 //! ```
 //!
 //! Not here: the files of the store (`holdfast-disk`), of the audit log and of backups.
@@ -80,7 +80,7 @@ impl NodeDir {
         Ok(dir)
     }
 
-    /// Like [`NodeDir::open`], also for a node that has stopped for good because the cluster was recovered elsewhere.
+    /// Like [`NodeDir::open`], also for a node that has stopped for good after a fork, or a recovery elsewhere.
     pub fn open_to_recover(path: &Path) -> Result<Self, DirError> {
         match inspect(path)? {
             Found::Nothing => {
@@ -233,6 +233,12 @@ impl NodeDir {
         files::write_atomically(&path, why.as_bytes(), files::Mode::Private)
     }
 
+    /// Like [`NodeDir::mark_fenced`], but the node's state is sound, so it can still be saved or recovered.
+    pub(crate) fn mark_forked(&self, why: &str) -> Result<(), DirError> {
+        files::write_atomically(&self.data().join(FORKED), &[], files::Mode::Private)?;
+        self.mark_fenced(why)
+    }
+
     fn check_data(&self) -> Result<(), DirError> {
         let data = self.data();
         let NodeConfiguration {
@@ -261,7 +267,7 @@ impl NodeDir {
                 expected: format!("{id} of cluster {cluster_id}"),
             });
         }
-        if self.superseded_by()?.is_none() {
+        if self.superseded_by()?.is_none() && !data.join(FORKED).is_file() {
             self.check_not_fenced()?;
         }
         if !self.is_first_start() && !self.has_log() {
@@ -363,6 +369,7 @@ pub const DATA: &str = "data";
 const DATA_MARK: &str = "node";
 const STARTED: &str = "started";
 const AWAITS_MAJORITY: &str = "awaits-majority";
+const FORKED: &str = "forked";
 const FENCED: &str = "fenced";
 
 #[cfg(test)]

@@ -6,8 +6,8 @@
 //!
 //! So does a node that has returned to a time before others joined, and would continue as a second cluster.
 //!
-//! A node that has committed other entries than the majority serves no clients either. But it may have the only copy of
-//! acknowledged writes, so it still makes backups, and its folder can be saved or recovered.
+//! A node that has committed other entries than the majority is fenced, too. But it may have the only copy of
+//! acknowledged writes, so it makes backups until it stops, and its folder can be saved or recovered.
 
 use std::{
     collections::BTreeSet,
@@ -30,18 +30,18 @@ use crate::{
 /// Runs until the node stops or is fenced.
 pub(crate) async fn run(context: Arc<NodeContext>, dir: Arc<NodeDir>) {
     let why = tokio::select! {
-        index = until_different(&context) => format!(
+        index = until_different(&context, &dir) => format!(
             "this node's state differs from that of most other nodes at log index {index}, so it serves no \
              requests; keep its folder for analysis, remove the member and join it again"
         ),
-        () = until_second_cluster(&context) => SECOND_CLUSTER.to_owned(),
+        () = until_second_cluster(&context, &dir) => SECOND_CLUSTER.to_owned(),
         () = context.closing.cancelled() => return,
     };
     raise(&context, &dir, &why).await;
 }
 
 /// Returns the log index at which this node differs.
-async fn until_different(context: &NodeContext) -> u64 {
+async fn until_different(context: &NodeContext, dir: &NodeDir) -> u64 {
     let mut ticks = tokio::time::interval(INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -56,7 +56,7 @@ async fn until_different(context: &NodeContext) -> u64 {
             if !has_fork(context).await {
                 return index;
             }
-            isolate(context);
+            isolate(context, dir);
         }
     }
 }
@@ -69,14 +69,18 @@ async fn has_fork(context: &NodeContext) -> bool {
     join_all(forks).await.contains(&true)
 }
 
-fn isolate(context: &NodeContext) {
+fn isolate(context: &NodeContext, dir: &NodeDir) {
     if context.fence.raise(FORKED) {
         tracing::error!("{FORKED}");
+        context.replica.isolate();
+        if let Err(error) = dir.mark_forked(FORKED) {
+            tracing::error!(%error, "could not store that this node is fenced; do not start it again");
+        }
     }
 }
 
 /// Meanwhile isolates this node if most voters have other entries. They may no longer have a hash to compare with.
-async fn until_second_cluster(context: &NodeContext) {
+async fn until_second_cluster(context: &NodeContext, dir: &NodeDir) {
     let mut ticks = super::ticks(FORK_INTERVAL);
     loop {
         ticks.tick().await;
@@ -85,7 +89,7 @@ async fn until_second_cluster(context: &NodeContext) {
             let status = context.replica.status();
             let voters = forked.iter().filter(|id| status.voters.contains(id));
             if voters.count() * 2 > status.voters.len() {
-                isolate(context);
+                isolate(context, dir);
             }
             // Learners cannot outnumber anybody.
             let others = forked
@@ -167,7 +171,7 @@ async fn raise(context: &NodeContext, dir: &NodeDir, why: &str) {
 }
 
 const FORKED: &str = "this node has committed other writes than most other nodes, so it serves no requests; back it up with \
-     `kvctl backup create --node`, remove the member and join it again";
+     `kvctl backup create --node`, or with `kvd recover --dir DIR --save FILE` once it is stopped; then remove the member and join it again";
 const SECOND_CLUSTER: &str = "this node has returned to a time before other members joined, and has committed \
      other writes than they, so it serves no requests; keep its folder, remove the member and join it again";
 /// Until the fence is raised, this node acknowledges writes.

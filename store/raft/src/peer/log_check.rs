@@ -34,6 +34,8 @@ pub(crate) struct LogCheck {
     pub(crate) loss: Arc<LogLossDetector>,
     pub(crate) forks: Forks,
     pub(crate) disks: Arc<PeerDisks>,
+    /// Once set, every peer counts as forked. The evidence would be lost when the peers cut their logs.
+    pub(crate) is_isolated: Mutex<bool>,
     id: u64,
     log: Log,
     applied: watch::Receiver<Option<LogId>>,
@@ -53,6 +55,7 @@ impl LogCheck {
             loss: Arc::new(loss),
             forks: Forks::default(),
             disks: Arc::default(),
+            is_isolated: Mutex::new(false),
             id,
             log,
             applied,
@@ -141,6 +144,7 @@ impl LogCheck {
                 at_ms: theirs.applied_at_ms,
             })
         });
+        let differs = differs || *self.is_isolated.lock();
         self.forks.compared(theirs.from, differs, theirs.forked);
         if self.forks.check(theirs.from).is_ok() {
             let listed = theirs.acknowledged.into_iter();

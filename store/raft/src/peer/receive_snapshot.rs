@@ -6,9 +6,10 @@ use tokio::task::spawn_blocking;
 use tonic::{Status, Streaming};
 
 use crate::{
+    peer::forks::Forks,
     record::{meta_from_wire, vote_from_wire, vote_to_wire},
     snapshot::SnapshotData,
-    types::{Raft, Snapshot},
+    types::{Raft, Snapshot, node_of},
 };
 
 /// Size of the pieces that are written to disk, bytes.
@@ -19,6 +20,7 @@ const WRITE_BYTES: usize = 4 * 1024 * 1024;
 pub(crate) async fn receive(
     raft: &Raft,
     store: &Store,
+    forks: &Forks,
     mut chunks: Streaming<wire::SnapshotChunk>,
 ) -> Result<wire::SnapshotResponse, Status> {
     let first = chunks
@@ -27,6 +29,7 @@ pub(crate) async fn receive(
         .ok_or_else(|| Status::invalid_argument("the snapshot has no first chunk"))?;
     let vote = vote_from_wire(first.vote)
         .map_err(|_| Status::invalid_argument("the snapshot's first chunk has no vote"))?;
+    forks.check(node_of(&vote)).map_err(Status::unavailable)?;
     let meta = first
         .meta
         .ok_or_else(|| Status::invalid_argument("the snapshot's first chunk has no description"))?;

@@ -113,8 +113,8 @@ impl wire::raft_server::Raft for PeerService {
         request: Request<Streaming<wire::SnapshotChunk>>,
     ) -> Result<Response<wire::SnapshotResponse>, Status> {
         self.started().await?;
-        let answer =
-            receive_snapshot::receive(&self.raft, &self.store, request.into_inner()).await?;
+        let (forks, chunks) = (&self.log_check.forks, request.into_inner());
+        let answer = receive_snapshot::receive(&self.raft, &self.store, forks, chunks).await?;
         Ok(Response::new(answer))
     }
 
