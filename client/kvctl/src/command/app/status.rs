@@ -160,7 +160,7 @@ fn show_nodes(
         true => format!(
             "`kvctl app push {name} --restart` starts it with them, which proves them after ten minutes"
         ),
-        false => "with --unit, it could".to_owned(),
+        false => format!("`kvctl app set {name} --unit UNIT` lets it see the starts"),
     };
     output.line(format_args!(
         "notice: no files are proven on {unproven}, because the agent has not seen the service start with them; {advice}"

@@ -101,6 +101,8 @@ impl Holder {
             let all = Vec::from_iter(texts.iter().map(|text| text.trim()));
             let warn = |at, why| anstream::eprintln!("entry {} is left out: {why}", at + 1);
             match RecoveryKey::of_texts(&all, warn) {
+                // A recovery secret counts only as the first entry.
+                Err(RecoveryError::NoShares) if all != [""] => texts.clear(),
                 Err(why) if !all.ends_with(&[""]) => anstream::eprintln!("{why}"),
                 key => return Ok(Self::Recovery(key?)),
             }

@@ -123,6 +123,8 @@ pub(super) fn combine_typed(prompt: Prompt, split: Split) -> Result<RecoveryKey,
             Err(why) if texts.ends_with(&[""]) => {
                 return Err(CommandError::failed(not_verified(why)));
             }
+            // A recovery secret counts only as the first entry.
+            Err(RecoveryError::NoShares) => lines.clear(),
             Err(RecoveryError::TooFew { have, threshold }) => missing = threshold - have,
             Err(why) => prompt.print(&why.to_string())?,
         }
