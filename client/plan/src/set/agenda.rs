@@ -13,15 +13,15 @@ pub(super) struct Agenda {
     job: Option<Job>,
     is_aborted: bool,
     /// When the last regular inspection has ended.
-    inspected_at: Option<Time>,
+    pub(super) inspected_at: Option<Time>,
     /// Whether the set has tried to install the newest files since the agent started.
-    is_tried: bool,
+    pub(super) is_tried: bool,
     /// When the installation of the present change began.
-    busy_since: Option<Time>,
+    pub(super) busy_since: Option<Time>,
     /// The files that have passed their check before an installation.
-    vetted: Option<Digest>,
+    pub(super) vetted: Option<Digest>,
     /// The last result of the check on a spare, and when to repeat it.
-    spare_check: Option<(bool, Time)>,
+    pub(super) spare_check: Option<(bool, Time)>,
 }
 
 /// The running task, with its purpose.
@@ -30,12 +30,26 @@ pub(super) enum Job {
     /// True for the regular inspection, which also looks for damage.
     Inspect(bool),
     Vet(Wanted),
-    Install(Wanted),
+    Install(Wanted, Purpose),
     Remove,
     Load(Task),
     Edit(Task),
     CheckSpare,
     Shelve(Task),
+}
+
+impl Job {
+    fn task(&self) -> Task {
+        match self {
+            Self::Build => Task::Build,
+            Self::Inspect(_) => Task::Inspect,
+            Self::Vet(wanted) => Task::Vet(wanted.source),
+            Self::Install(wanted, purpose) => Task::Install(wanted.source, *purpose),
+            Self::Remove => Task::Remove,
+            Self::CheckSpare => Task::Check { is_spare: true },
+            Self::Load(task) | Self::Edit(task) | Self::Shelve(task) => task.clone(),
+        }
+    }
 }
 
 impl Agenda {
@@ -59,14 +73,6 @@ impl Agenda {
         self.inspected_at.is_some()
     }
 
-    pub(super) fn is_tried(&self) -> bool {
-        self.is_tried
-    }
-
-    pub(super) fn busy_since(&self) -> Option<Time> {
-        self.busy_since
-    }
-
     pub(super) fn passes_check(&self) -> Option<bool> {
         self.spare_check.map(|(has_passed, _)| has_passed)
     }
@@ -74,18 +80,6 @@ impl Agenda {
     pub(super) fn finish(&mut self) -> Option<Job> {
         self.is_aborted = false;
         self.job.take()
-    }
-
-    pub(super) fn note_inspection(&mut self, now: Time) {
-        self.inspected_at = Some(now);
-    }
-
-    pub(super) fn note_vetted(&mut self, digest: Digest) {
-        self.vetted = Some(digest);
-    }
-
-    pub(super) fn note_spare_check(&mut self, has_passed: bool, next: Time) {
-        self.spare_check = Some((has_passed, next));
     }
 
     pub(super) fn repeat_spare_check(&mut self, now: Time) {
@@ -103,15 +97,13 @@ pub(super) fn advance(set: &mut Set, clock: &Clock) -> Option<Effect> {
         return aborts.then_some(Effect::Abort);
     }
     let next = next(set, clock);
-    set.agenda.busy_since = match next.as_ref().map(|(job, _)| job) {
+    set.agenda.busy_since = match next {
         Some(Job::Build) => Some(clock.now),
         Some(Job::Vet(_) | Job::Install(..)) => set.agenda.busy_since.or(Some(clock.now)),
         _ => None,
     };
     set.agenda.is_tried |= set.agenda.has_inspected() && set.wanted(clock).is_none();
-    let (job, task) = next?;
-    set.agenda.job = Some(job);
-    Some(Effect::Run(task))
+    Some(Effect::Run(set.agenda.job.insert(next?).task()))
 }
 
 /// Whether nothing is left to do to the disk before the stopped service starts.
@@ -130,25 +122,25 @@ pub(super) fn is_settled(set: &Set, clock: &Clock) -> bool {
     set.agenda.has_inspected() && is_loaded && !is_writing && !awaits_files && !awaits_edits
 }
 
-fn next(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
+fn next(set: &mut Set, clock: &Clock) -> Option<Job> {
     let is_held_back = is_held_back(set);
     if set.versions.newest.is_unknown() {
         return (!is_held_back).then(|| build(set));
     }
     if let Some(task) = set.versions.discard_void() {
-        return shelve(task);
+        return Some(Job::Shelve(task));
     }
     if set.versions.newest.is_deleted() && set.digest().is_some() {
         set.versions.newest.note_removal();
-        return Some((Job::Remove, Task::Remove));
+        return Some(Job::Remove);
     }
     if !set.agenda.has_inspected() {
         return Some(inspect(set, clock, true));
     }
     let next = if is_held_back && !set.versions.is_stepping() {
-        load(set, clock).filter(|(_, task)| *task != Task::Probe)
+        load(set, clock).filter(|job| !matches!(job, Job::Load(Task::Probe)))
     } else {
-        follow(set, clock)
+        follow_holder(set, clock)
             .or_else(|| change(set, clock))
             .or_else(|| load(set, clock))
     };
@@ -161,7 +153,7 @@ fn next(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
     let may_build = !set.uptake.loading.is_restarting() && !set.usage.is_awaited;
     // A save must not wait for values that keep changing, nor the other way round.
     if let Some(task) = capture(set, clock) {
-        return Some((Job::Edit(task.clone()), task));
+        return Some(Job::Edit(task));
     }
     if may_build
         && set
@@ -178,7 +170,7 @@ fn next(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
     }
     check_spare(set, clock)
         .or_else(|| tidy(set))
-        .or_else(|| shelve(set.follower.follow_proof(clock, &mut set.versions)?))
+        .or_else(|| follow_proof(set, clock))
 }
 
 /// An agent that ends only completes what a service waits for.
@@ -186,30 +178,32 @@ fn is_held_back(set: &Set) -> bool {
     set.usage.is_ending && !set.uptake.loading.is_restarting() && !set.usage.is_awaited
 }
 
-fn build(set: &mut Set) -> (Job, Task) {
+fn build(set: &mut Set) -> Job {
     set.versions.newest.begin_build();
-    (Job::Build, Task::Build)
+    Job::Build
 }
 
-fn inspect(set: &mut Set, clock: &Clock, is_regular: bool) -> (Job, Task) {
+fn inspect(set: &mut Set, clock: &Clock, is_regular: bool) -> Job {
     set.edits.begin_inspection(clock.now);
-    (Job::Inspect(is_regular), Task::Inspect)
+    Job::Inspect(is_regular)
 }
 
-fn shelve(task: Task) -> Option<(Job, Task)> {
-    Some((Job::Shelve(task.clone()), task))
+fn follow_proof(set: &mut Set, clock: &Clock) -> Option<Job> {
+    let task = set.follower.follow_proof(clock, &mut set.versions);
+    task.map(Job::Shelve)
 }
 
 /// Lets a spare learn from the holder which files it must avoid.
-fn follow(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
+fn follow_holder(set: &mut Set, clock: &Clock) -> Option<Job> {
     if !set.is_spare() {
         return None;
     }
-    shelve(set.follower.follow_holder(clock, &mut set.versions)?)
+    let task = set.follower.follow_holder(clock, &mut set.versions);
+    task.map(Job::Shelve)
 }
 
 /// Brings the disk to the state that the service should find.
-fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
+fn change(set: &mut Set, clock: &Clock) -> Option<Job> {
     let wanted = set.wanted(clock);
     // Only the edits of the files to which a search returns may be brought back later.
     if wanted.is_none() || !set.versions.is_stepping() {
@@ -217,12 +211,12 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
             return Some(inspect(set, clock, false));
         }
         if let Some(task) = set.edits.take_move() {
-            return Some((Job::Edit(task.clone()), task));
+            return Some(Job::Edit(task));
         }
     }
     let wanted = wanted?;
     if needs_vetting(set, &wanted) {
-        return Some((Job::Vet(wanted), Task::Vet(wanted.source)));
+        return Some(Job::Vet(wanted));
     }
     let purpose = purpose(set, &wanted);
     if purpose == Purpose::Change
@@ -234,7 +228,7 @@ fn change(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
     set.uptake.has_recent_change |= is_other && wanted.label == Label::Change;
     set.agenda.vetted = None;
     set.edits.expect_installation(purpose);
-    Some((Job::Install(wanted), Task::Install(wanted.source, purpose)))
+    Some(Job::Install(wanted, purpose))
 }
 
 fn purpose(set: &Set, wanted: &Wanted) -> Purpose {
@@ -268,7 +262,7 @@ fn needs_vetting(set: &Set, wanted: &Wanted) -> bool {
     is_checked_first && set.agenda.vetted != digest && !is_exempt
 }
 
-fn load(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
+fn load(set: &mut Set, clock: &Clock) -> Option<Job> {
     // The files may have been edited during their check, and the service would then load others than it seems.
     if set.uptake.loading.is_checked() && set.edits.is_inspection_due(clock) {
         return Some(inspect(set, clock, false));
@@ -281,7 +275,7 @@ fn load(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
     let task = set
         .uptake
         .next(clock, &set.rules, &set.usage, &set.versions.search, subject)?;
-    Some((Job::Load(task.clone()), task))
+    Some(Job::Load(task))
 }
 
 /// Nothing is captured while the service may still write over a change.
@@ -317,7 +311,7 @@ fn capture(set: &mut Set, clock: &Clock) -> Option<Task> {
 }
 
 /// The check of an app also depends on what is installed on the machine, so a spare repeats it.
-fn check_spare(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
+fn check_spare(set: &mut Set, clock: &Clock) -> Option<Job> {
     let is_needed = set.rules.checks_in_place() && set.digest().is_some();
     if set.usage.activity != Some(Activity::Spare) {
         set.agenda.spare_check = None;
@@ -327,16 +321,17 @@ fn check_spare(set: &mut Set, clock: &Clock) -> Option<(Job, Task)> {
         .agenda
         .spare_check
         .is_none_or(|(_, due)| clock.has_reached(due));
-    (is_needed && is_due).then_some((Job::CheckSpare, Task::Check { is_spare: true }))
+    (is_needed && is_due).then_some(Job::CheckSpare)
 }
 
-fn tidy(set: &mut Set) -> Option<(Job, Task)> {
+fn tidy(set: &mut Set) -> Option<Job> {
     // Without values, the executor has not read the shelf, and its slots only seem to be empty.
     if set.versions.newest.revision() == 0 {
         return None;
     }
     let has_got = set.uptake.loading.evidence().is_some();
-    shelve(set.versions.tidy(has_got, set.uptake.candidate())?)
+    let task = set.versions.tidy(has_got, set.uptake.candidate());
+    task.map(Job::Shelve)
 }
 
 /// A slow check or hook must not keep a service down.

@@ -57,7 +57,7 @@ impl Fitness {
         };
         Self {
             files,
-            busy_since: set.agenda.busy_since(),
+            busy_since: set.agenda.busy_since,
             has_edits: set.edits.need_a_person(set.rules.captures()),
             passes_check: set
                 .agenda

@@ -2,7 +2,7 @@
 
 use holdfast_proto::Backoff;
 
-use super::{Case, Digest, Files, Origin, Search, Shared, StepBack, Symptom, Task, Versions};
+use super::{Digest, Files, Origin, Shared, StepBack, Task, Versions};
 use crate::time::{Clock, Retry};
 
 /// The other node names revisions, so this one has to find out which files they give.
@@ -71,7 +71,7 @@ impl Follower {
             .case()
             .is_some_and(|it| shared.running >= it.revision)
         {
-            versions.search = Search::Settled;
+            versions.search.dismiss();
         }
         self.rejected.ask(versions, shared.rejected, None);
         self.running.ask(versions, shared.running, shared.templates);
@@ -95,7 +95,9 @@ impl Follower {
         let Some(used) = versions.shelf.find(is_used).map(|it| it.digest) else {
             return self.running.next(clock, versions);
         };
-        adopt(versions, rejected.filter(|it| *it != used)?, used);
+        let suspect = rejected.filter(|it| *it != used)?;
+        versions.search.adopt(&shared, suspect, used);
+        versions.last_stored[1] = (shared.step_back != StepBack::Second).then_some(used);
         None
     }
 
@@ -106,19 +108,6 @@ impl Follower {
             }
         }
     }
-}
-
-/// The holder has gone back from `suspect` to `used`.
-fn adopt(versions: &mut Versions, suspect: Digest, used: Digest) {
-    let shared = versions.shared;
-    let own = versions.search.case().filter(|it| it.suspect == suspect);
-    let why = own.map_or(FAILED_ELSEWHERE, |it| &it.why).to_owned();
-    let case = Case::new(suspect, shared.rejected, Symptom::Service, why);
-    versions.last_stored[1] = (shared.step_back != StepBack::Second).then_some(used);
-    versions.search = match shared.step_back {
-        StepBack::Unconfirmed => Search::continued(case, used),
-        StepBack::First | StepBack::Second => Search::Rejected(case, used),
-    };
 }
 
 impl Lookup {
@@ -152,6 +141,4 @@ impl Lookup {
     }
 }
 
-const FAILED_ELSEWHERE: &str =
-    "the last good files were restored, because the service failed on the active node";
 const BACKOFF: Backoff = Backoff::from_millis(500, 300_000);

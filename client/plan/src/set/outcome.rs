@@ -19,17 +19,17 @@ pub(super) fn apply(set: &mut Set, now: Time, outcome: Outcome) {
         (Job::Inspect(is_regular), Outcome::Inspected(inspection)) => {
             inspected(set, now, inspection, is_regular);
         }
-        (Job::Vet(wanted), Outcome::Succeeded) => set.agenda.note_vetted(wanted.files.digest),
-        (Job::Install(wanted), Outcome::Installed(written)) => {
+        (Job::Vet(wanted), Outcome::Succeeded) => set.agenda.vetted = Some(wanted.files.digest),
+        (Job::Install(wanted, _), Outcome::Installed(written)) => {
             installed(set, now, wanted, written);
         }
-        (Job::Vet(wanted) | Job::Install(wanted), Outcome::Refused(why)) => {
+        (Job::Vet(wanted) | Job::Install(wanted, _), Outcome::Refused(why)) => {
             set.versions.refuse(now, wanted.source, why, false);
         }
-        (Job::Vet(wanted) | Job::Install(wanted), Outcome::Failed(why)) => {
+        (Job::Vet(wanted) | Job::Install(wanted, _), Outcome::Failed(why)) => {
             set.versions.refuse(now, wanted.source, why, true);
         }
-        (Job::Install(wanted), Outcome::Interrupted(why)) => {
+        (Job::Install(wanted, _), Outcome::Interrupted(why)) => {
             set.versions.refuse(now, wanted.source, why, true);
             set.versions.note_interruption();
         }
@@ -45,7 +45,7 @@ pub(super) fn apply(set: &mut Set, now: Time, outcome: Outcome) {
             } else {
                 RECHECK_DELAY
             };
-            set.agenda.note_spare_check(has_passed, now + pause);
+            set.agenda.spare_check = Some((has_passed, now + pause));
         }
         (Job::Shelve(Task::Identify(revision, _)), Outcome::Identified(digest)) => {
             set.follower.note_identified(revision, digest)
@@ -66,7 +66,7 @@ fn inspected(set: &mut Set, now: Time, inspection: Inspection, is_regular: bool)
         set.agenda.repeat_spare_check(now + RECHECK_DELAY);
     }
     if is_regular {
-        set.agenda.note_inspection(now);
+        set.agenda.inspected_at = Some(now);
     }
 }
 

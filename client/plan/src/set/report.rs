@@ -103,7 +103,7 @@ impl Report {
             health: health(set),
             lacks_proof: proven == 0 && set.works() && !can_be_proven,
             unpublished: set.edits.unpublished().cloned(),
-            is_tried: set.agenda.is_tried(),
+            is_tried: set.agenda.is_tried,
             problem,
             waits_for,
             progress,

@@ -16,7 +16,7 @@ use std::time::Duration;
 use holdfast_proto::Backoff;
 use serde::{Deserialize, Serialize};
 
-use super::{Digest, Files, probation::PROOF_TIME};
+use super::{Digest, Files, Shared, StepBack, probation::PROOF_TIME};
 use crate::{
     Time,
     time::{Clock, Retry},
@@ -127,12 +127,6 @@ impl Case {
 }
 
 impl Search {
-    /// The search of another node, which has come to these files.
-    pub(super) fn continued(mut case: Case, files: Digest) -> Self {
-        case.states.push(files);
-        Self::Searching(case, files)
-    }
-
     /// The case, and the files that belong on the disk for it.
     pub(super) fn open(&self) -> Option<(&Case, Digest)> {
         match self {
@@ -169,13 +163,12 @@ impl Search {
 
     /// `states` are the installed files, which have failed, and the kept ones before them. An open case continues.
     pub(super) fn begin(&mut self, new: Case, mut states: Vec<Digest>, lasted: Duration) {
-        let (installed, symptom) = (new.suspect, new.symptom);
+        let installed = new.suspect;
         let earlier = self.case().cloned().unwrap_or(new);
         if earlier.symptom == Symptom::Harmless && earlier.suspect != installed {
             states.insert(0, earlier.suspect);
         }
         let case = Case {
-            symptom,
             states,
             lasted,
             is_without_edits: false,
@@ -274,6 +267,23 @@ impl Search {
         }
     }
 
+    /// The case is obsolete: the store has other files, the suspect works on another node, or nothing can take its place.
+    pub(super) fn dismiss(&mut self) {
+        *self = Self::Settled;
+    }
+
+    /// The node that runs the service has gone back from `suspect` to `used`.
+    pub(super) fn adopt(&mut self, shared: &Shared, suspect: Digest, used: Digest) {
+        let own = self.case().filter(|it| it.suspect == suspect);
+        let why = own.map_or(FAILED_ELSEWHERE, |it| &it.why).to_owned();
+        let mut case = Case::new(suspect, shared.rejected, Symptom::Service, why);
+        case.states.push(used);
+        *self = match shared.step_back {
+            StepBack::Unconfirmed => Self::Searching(case, used),
+            StepBack::First | StepBack::Second => Self::Rejected(case, used),
+        };
+    }
+
     /// Gives rejected files another try.
     pub(super) fn retry(&mut self) {
         if let Self::Rejected(case, instead) = self {
@@ -295,6 +305,8 @@ impl Search {
     }
 }
 
+const FAILED_ELSEWHERE: &str =
+    "the last good files were restored, because the service failed on the active node";
 /// Each attempt runs the hook twice.
 const ATTEMPT_BACKOFF: Backoff = Backoff::from_millis(2_000, 600_000);
 const SEARCH_BACKOFF: Backoff = Backoff::from_millis(5_000, 300_000);

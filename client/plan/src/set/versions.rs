@@ -145,7 +145,7 @@ impl Versions {
             installed.extend(&files, before);
             self.unkept.get_or_insert(Label::Change);
             if is_current && !self.is_suspect(files.digest) {
-                self.search = Search::Settled;
+                self.search.dismiss();
             }
         }
     }
@@ -187,7 +187,7 @@ impl Versions {
             self.newest.note_installed();
         }
         if self.is_change(&wanted) {
-            self.search = Search::Settled;
+            self.search.dismiss();
         }
     }
 
@@ -251,7 +251,7 @@ impl Versions {
         let is_kept = self.usable().any(|it| it.files.digest == files);
         let is_in_place = self.is_suspect(files) && !self.is_stepping();
         if !is_kept && !is_in_place && files != newest {
-            self.search = Search::Settled;
+            self.search.dismiss();
         }
     }
 
@@ -327,7 +327,7 @@ impl Versions {
 
     fn void_shelf(&mut self) {
         self.is_shelf_void = true;
-        self.search = Search::Settled;
+        self.search.dismiss();
     }
 }
 
