@@ -54,3 +54,22 @@ impl fmt::Debug for Digest {
         f.write_str(&hex::encode(&self.0[..4]))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_range_of_revisions_grows_unless_other_files_came_between() {
+        let at = |revision| Files {
+            since: revision,
+            revision,
+            ..Files::default()
+        };
+        for (between, is_unbroken) in [(Digest::default(), true), (Digest([1; 32]), false)] {
+            let mut files = at(10);
+            files.extend(&at(12), Some(between));
+            assert_eq!([11, 12].map(|it| files.are_of(it)), [is_unbroken, true]);
+        }
+    }
+}

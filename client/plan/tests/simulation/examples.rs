@@ -323,3 +323,11 @@ fn the_second_try_waits_for_the_end_of_a_pause() {
     cluster::record(&mut story.world, 0, &Event::Resume);
     assert_eq!(story.wait(60.0).starts(), "n3:4 n3:2");
 }
+
+#[test]
+fn a_rollback_to_the_files_that_a_search_tries_ends_the_search() {
+    let mut story = Story::begin(local());
+    story.push(Flaw::None).kill().wait(100.0).kill().wait(10.0);
+    actions::rollback(&mut story.world, 0);
+    assert_eq!(story.wait(10.0).save(0).stored(), 5);
+}

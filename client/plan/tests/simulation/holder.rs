@@ -183,3 +183,39 @@ fn files_that_two_services_share_are_proven_only_when_both_have_started_with_the
     process::end(&mut story.world, 0, 1);
     assert_eq!(story.wait(700.0).shelf(0), [4]);
 }
+
+#[test]
+fn the_target_of_a_move_gets_its_restarts_if_the_service_cannot_return() {
+    let mut story = Story::begin(failover());
+    story
+        .world
+        .tell_service(0, 0, Event::Setup(Some(String::new())));
+    faults::fail_one_start(&mut story.world, 2);
+    faults::move_service(&mut story.world, 1);
+    assert_eq!(story.wait(5.0).starts(), "n3:2 n3:2");
+}
+
+#[test]
+fn a_last_save_that_fails_the_check_does_not_delay_a_move_and_becomes_a_copy() {
+    let mut story = Story::begin(Setup {
+        check: Check::Plain,
+        ..failover()
+    });
+    let typo = story.world.content(Flaw::Typo);
+    story.world.write(0, SITE, Some(typo));
+    faults::move_service(&mut story.world, 0);
+    assert_eq!(story.wait(2.0).starts(), "n2:2");
+    assert_eq!(story.wait(70.0).world.nodes[0].copies, [typo]);
+}
+
+#[test]
+fn if_no_spare_is_ready_one_takes_over_without_its_edits() {
+    let mut story = Story::begin(failover());
+    let edit = story.world.content(Flaw::None);
+    for spare in [1, 2] {
+        story.world.write(spare, SITE, Some(edit));
+    }
+    story.wait(5.0).world.tell_service(0, 0, Event::Shutdown);
+    assert_eq!(story.wait(5.0).starts(), "n2:2");
+    assert_eq!(story.world.nodes[1].copies, [edit]);
+}

@@ -3,23 +3,29 @@
 //! Each seed gives a `setup` and a history of `actions`. The `properties` are checked throughout. A failure prints its seed and its
 //! history; `HOLDFAST_SEED=SEED` repeats it with every event and effect.
 //!
-//! `examples` and `holder` are histories that are written by hand. `one_set` drives a single set without a cluster.
+//! `examples` and `holder` are histories that are written by hand. `one_set`, `one_service`, `edits`, `passive` and
+//! `crashes` drive one node without a cluster, on the `rig`.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod actions;
 mod certificate;
 mod cluster;
+mod crashes;
+mod edits;
 mod examples;
 mod faults;
 mod files;
 mod guard;
 mod holder;
 mod innocent;
+mod one_service;
 mod one_set;
+mod passive;
 mod process;
 mod properties;
 mod rig;
+mod seat;
 mod setup;
 mod story;
 mod tasks;

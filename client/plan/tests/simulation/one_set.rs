@@ -1,48 +1,14 @@
 //! What a set does in the situations that the simulated cluster does not have.
 
 use holdfast_plan::set::{
-    Built, Edit, Event, Evidence, Health, Hook, Kind, Offer, Outcome, Packages, Peer, Progress,
-    Rules, Shared, StepBack, Stored, Task, Turns, Unit, UnitKind, Unpublished,
+    Built, Event, Evidence, Health, Hook, Offer, Outcome, Peer, Progress, Purpose, Rules, Stored,
+    Task, Turns, Unit, UnitKind,
 };
 
 use crate::{
-    rig::{Rig, built, refusal, rules},
+    rig::{Rig, app, built, certificate, refusal, refuse_reload_of_11, restarted, rules, running},
     world::seconds,
 };
-
-fn app() -> Rules {
-    Rules {
-        kind: Kind::App { captures: true },
-        ..rules()
-    }
-}
-
-fn certificate() -> Rules {
-    Rules {
-        kind: Kind::Certificate { has_probe: true },
-        ..rules()
-    }
-}
-
-fn edit(path: &str, version: u64) -> Edit {
-    Edit {
-        path: path.to_owned(),
-        version,
-        precedes_packages: false,
-        doubt: None,
-    }
-}
-
-fn running(run: u64) -> Unit {
-    Unit::Running {
-        run,
-        has_read_files: true,
-    }
-}
-
-fn refuse_reload_of_11(task: &Task, installed: u64) -> Option<Outcome> {
-    (*task == Task::Reload && installed == 11).then(refusal)
-}
 
 #[test]
 fn a_harmless_failure_is_repeated_with_growing_pauses_up_to_its_limit() {
@@ -220,6 +186,12 @@ fn a_certificate_waits_for_its_turn_is_probed_and_is_removed() {
         own: "n2".to_owned(),
         peers: vec![peer],
     });
+    let installed = Built {
+        turns: turns.clone(),
+        ..built(10)
+    };
+    rig.offer(Offer::Files(installed)).wait(1.0);
+    assert_eq!(rig.report().waits_for, None);
     assert_eq!(
         rig.offer(Offer::Files(Built { turns, ..built(11) }))
             .wait(299.0),
@@ -257,11 +229,7 @@ fn an_ending_agent_aborts_a_probe_completes_a_restart_and_begins_no_change() {
     );
     assert!(!rig.planner.is_busy());
 
-    let mut rig = Rig::new(Rules {
-        hook: Hook::Restart,
-        unit: Some(UnitKind::Local),
-        ..rules()
-    });
+    let mut rig = Rig::new(restarted());
     rig.hangs = |task| *task == Task::Stop;
     rig.push(11).wait(1.0);
     rig.handle(holdfast_plan::Event::Ending)
@@ -283,11 +251,7 @@ fn a_closed_set_says_why_and_does_nothing() {
 
 #[test]
 fn a_start_that_the_unit_refuses_is_a_failure() {
-    let mut rig = Rig::new(Rules {
-        hook: Hook::Restart,
-        unit: Some(UnitKind::Local),
-        ..rules()
-    });
+    let mut rig = Rig::new(restarted());
     rig.answer = |task, installed| (*task == Task::Start && installed == 11).then(refusal);
     let tasks = rig.push(11).wait(900.0).replace("Stop, Reinstall, ", "");
     assert_eq!(
@@ -343,100 +307,42 @@ fn a_start_excuses_failed_checks_and_a_stop_is_no_failure() {
 }
 
 #[test]
-fn a_passive_node_follows_the_active_one_and_completes_its_search() {
+fn the_command_of_an_app_may_restart_it_and_so_excuses_failed_checks() {
     let mut rig = Rig::new(Rules {
-        unit: Some(UnitKind::Clustered),
+        health_interval: Some(seconds(1.0)),
         ..app()
     });
-    rig.observation.unit = Some(Unit::Stopped);
-    assert_eq!(rig.push(13).wait(5.0), "Change 13, Reinstall");
-    assert!(rig.report().is_spare);
-    let shared = Shared {
-        proven: 11,
-        is_proven_by_start: true,
-        running: 12,
-        rejected: 13,
-        step_back: StepBack::Unconfirmed,
-        ..Shared::default()
-    };
-    assert_eq!(
-        rig.tell(Event::Shared(shared)).wait(5.0),
-        "Follow 12, Reinstall"
-    );
-    assert_eq!(rig.report().proven, 11);
-    rig.observation.unit = Some(running(1));
-    rig.tell(Event::Shared(Shared::default()));
-    assert_eq!(rig.wait(5.0), "Advance 13, Stop, Reinstall, Start");
-    assert_eq!((rig.report().problem, rig.kept()), (None, vec![11, 12, 13]));
+    rig.push(11).wait(0.2);
+    rig.observation.health = Some(Err("ill".to_owned()));
+    assert_eq!(rig.wait(30.0), "");
+    assert_eq!(rig.report().health, Some(Health::Unchecked));
+    assert_eq!(rig.report().evidence, Some(Evidence::Signalled));
 }
 
 #[test]
-fn saves_are_checked_and_published_when_they_have_settled() {
-    let mut rig = Rig::new(Rules {
-        has_check: true,
-        ..app()
-    });
-    rig.inspection.edits = vec![edit("a", 0)];
-    assert_eq!(rig.tell(Event::Touched).wait(0.2), "");
-    assert_eq!(rig.wait(0.1), "Check, Publish a");
-    rig.wait(30.0);
-    // A file that never rests holds the others back for five seconds.
-    let published = (0..100).find_map(|version| {
-        rig.inspection.edits = vec![edit("a", version), edit("b", 0)];
-        let tasks = rig.tell(Event::Touched).wait(0.1);
-        (!tasks.is_empty()).then_some((version, tasks))
-    });
-    assert_eq!(published, Some((50, "Check, Publish b".to_owned())));
-}
-
-#[test]
-fn the_report_says_why_edits_are_not_published() {
-    let after = |rules, prepare: fn(&mut Rig)| {
-        let mut rig = Rig::new(rules);
-        rig.inspection.edits = vec![edit("a", 0)];
-        prepare(&mut rig);
-        rig.tell(Event::Touched).wait(5.0);
-        rig.report().unpublished.unwrap()
-    };
-    let (paths, no) = (|| vec!["a".to_owned()], || "no".to_owned());
-    let kind = Kind::App { captures: false };
-    assert_eq!(
-        after(Rules { kind, ..app() }, |_| {}),
-        Unpublished::NotPushed(paths())
-    );
-    let doubtful = after(app(), |rig| {
-        rig.inspection.edits[0].doubt = Some("no".to_owned())
-    });
-    assert_eq!(doubtful, Unpublished::Refused(no()));
-    for has_check in [false, true] {
-        let refused = after(Rules { has_check, ..app() }, |rig| {
-            rig.answer =
-                |task, _| matches!(task, Task::Check { .. } | Task::Publish(_)).then(refusal);
-        });
-        assert_eq!(refused, Unpublished::Refused(no()));
+fn a_unit_is_watched_closely_only_for_ten_minutes() {
+    let mut rig = Rig::new(restarted());
+    for per_minute in [30, 2] {
+        rig.observations = 0;
+        rig.wait(60.0);
+        assert_eq!(rig.observations, per_minute);
+        rig.wait(600.0);
     }
-    let failed = after(app(), |rig| {
-        rig.answer =
-            |task, _| matches!(task, Task::Publish(_)).then(|| Outcome::Failed("no".to_owned()));
-    });
-    assert_eq!(failed, Unpublished::Delayed(paths(), no()));
-    let packaged = after(app(), |rig| {
-        rig.inspection.packages = Packages::Idle(1);
-        rig.inspection.edits[0].precedes_packages = true;
-    });
-    assert_eq!(packaged, Unpublished::Packaged(paths()));
 }
 
 #[test]
-fn saves_that_answer_reloads_end_after_three_rounds() {
-    let mut rig = Rig::new(app());
-    rig.written.echoes = 2;
-    assert_eq!(rig.push(11).wait(1.0), "Change 11, Reload");
-    rig.inspection.edits = vec![edit("a", 0)];
-    assert_eq!(rig.tell(Event::Touched).wait(1.0), "Publish a as echo 3");
-    rig.written.echoes = 3;
-    assert_eq!(rig.push(12).wait(1.0), "Change 12");
-    rig.written.was_in_place = true;
-    rig.written.echoes = 0;
-    assert_eq!(rig.push(13).wait(1.0), "Change 13");
+fn a_failed_start_is_reported_before_its_second_try() {
+    let mut rig = Rig::new(restarted());
+    rig.answer = |task, installed| (*task == Task::Start && installed == 11).then(refusal);
+    rig.hangs = |task| matches!(task, Task::Install(_, Purpose::Advance));
+    rig.push(11).wait(10.0);
+    assert!(rig.planner.is_busy() && rig.report().problem.is_some());
+}
+
+#[test]
+fn an_ending_agent_does_not_wait_for_the_store() {
+    let mut rig = Rig::new(rules());
+    rig.hangs = |task| *task == Task::Build;
+    rig.push(11).wait(1.0);
+    assert_eq!(rig.handle(holdfast_plan::Event::Ending).wait(0.0), "Abort");
 }

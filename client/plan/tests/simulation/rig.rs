@@ -2,16 +2,21 @@
 
 use std::collections::VecDeque;
 
+use holdfast_model::service::Service;
 use holdfast_plan::{
-    Effect, Event, Planner, Time,
+    Effect, Event, Planner, Time, service,
     set::{
-        self, Built, Files, Hook, Inspection, Kind, Observation, Offer, Opened, Origin, Outcome,
-        Report, Rules, SLOTS, Source, Stored, Task, Written,
+        self, Built, Edit, Files, Hook, Inspection, Kind, Load, Memory, Observation, Offer, Opened,
+        Origin, Outcome, Report, Rules, SLOTS, Source, Stored, Task, Unit, UnitKind, Written,
     },
 };
 use holdfast_proto::Backoff;
 
-use crate::{files::digest, world::seconds};
+use crate::{
+    files::digest,
+    seat::{self, Seat},
+    world::seconds,
+};
 
 pub(crate) struct Rig {
     pub(crate) planner: Planner,
@@ -23,6 +28,11 @@ pub(crate) struct Rig {
     /// Such a task runs until it is aborted.
     pub(crate) hangs: fn(&Task) -> bool,
     pub(crate) shelf: [Stored; SLOTS],
+    pub(crate) seat: Seat,
+    /// How often the unit and the health were observed.
+    pub(crate) observations: u32,
+    rules: Rules,
+    memory: Memory,
     offer: Offer,
     installed: Files,
     now: Time,
@@ -44,6 +54,48 @@ pub(crate) fn rules() -> Rules {
         backoff: Backoff::from_millis(1_000, 60_000),
         settle: seconds(0.1),
         inspect: seconds(30.0),
+    }
+}
+
+pub(crate) fn app() -> Rules {
+    Rules {
+        kind: Kind::App { captures: true },
+        ..rules()
+    }
+}
+
+pub(crate) fn certificate() -> Rules {
+    Rules {
+        kind: Kind::Certificate { has_probe: true },
+        ..rules()
+    }
+}
+
+pub(crate) fn edit(path: &str, version: u64) -> Edit {
+    Edit {
+        path: path.to_owned(),
+        version,
+        precedes_packages: false,
+        doubt: None,
+    }
+}
+
+pub(crate) fn running(run: u64) -> Unit {
+    Unit::Running {
+        run,
+        has_read_files: true,
+    }
+}
+
+pub(crate) fn refuse_reload_of_11(task: &Task, installed: u64) -> Option<Outcome> {
+    (*task == Task::Reload && installed == 11).then(refusal)
+}
+
+pub(crate) fn restarted() -> Rules {
+    Rules {
+        hook: Hook::Restart,
+        unit: Some(UnitKind::Local),
+        ..rules()
     }
 }
 
@@ -70,7 +122,11 @@ impl Rig {
     /// Revision 10 is installed.
     pub(crate) fn new(rules: Rules) -> Self {
         let mut this = Self {
-            planner: Planner::new(vec![rules], Vec::new()),
+            planner: planner(&rules),
+            seat: Seat::new(),
+            observations: 0,
+            rules,
+            memory: Memory::default(),
             inspection: Inspection::default(),
             observation: Observation::default(),
             written: Written::default(),
@@ -84,6 +140,26 @@ impl Rig {
         };
         this.tell(set::Event::Opened(Opened::default())).wait(20.0);
         this
+    }
+
+    /// The agent is killed, and the next one opens what it has saved. No task hangs any longer.
+    pub(crate) fn crash(&mut self) -> &mut Self {
+        self.planner = planner(&self.rules);
+        self.hangs = |_| false;
+        self.tell(set::Event::Opened(Opened {
+            memory: self.memory.clone(),
+            installed: Some(self.installed),
+            asks_restart: self.written.asks_restart,
+        }))
+    }
+
+    pub(crate) fn tell_service(&mut self, event: service::Event) -> &mut Self {
+        self.handle(Event::Service(0, event))
+    }
+
+    pub(crate) fn change_record(&mut self, change: impl FnOnce(&mut Service)) -> &mut Self {
+        change(&mut self.seat.record);
+        self.tell_service(self.seat.view(self.now))
     }
 
     pub(crate) fn offer(&mut self, offer: Offer) -> &mut Self {
@@ -132,8 +208,15 @@ impl Rig {
                 return self;
             };
             for effect in self.planner.handle(self.now, event) {
-                if let Effect::Set(_, effect) = effect {
-                    events.extend(self.execute(effect).into_iter().map(|it| Event::Set(0, it)));
+                match effect {
+                    Effect::Set(_, effect) => {
+                        events.extend(self.execute(effect).into_iter().map(|it| Event::Set(0, it)));
+                    }
+                    Effect::Service(_, effect) => {
+                        self.log.extend(seat::describe(&effect));
+                        let answer = self.seat.execute(self.now, &effect);
+                        events.extend(answer.map(|it| Event::Service(0, it)));
+                    }
                 }
             }
         }
@@ -156,8 +239,15 @@ impl Rig {
                 self.log.push("Abort".to_owned());
                 vec![set::Event::Done(Outcome::Aborted)]
             }
-            set::Effect::Observe => vec![set::Event::Observed(self.observation.clone())],
-            set::Effect::Run(_) | set::Effect::Save(_) | set::Effect::Log(_) => Vec::new(),
+            set::Effect::Observe => {
+                self.observations += 1;
+                vec![set::Event::Observed(self.observation.clone())]
+            }
+            set::Effect::Save(memory) => {
+                self.memory = memory;
+                Vec::new()
+            }
+            set::Effect::Run(_) | set::Effect::Log(_) => Vec::new(),
         }
     }
 
@@ -173,9 +263,13 @@ impl Rig {
             Task::Check { .. } => "Check".to_owned(),
             Task::Publish(it) => {
                 let echoes = it.echoes.map(|count| format!(" as echo {count}"));
+                let replaced = it
+                    .instead_of
+                    .map(|revision| format!(" instead of {revision}"));
                 format!(
-                    "Publish {}{}",
+                    "Publish {}{}{}",
                     it.paths.join(" "),
+                    replaced.unwrap_or_default(),
                     echoes.unwrap_or_default()
                 )
             }
@@ -191,13 +285,19 @@ impl Rig {
             Task::Install(source, _) => {
                 self.installed = self.files(*source);
                 self.inspection.damage = None;
+                if self.memory.load != Load::Restarting {
+                    self.memory.load = Load::Pending;
+                }
                 return Outcome::Installed(self.written);
             }
             Task::Keep(slot, Origin::Installed) => {
                 self.shelf[*slot] = Stored::Files(self.installed)
             }
-            Task::Keep(slot, Origin::History(revision, _)) => {
-                self.shelf[*slot] = Stored::Files(built(*revision).files)
+            Task::Keep(slot, Origin::History(revision, templates)) => {
+                self.shelf[*slot] = Stored::Files(Files {
+                    templates: *templates,
+                    ..built(*revision).files
+                })
             }
             Task::Discard(slot) => self.shelf[*slot] = Stored::Empty,
             Task::Publish(publication) => self
@@ -216,4 +316,10 @@ impl Rig {
             _ => panic!("{source:?} has no files"),
         }
     }
+}
+
+/// A set that names a service gets one with failover.
+fn planner(rules: &Rules) -> Planner {
+    let service = rules.service.map(|_| seat::rules());
+    Planner::new(vec![rules.clone()], Vec::from_iter(service))
 }
