@@ -232,24 +232,44 @@ impl RecoveryKey {
         {
             return Ok(key);
         }
-        let mut shares: Vec<_> = texts.iter().copied().map(Share::parse).zip(0..).collect();
-        // The first share decides which others fit, so the most frequent kind comes first.
-        let kind = |share: &Result<Share, _>| share.as_ref().ok().map(|it| (it.set(), it.split()));
-        let kinds: Vec<_> = shares.iter().map(|(share, _)| kind(share)).collect();
-        shares.sort_by_key(|(share, _)| kinds.iter().filter(|it| **it != kind(share)).count());
-        let mut collector = ShareCollector::default();
-        let mut positions = Vec::new();
-        for (share, position) in shares {
-            match share.map_err(Into::into).and_then(|it| collector.add(it)) {
-                Ok(_) => positions.push(position),
-                Err(why) => leave_out(position, why),
+        let shares = (0..texts.len()).filter(|position| Share::parse(texts[*position]).is_ok());
+        let suspects = [None].into_iter().chain(shares.map(Some));
+        let mut attempts = suspects.map(|suspect| Attempt::without(texts, suspect));
+        let success = attempts.find(|attempt| attempt.key.is_ok());
+        let attempt = success.unwrap_or_else(|| Attempt::without(texts, None));
+        for (position, why) in attempt.left_out {
+            leave_out(position, why);
+        }
+        attempt.key
+    }
+
+    /// Like [`Self::of_texts`], for a prompt. It asks until enough entries are good, or one is empty, and gives each warning once.
+    /// `ask` gets the number of missing shares, if that is known, and its error is the outer one.
+    pub fn of_entries<E>(
+        mut ask: impl FnMut(Option<u8>) -> Result<Zeroizing<Vec<u8>>, E>,
+        mut warn: impl FnMut(&str),
+    ) -> Result<Result<Self, RecoveryError>, E> {
+        let (mut entries, mut warnings) = (Vec::new(), BTreeSet::new());
+        let mut missing = None;
+        loop {
+            entries.push(ask(missing)?);
+            let texts = entries.iter().map(|it| str::from_utf8(it.trim_ascii()));
+            let texts = Vec::from_iter(texts.map(Result::unwrap_or_default));
+            let key = Self::of_texts(&texts, |position, why| {
+                let warning = format!("entry {} is left out: {why}", position + 1);
+                if !texts[position].is_empty() && warnings.insert(warning.clone()) {
+                    warn(&warning);
+                }
+            });
+            match key {
+                Ok(_) => return Ok(key),
+                Err(_) if texts.ends_with(&[""]) => return Ok(key),
+                // A recovery secret counts only as the first entry.
+                Err(RecoveryError::NoShares) => (entries, warnings) = Default::default(),
+                Err(RecoveryError::TooFew { have, threshold }) => missing = Some(threshold - have),
+                Err(why) => warn(&why.to_string()),
             }
         }
-        collector.key().or_else(|error| {
-            let (place, key) = collector.key_without_one().ok_or(error)?;
-            leave_out(positions[place], RecoveryError::Forged);
-            Ok(key)
-        })
     }
 
     /// The public key.
@@ -320,20 +340,6 @@ impl ShareCollector {
 
     /// Combines the shares, and verifies the key.
     pub fn combine(self) -> Result<RecoveryKey, RecoveryError> {
-        self.key()
-    }
-
-    /// The place of the share without which the others yield their key, and that key.
-    fn key_without_one(&mut self) -> Option<(usize, RecoveryKey)> {
-        (0..self.0.len()).find_map(|place| {
-            let suspect = self.0.remove(place);
-            let key = self.key();
-            self.0.insert(place, suspect);
-            Some((place, key.ok()?))
-        })
-    }
-
-    fn key(&self) -> Result<RecoveryKey, RecoveryError> {
         let first = self.0.first().ok_or(RecoveryError::NoShares)?;
         let (set, threshold) = (first.set(), first.split().threshold);
         if self.count() < threshold {
@@ -353,6 +359,36 @@ impl ShareCollector {
 
     fn count(&self) -> u8 {
         u8::try_from(self.0.len()).expect("indices are distinct and at most 16")
+    }
+}
+
+/// The result of combining the texts that fit each other.
+struct Attempt {
+    key: Result<RecoveryKey, RecoveryError>,
+    /// The position and the fault of each other text.
+    left_out: Vec<(usize, RecoveryError)>,
+}
+
+impl Attempt {
+    /// Treats the text at the position `suspect` as forged.
+    fn without(texts: &[&str], suspect: Option<usize>) -> Self {
+        let mut shares: Vec<_> = texts.iter().copied().map(Share::parse).zip(0..).collect();
+        // The first share decides which others fit, so the most frequent kind comes first.
+        let kind = |share: &Result<Share, _>| share.as_ref().ok().map(|it| (it.set(), it.split()));
+        let kinds: Vec<_> = shares.iter().map(|(share, _)| kind(share)).collect();
+        shares
+            .sort_by_cached_key(|(share, _)| kinds.iter().filter(|it| **it != kind(share)).count());
+        let mut collector = ShareCollector::default();
+        let mut left_out = Vec::new();
+        for (share, position) in shares {
+            if suspect == Some(position) {
+                left_out.push((position, RecoveryError::Forged));
+            } else if let Err(why) = share.map_err(Into::into).and_then(|it| collector.add(it)) {
+                left_out.push((position, why));
+            }
+        }
+        let key = collector.combine();
+        Self { key, left_out }
     }
 }
 

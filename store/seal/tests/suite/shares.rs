@@ -94,6 +94,40 @@ fn a_wrong_share_is_named_and_the_good_ones_are_used() {
 }
 
 #[test]
+fn a_prompt_survives_wrong_entries_and_names_each_once() {
+    let typed = |entries: &[&str]| {
+        let (mut entries, mut warnings) = (entries.iter(), Vec::new());
+        let ask = |_| {
+            entries
+                .next()
+                .map(|it| it.as_bytes().to_vec().into())
+                .ok_or("it asks for more")
+        };
+        let key = RecoveryKey::of_entries(ask, |warning| warnings.push(warning[..7].to_owned()));
+        (key.unwrap().map(|key| key.set()), warnings.join(", "))
+    };
+    let (key, shares) = split(3, 2);
+    let (_, others) = RecoveryKey::split_new(&mut Seeded::new(3), Split::new(3, 2).unwrap());
+    let [one, two, foreign] = [&shares[0], &shares[1], &others[2]].map(text);
+    assert_eq!(
+        typed(&[&one, &foreign, &two[..40], &two]),
+        (Ok(key.set()), "entry 2, entry 3".to_owned())
+    );
+    assert_eq!(typed(&[&foreign, &one, &two]).0, Ok(key.set()));
+    let forged_two = text(&relabel(&others[1], key.set()));
+    assert_eq!(typed(&[&forged_two, &two, &one]).0, Ok(key.set()));
+    let too_few = RecoveryError::TooFew {
+        have: 1,
+        threshold: 2,
+    };
+    assert_eq!(typed(&[&one, ""]), (Err(too_few), String::new()));
+
+    let secret = "a line that is long enough for a recovery secret";
+    let set = RecoveryKey::of_secret(secret).unwrap().set();
+    assert_eq!(typed(&["a typo", secret]), (Ok(set), "entry 1".to_owned()));
+}
+
+#[test]
 fn invalid_numbers_of_shares_are_refused() {
     for (shares, threshold) in [(0, 0), (1, 0), (2, 1), (16, 1), (2, 3), (17, 2), (1, 2)] {
         let refused = Split::new(shares, threshold).unwrap_err();

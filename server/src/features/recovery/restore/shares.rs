@@ -89,24 +89,18 @@ impl Holder {
     /// Of shares that are typed, without showing them. It asks until enough are good, or the line is empty.
     #[cfg(feature = "programs")]
     pub fn of_typed_shares() -> Result<Self, HolderError> {
-        let mut texts = zeroize::Zeroizing::new(Vec::<String>::new());
-        loop {
-            let number = texts.len() + 1;
+        let mut number = 0;
+        let ask = |missing: Option<u8>| {
+            number = missing.map_or(1, |_| number + 1);
             let typed = rpassword::prompt_password(format!("Recovery share {number}: "));
-            let typed = typed.map_err(|source| HolderError::Read {
-                from: "the terminal".to_owned(),
-                source,
-            })?;
-            texts.push(typed);
-            let all = Vec::from_iter(texts.iter().map(|text| text.trim()));
-            let warn = |at, why| anstream::eprintln!("entry {} is left out: {why}", at + 1);
-            match RecoveryKey::of_texts(&all, warn) {
-                // A recovery secret counts only as the first entry.
-                Err(RecoveryError::NoShares) if all != [""] => texts.clear(),
-                Err(why) if !all.ends_with(&[""]) => anstream::eprintln!("{why}"),
-                key => return Ok(Self::Recovery(key?)),
-            }
-        }
+            typed.map(|text| text.into_bytes().into())
+        };
+        let key = RecoveryKey::of_entries(ask, |warning| anstream::eprintln!("{warning}"));
+        let key = key.map_err(|source| HolderError::Read {
+            from: "the terminal".to_owned(),
+            source,
+        })?;
+        Ok(Self::Recovery(key?))
     }
 
     /// From the folder of a former member. The folder is locked meanwhile, so the node cannot run.

@@ -8,7 +8,7 @@ use std::{
 };
 
 use holdfast_client::guarded_fs;
-use holdfast_seal::{RecoveryError, RecoveryKey, SetId, Share, Split};
+use holdfast_seal::{RecoveryKey, SetId, Share, Split};
 use zeroize::Zeroizing;
 
 use crate::{
@@ -107,28 +107,12 @@ pub(super) fn combine_files(
 
 /// Asks for shares without echo, until enough are good or the line is empty.
 pub(super) fn combine_typed(prompt: Prompt, split: Split) -> Result<RecoveryKey, CommandError> {
-    let mut lines = Vec::new();
-    let mut missing = split.threshold();
-    loop {
-        let question = match missing {
-            1 => "Last share (not shown): ".to_owned(),
-            missing => format!("Share, {missing} more needed (not shown): "),
-        };
-        lines.push(prompt.ask_secret(&question)?);
-        let texts = lines.iter().map(|line| str::from_utf8(line));
-        let texts = Vec::from_iter(texts.map(Result::unwrap_or_default));
-        let warn = |at, why| drop(prompt.print(&format!("entry {} is left out: {why}", at + 1)));
-        match RecoveryKey::of_texts(&texts, warn) {
-            Ok(key) => return Ok(key),
-            Err(why) if texts.ends_with(&[""]) => {
-                return Err(CommandError::failed(not_verified(why)));
-            }
-            // A recovery secret counts only as the first entry.
-            Err(RecoveryError::NoShares) => lines.clear(),
-            Err(RecoveryError::TooFew { have, threshold }) => missing = threshold - have,
-            Err(why) => prompt.print(&why.to_string())?,
-        }
-    }
+    let ask = |missing: Option<u8>| match missing.unwrap_or(split.threshold()) {
+        1 => prompt.ask_secret("Last share (not shown): "),
+        missing => prompt.ask_secret(&format!("Share, {missing} more needed (not shown): ")),
+    };
+    RecoveryKey::of_entries(ask, |warning| drop(prompt.print(warning)))?
+        .map_err(|why| CommandError::failed(not_verified(why)))
 }
 
 fn not_verified(why: impl std::fmt::Display) -> String {
