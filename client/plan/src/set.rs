@@ -235,7 +235,9 @@ impl Set {
 
     /// A spare takes over although it has edits.
     pub(crate) fn set_edits_aside(&mut self) {
-        self.edits.set_aside();
+        if self.edits.set_aside() {
+            self.edits.expect_search();
+        }
     }
 
     /// The service has stopped for a move.

@@ -125,9 +125,8 @@ impl Journal {
         if let Load::Done(evidence) = memory.load {
             record.note_load(evidence.is_acceptance());
         }
-        if !memory.edits.are_aside {
-            record.aside.clear();
-        }
+        let returning = &memory.edits.returning;
+        record.aside.retain(|path, _| returning.contains(path));
         record.memory = memory;
         self.problem = self.save().await.err();
     }

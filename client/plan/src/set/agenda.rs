@@ -4,7 +4,7 @@
 
 use super::{
     Activity, Digest, Effect, Label, Publication, Purpose, Role, Search, Set, Source, StepBack,
-    Task, UnitKind, Wanted,
+    Symptom, Task, UnitKind, Wanted,
 };
 use crate::{Time, time::Clock};
 
@@ -210,7 +210,11 @@ fn change(set: &mut Set, clock: &Clock) -> Option<Job> {
         if set.edits.awaits_listing() {
             return Some(inspect(set, clock, false));
         }
-        if let Some(task) = set.edits.take_move() {
+        // Rule 3: the service would write the settings of the last try over edits that return before its stop.
+        let will_stop = set.versions.search.symptom() == Some(Symptom::Service)
+            && set.rules.can_restart()
+            && set.uptake.loading.is_before_start();
+        if let Some(task) = set.edits.take_move(!will_stop) {
             return Some(Job::Edit(task));
         }
     }
@@ -263,8 +267,8 @@ fn needs_vetting(set: &Set, wanted: &Wanted) -> bool {
 }
 
 fn load(set: &mut Set, clock: &Clock) -> Option<Job> {
-    // The files may have been edited during their check, and the service would then load others than it seems.
-    if set.uptake.loading.is_checked() && set.edits.is_inspection_due(clock) {
+    // The files may have been edited during their check or the stop, and the service would then load others than it seems.
+    if set.uptake.loading.is_about_to_load() && set.edits.is_inspection_due(clock) {
         return Some(inspect(set, clock, false));
     }
     // A restart that was interrupted must end even if the files are damaged.
@@ -342,7 +346,8 @@ fn is_in_the_way(set: &Set, clock: &Clock, job: &Job) -> bool {
     );
     let goes_back = set.versions.is_stepping() && set.wanted(clock).is_some();
     match job {
-        Job::Build => goes_back || is_held_back(set),
+        // Nothing is installed before the first build, which also reads the shelf.
+        Job::Build => (goes_back && !set.versions.newest.is_unknown()) || is_held_back(set),
         Job::Load(Task::Probe) => is_down || goes_back || set.usage.is_ending,
         Job::Load(Task::Check { .. } | Task::Reload) => is_down || goes_back,
         Job::Vet(wanted) => set

@@ -76,8 +76,8 @@ pub struct EditMemory {
     pub package_run: Option<u64>,
     /// Whether the edits were made while another node ran the service, so that they are no saves.
     pub are_made_on_spare: bool,
-    /// Whether edits are set aside that return if the service also fails without them.
-    pub are_aside: bool,
+    /// The edits that return after they were set aside, if the service also fails without them.
+    pub returning: BTreeSet<String>,
 }
 
 /// Why edits are not in the store.
@@ -224,7 +224,7 @@ impl Edits {
                 self.note_installed(now, self.exist());
             }
             _ => {
-                self.memory.are_aside = false;
+                self.memory.returning.clear();
                 self.note_installed(now, true);
             }
         }
@@ -258,7 +258,7 @@ impl Edits {
                 edit,
             });
         }
-        if !self.memory.are_aside {
+        if self.memory.returning.is_empty() {
             let found = &self.found;
             let is_found = |path: &String| found.binary_search_by(|it| it.edit.path.cmp(path));
             self.memory.packaged.retain(|path| is_found(path).is_ok());
@@ -273,18 +273,17 @@ impl Edits {
         let can = self.exist() && !self.is_package_manager_running;
         if can {
             self.order = Some(Order::SetAside);
-            self.memory.are_aside = true;
         }
         can
     }
 
-    /// The steps of a search set aside the edits that are in their way.
+    /// Only the present edits may return. What the service saves during a search builds on earlier files.
     pub(super) fn expect_search(&mut self) {
-        self.memory.are_aside |= self.exist();
+        self.memory.returning.extend(self.paths(|_| true));
     }
 
     pub(super) fn bring_back(&mut self) {
-        if self.memory.are_aside {
+        if !self.memory.returning.is_empty() {
             self.order = Some(Order::BringBack);
         }
     }
@@ -292,7 +291,7 @@ impl Edits {
     /// What was set aside stays a copy.
     pub(super) fn leave_aside(&mut self) {
         if self.order != Some(Order::SetAside) {
-            self.memory.are_aside = false;
+            self.memory.returning.clear();
             self.order.take_if(|order| *order == Order::BringBack);
         }
     }
@@ -312,11 +311,14 @@ impl Edits {
     }
 
     /// The task that sets edits aside or brings them back, if one is due.
-    pub(super) fn take_move(&mut self) -> Option<Task> {
-        match self.order.take_if(|order| *order != Order::PublishLast)? {
-            Order::SetAside => Some(Task::SetAside(self.paths(|_| true))),
-            _ => Some(Task::BringBack),
-        }
+    pub(super) fn take_move(&mut self, may_bring_back: bool) -> Option<Task> {
+        let task = match self.order? {
+            Order::SetAside => Task::SetAside(self.paths(|_| true)),
+            Order::BringBack if may_bring_back => Task::BringBack,
+            Order::BringBack | Order::PublishLast => return None,
+        };
+        self.order = None;
+        Some(task)
     }
 
     pub(super) fn skip_last_publication(&mut self) {
@@ -408,7 +410,7 @@ impl Edits {
             self.delay(now, "this node does not run the service");
             return None;
         }
-        self.memory.are_aside = false;
+        self.memory.returning.clear();
         Some(Task::SetAside(saves))
     }
 

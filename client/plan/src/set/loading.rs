@@ -109,9 +109,9 @@ impl Loading {
         !matches!(self.stage, Stage::Waiting(_) | Stage::Done(_))
     }
 
-    /// Whether the check is done, and the hook is next.
-    pub(super) fn is_checked(&self) -> bool {
-        self.stage == Stage::Hook
+    /// Whether the next task may let the service read its files.
+    pub(super) fn is_about_to_load(&self) -> bool {
+        matches!(self.stage, Stage::Hook | Stage::Start(Starter::Set))
     }
 
     pub(super) fn is_hook_due(&self) -> bool {
@@ -124,6 +124,11 @@ impl Loading {
             self.stage,
             Stage::Stop | Stage::Reinstall(_) | Stage::Start(Starter::Set)
         )
+    }
+
+    /// Whether the service may still run with the files before the installed ones.
+    pub(super) fn is_before_start(&self) -> bool {
+        self.is_hook_due() && !matches!(self.stage, Stage::Start(_))
     }
 
     pub(super) fn wants_stop(&self) -> bool {

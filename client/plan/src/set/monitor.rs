@@ -199,6 +199,11 @@ impl Monitor {
         self.is_ill() || self.ill_since.is_some()
     }
 
+    /// Whether the unit was last seen in a run in which no check has passed.
+    pub(super) fn awaits_health(&self) -> bool {
+        matches!(self.unit, Some(Unit::Running { run, .. }) if self.healthy_run != Some(run))
+    }
+
     pub(super) fn unit(&self) -> Option<Unit> {
         self.unit.clone()
     }
@@ -214,15 +219,15 @@ impl Monitor {
         self.ill_since.filter(|_| self.alarm == Alarm::Lasting)
     }
 
-    /// A failure that is not reported yet. Each search in vain doubles the time for ill health, so that a slow service starts in the end.
-    pub(super) fn failure(&self, clock: &Clock, rules: &Rules, rounds: u32) -> Option<Failure> {
+    /// A failure that is not reported yet. Each search that timed out doubles the time for ill health, so that a slow service starts in the end.
+    pub(super) fn failure(&self, clock: &Clock, rules: &Rules, timeouts: u32) -> Option<Failure> {
         let (Health::Unhealthy(why), Some(since), Alarm::Armed) =
             (&self.health, self.ill_since, self.alarm)
         else {
             return None;
         };
         let failed = || format!("the service failed: {why}");
-        let limit = rules.start_timeout * 2_u32.pow(rounds.min(MAX_DOUBLINGS));
+        let limit = rules.start_timeout * 2_u32.pow(timeouts.min(MAX_DOUBLINGS));
         match &self.unit {
             Some(Unit::Stopped) => None,
             Some(Unit::Ended { run, .. }) if self.healthy_run == Some(*run) => {

@@ -48,6 +48,13 @@ impl<'a> Suspects<'a> {
                 others.push(set);
             }
         }
+        // A set that waits joins the search of another, because both may have bad files.
+        if !sets.is_empty() {
+            let waits = |set: &Set| {
+                matches!(set.versions.search, Search::Waiting(..)) && !set.versions.is_stepping()
+            };
+            sets.extend(others.extract_if(.., |set| waits(set) && Some(rank(set)) == highest));
+        }
         Self {
             sets,
             others,
@@ -63,7 +70,8 @@ impl<'a> Suspects<'a> {
     pub(crate) fn search(mut self, now: Time) -> bool {
         let failure = self.failure;
         let (symptom, _) = failure.describe();
-        let was_alone = matches!(&self.sets[..], [set] if set.is_confirming());
+        let is_second_try = |search: &Search| matches!(search, Search::Confirming(case, _) if !case.was_tried_together);
+        let was_alone = matches!(&self.sets[..], [set] if is_second_try(&set.versions.search));
         for set in &mut self.sets {
             begin(set, failure);
         }
@@ -182,7 +190,9 @@ fn begin(set: &mut Set, failure: &Failure) {
 }
 
 fn wait(set: &mut Set, now: Time) {
-    set.versions.search.wait(now);
+    set.versions
+        .search
+        .wait(now, !set.uptake.monitor.has_ended());
     set.edits.bring_back();
     if set.versions.is_stepping() {
         set.logs

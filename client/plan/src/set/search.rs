@@ -54,6 +54,12 @@ pub struct Case {
     /// How long the service had been healthy when it failed.
     lasted: Duration,
     is_without_edits: bool,
+    /// Whether the suspect has had a try together with the rejected files of other sets.
+    #[serde(skip)]
+    pub(super) was_tried_together: bool,
+    /// How many searches have ended with a service that ran, but was not healthy in time.
+    #[serde(skip)]
+    pub(super) timeouts: u32,
     /// When to search again, or to repeat a harmless attempt.
     #[serde(skip)]
     retry: Retry,
@@ -84,6 +90,8 @@ impl Case {
             states: vec![suspect],
             lasted: Duration::ZERO,
             is_without_edits: false,
+            was_tried_together: false,
+            timeouts: 0,
             retry: Retry::default(),
         }
     }
@@ -122,6 +130,7 @@ impl Case {
         if self.symptom == Symptom::Harmless {
             self.retry.fail(now, ATTEMPT_BACKOFF);
         }
+        self.timeouts = 0;
         Search::Rejected(self, files)
     }
 }
@@ -227,8 +236,9 @@ impl Search {
     }
 
     /// No files have worked.
-    pub(super) fn wait(&mut self, now: Time) {
+    pub(super) fn wait(&mut self, now: Time, is_timeout: bool) {
         if let Self::Searching(case, _) = self {
+            case.timeouts += u32::from(is_timeout);
             case.retry.fail(now, SEARCH_BACKOFF);
             *self = Self::Waiting(case.clone(), case.first());
         }
@@ -284,10 +294,11 @@ impl Search {
         };
     }
 
-    /// Gives rejected files another try.
+    /// Gives rejected files another try. After a failure of the service, that is the one together with other sets.
     pub(super) fn retry(&mut self) {
         if let Self::Rejected(case, instead) = self {
             case.states = vec![case.suspect, *instead];
+            case.was_tried_together = case.symptom == Symptom::Service;
             *self = Self::Confirming(case.clone(), case.suspect);
         }
     }

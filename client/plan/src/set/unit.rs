@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Case, Failure, Search, Set, Suspects, Written};
+use super::{Failure, Search, Set, Suspects, Written};
 use crate::time::Clock;
 
 /// `sets` share one unit, and the one at `index` is the observer.
@@ -18,6 +18,12 @@ pub(crate) fn supervise(sets: &mut [Set], index: usize, clock: &Clock) {
         }
     } else if let Some(failure) = set.failure.take().or_else(|| observed_failure(set, clock)) {
         let unit = set.uptake.monitor.unit();
+        // A set without a health check takes every running unit for healthy.
+        let was_starting = sets.iter().any(|it| it.uptake.monitor.awaits_health());
+        let failure = match failure {
+            Failure::End(why) if was_starting => Failure::Start(why),
+            failure => failure,
+        };
         for set in sets.iter_mut() {
             set.uptake.monitor.note_report(clock.now, unit.clone());
         }
@@ -32,11 +38,8 @@ pub(crate) fn supervise(sets: &mut [Set], index: usize, clock: &Clock) {
 }
 
 fn observed_failure(set: &Set, clock: &Clock) -> Option<Failure> {
-    let searches = match &set.versions.search {
-        Search::Rejected(..) => 0,
-        search => search.case().map_or(0, Case::rounds),
-    };
-    let failure = set.uptake.monitor.failure(clock, &set.rules, searches);
+    let timeouts = set.versions.search.case().map_or(0, |case| case.timeouts);
+    let failure = set.uptake.monitor.failure(clock, &set.rules, timeouts);
     failure.filter(|_| is_at_rest(set))
 }
 

@@ -331,3 +331,35 @@ fn a_rollback_to_the_files_that_a_search_tries_ends_the_search() {
     actions::rollback(&mut story.world, 0);
     assert_eq!(story.wait(10.0).save(0).stored(), 5);
 }
+
+#[test]
+fn a_stop_with_earlier_files_does_not_write_over_a_save_that_returns() {
+    let mut story = Story::begin(Setup {
+        saves_when_it_stops: true,
+        ..local()
+    });
+    let mut manifest = story.draft(Flaw::None);
+    manifest.tree[MAIN] = Some(story.world.content(Flaw::None));
+    manifest.restart += 1;
+    actions::push(&mut story.world, "pushes", manifest);
+    story.wait(5.0).world.database = Database::Busy;
+    process::save(&mut story.wait(5.0).world, 0, MAIN);
+    let save = story.world.nodes[0].disk[MAIN];
+    assert_eq!(story.wait(200.0).starts(), "4 4 2 4");
+    story.world.database = Database::Up;
+    assert_eq!(story.wait(60.0).world.cluster.newest().1.tree[MAIN], save);
+}
+
+#[test]
+fn sets_that_fail_alone_get_one_try_together() {
+    let mut story = Story::begin(Setup {
+        has_certificate: true,
+        ..failover()
+    });
+    story.renew(Flaw::Fatal).push(Flaw::Typo);
+    let starts = story.kill().wait(900.0).starts();
+    assert!(
+        starts.ends_with("n3:5+0 n3:2+0 n3:2+4 n3:5+4 n3:2+0"),
+        "{starts}"
+    );
+}

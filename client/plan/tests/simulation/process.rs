@@ -178,6 +178,7 @@ fn load(world: &mut World, node: usize, service: usize, is_loadable: bool) {
 /// It ends by itself.
 pub(crate) fn end(world: &mut World, node: usize, service: usize) {
     world.note(NAMES[node], format!("{} has ended", SERVICES[service]));
+    world.oracle.note_activity(world.now);
     let process = &mut world.nodes[node].processes[service];
     process.state = State::Ended;
     let run = process.run;

@@ -400,17 +400,20 @@ fn answers(world: &World, service: usize) -> bool {
         .any(|node| node.processes[service].answers())
 }
 
-/// Whether the newest or the proven files work on a node, with its edits. A holder also tries without them.
+/// Whether the newest or the proven files work on a node, with the edits that no step of a search replaces. A holder also tries
+/// without them.
 fn can_run(world: &World, node: &Node) -> bool {
     let installed = node.record.manifest().tree;
     let newest = world.cluster.newest().1.tree;
     let proven = node.record.proven();
     let with_edits = |mut tree: Tree| {
-        for path in differences(installed, node.disk).filter(|path| {
-            [newest, proven.unwrap_or(newest)]
-                .iter()
+        let kept = || node.record.shelf.iter().flatten().map(|(_, it)| it.tree);
+        let stays = |path: &usize| {
+            kept()
+                .chain([newest])
                 .all(|it| it[*path] == installed[*path])
-        }) {
+        };
+        for path in differences(installed, node.disk).filter(stays) {
             tree[path] = node.disk[path];
         }
         tree

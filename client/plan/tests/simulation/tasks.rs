@@ -65,9 +65,9 @@ impl Record {
     }
 
     fn save(&mut self, memory: Memory) {
-        if !memory.edits.are_aside {
-            self.aside.clear();
-        }
+        let returning = &memory.edits.returning;
+        self.aside
+            .retain(|(path, _)| returning.contains(PATHS[*path]));
         if let Load::Done(evidence) = memory.load {
             self.restart = self.manifest().restart;
             if evidence.is_acceptance() {

@@ -157,9 +157,6 @@ impl World {
         {
             self.now = next.key().0;
             next.remove()(self);
-            if self.serial > MAX_STEPS {
-                self.violate("calm", "the agents act without a pause".to_owned());
-            }
         }
         self.now = end;
         self.verdict()
@@ -181,6 +178,9 @@ impl World {
     /// A number that nothing else in this history has.
     pub(crate) fn unique(&mut self) -> u64 {
         self.serial += 1;
+        if self.serial > MAX_STEPS {
+            self.violate("calm", "the agents act without a pause".to_owned());
+        }
         self.serial
     }
 
@@ -298,6 +298,9 @@ impl World {
             .and_then(|it| it.inbox.pop_front())
         {
             self.handle(node, event);
+            if self.violation.is_some() {
+                return;
+            }
         }
     }
 
