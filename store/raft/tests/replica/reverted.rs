@@ -5,11 +5,11 @@ use std::{fs, process::Command, time::Duration};
 use holdfast_proto::NodeId;
 use tokio::time::Instant;
 
-use crate::common::{Cluster, eventually, has, write};
+use crate::common::{Cluster, PLENTY, eventually, has, put_of, write};
 
 /// Node 1 has `kept` and `undone`. Nodes 2 and 3 are stopped, with folders from before `undone`.
 async fn with_reverted_majority() -> Cluster {
-    let mut cluster = Cluster::of(3).await;
+    let mut cluster = Cluster::with(3, |options| options.keep_log_bytes = 0).await;
     write(cluster.node(1), "kept").await;
     for id in [2, 3] {
         cluster.all_hold("kept").await;
@@ -75,5 +75,29 @@ async fn two_histories_are_not_mixed_whichever_is_longer() {
         assert_eq!(*cluster.node(1).failure().borrow(), None);
         cluster.kill(1).await;
     }
+
+    // Once the majority has cut its log, it can no longer see the fork, and offers a snapshot.
+    cluster.start(1, false).await;
+    cluster.node(1).isolate();
+    let last = cluster.node(2).take_snapshot().await.unwrap();
+    for _ in 0..20 {
+        let command = put_of("large", 64 * 1024, None);
+        cluster
+            .node(2)
+            .propose(command, Instant::now() + PLENTY)
+            .await
+            .unwrap();
+    }
+    for node in [2, 3].map(|id| cluster.node(id)) {
+        node.take_snapshot().await.unwrap();
+        eventually("a purged log", || {
+            node.status().purged.filter(|it| *it >= last)
+        })
+        .await;
+    }
+    let deadline = Instant::now() + Duration::from_secs(3);
+    assert!(cluster.node(1).barrier(deadline).await.is_err());
+    assert_eq!(cluster.node(1).health().forked_from, [2, 3].map(NodeId));
+    assert!(has(cluster.node(1), "undone") && !has(cluster.node(1), "other"));
     cluster.stop().await;
 }
