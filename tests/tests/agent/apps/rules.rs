@@ -235,14 +235,29 @@ async fn a_spare_whose_full_disk_keeps_it_from_a_change_is_not_ready() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds earlier releases"]
-async fn a_released_agent_shares_a_service_with_this_one() {
+async fn an_agent_without_the_planner_shares_a_service_with_this_one() {
+    let said = share_a_service_with("98169db8").await;
+    assert!(
+        said.contains("n2 has an agent of an earlier release"),
+        "{said}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "nightly: builds earlier releases"]
+async fn an_agent_without_the_search_shares_a_service_with_this_one() {
+    let said = share_a_service_with("1675f85f").await;
+    assert!(said.contains("has started with the files"), "{said}");
+}
+
+/// Returns what `push --restart` says while the released agent runs the service.
+async fn share_a_service_with(release: &str) -> String {
     let (_cluster, first, mut second) =
         attached(&["--capture", "--failover", "--exec", SERVICE]).await;
     until_running_on(&first).await;
     second.agent = None;
     fs::remove_dir_all(second.root.join("var/lib/kvagent/apps/shop/records")).unwrap();
-    let mut released =
-        std::process::Command::new(Release("98169db8".to_owned()).program("kvagent"));
+    let mut released = std::process::Command::new(Release(release.to_owned()).program("kvagent"));
     released
         .args(["run", "--config"])
         .arg(second.settings())
@@ -255,12 +270,6 @@ async fn a_released_agent_shares_a_service_with_this_one() {
     until_candidate(&second, "  ready").await;
     first.admin.ok("service move shop --to n2").await;
     let pushed = first.app("push", &["--restart", "--now"]).await;
-    assert!(
-        pushed
-            .stderr
-            .contains("n2 has an agent of an earlier release"),
-        "{pushed:?}"
-    );
     second.write("a", "3");
     first.until_file("a", "3").await;
 
@@ -273,4 +282,31 @@ async fn a_released_agent_shares_a_service_with_this_one() {
     lose_power(&mut second).await;
     until_running_on(&first).await;
     first.admin.ok("service stop shop").await;
+    pushed.stderr
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn going_back_from_an_added_path_restores_the_own_file_of_a_node() {
+    let (_cluster, mut first, mut second) = attached(&[
+        "--reload",
+        "cmp $ROOT/needs $ROOT/etc/more || [ ! -e $ROOT/needs ]",
+    ])
+    .await;
+    first.write("../more", "of n1");
+    second.write("../more", "of n2");
+    second.write("../../needs", "of n2");
+    first
+        .app("set", &["--add-path", "/etc/more", "--yes"])
+        .await
+        .success();
+    first.start();
+    second.app("attach", &["--yes"]).await.success();
+    second.start();
+    second
+        .until_status("the last good files were restored")
+        .await;
+    assert_eq!(
+        [&first, &second].map(|it| it.read("../more")),
+        ["of n1", "of n2"]
+    );
 }
