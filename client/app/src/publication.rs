@@ -166,7 +166,7 @@ impl Publication {
         to: Option<Revision>,
         tell: Listener<'_>,
     ) -> Result<Published, AppError> {
-        app.definition().await?;
+        let definition = app.definition().await?;
         let revisions = app.revisions(2).await?;
         let is_deleted = app.client().get(app.name().manifest_key()).await?.is_none();
         let previous = revisions.get(usize::from(!is_deleted));
@@ -184,10 +184,23 @@ impl Publication {
         let earlier = app.files_at(revision).await?;
         let contents = app.contents(&earlier, |_, _| true).await;
         let contents = contents.map_err(|error| AppError::Unreadable(revision, Box::new(error)))?;
-        let manifest = Manifest {
+        let mut manifest = Manifest {
             entries: earlier.manifest.entries,
             ..stored.manifest.clone()
         };
+        // The nodes had files of their own there, which the store does not know.
+        for path in &definition.paths {
+            if stored.manifest.entries.contains_key(path) && !manifest.entries.contains_key(path) {
+                let later = stored
+                    .manifest
+                    .within(&Scope::of_path(Path::new("/"), path));
+                manifest.entries.extend(later.entries);
+                let (name, path) = (app.name(), crate::windows_path::shown(path));
+                tell(Progress::Warning(format!(
+                    "{path} was added later, and stays as it is; `kvctl app set {name} --remove-path PATH` leaves it to each node"
+                )));
+            }
+        }
         let origin = format!("rolled back to revision {revision}");
         self.publish(app, &stored, manifest, &contents, origin, tell)
             .await

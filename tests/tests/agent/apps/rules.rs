@@ -309,4 +309,10 @@ async fn going_back_from_an_added_path_restores_the_own_file_of_a_node() {
         [&first, &second].map(|it| it.read("../more")),
         ["of n1", "of n2"]
     );
+    let rolled_back = first.admin.run("app rollback shop --now").await;
+    assert!(
+        rolled_back.stderr.contains("--remove-path"),
+        "{rolled_back:?}"
+    );
+    assert_eq!(first.read("../more"), "of n1");
 }
