@@ -67,6 +67,12 @@ pub(crate) async fn until_delivered(
         )));
     }
     match nodes.iter().find(rejects) {
+        Some(node) if node.is_searching => Err(AppError::Invalid(format!(
+            "the files are stored, but the service has failed on {}: {}. `kvctl app status {}` will show whether they are rejected",
+            node.node,
+            node.problems.join("; "),
+            app.name()
+        ))),
         Some(node) => Err(AppError::Invalid(format!(
             "the files are stored, but {} has rejected them: {}. `kvctl app rollback {}` undoes the change",
             node.node,

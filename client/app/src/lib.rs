@@ -47,7 +47,7 @@ pub use self::{
     nodes::Node,
     publication::{Listener, Outcome, Progress, Publication, Published},
     report::{
-        CONFLICT_ITEM, LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM,
+        CONFLICT_ITEM, LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, SEARCH_ITEM, UNPROVEN_ITEM,
         other_definition_note,
     },
     scan::{Contents, Scan, scan},

@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::{
     App, AppError, AppName, CONFLICT_ITEM, LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM,
-    UNPROVEN_ITEM, other_definition_note,
+    SEARCH_ITEM, UNPROVEN_ITEM, other_definition_note,
 };
 
 /// An app on one node.
@@ -26,7 +26,10 @@ pub struct Node {
     pub runs_service: bool,
     /// What needs attention there.
     pub problems: Vec<String>,
-    /// The revision that it has rejected.
+    /// Whether it tries which files work, after a failure.
+    #[serde(skip)]
+    pub is_searching: bool,
+    /// The revision that it has rejected, or that its search examines.
     #[serde(skip)]
     pub(crate) rejected: Option<u64>,
     /// Its name in the fleet.
@@ -64,7 +67,7 @@ impl Node {
 
     /// Whether it has rejected the stored files.
     pub fn has_rejected(&self) -> bool {
-        self.rejected.is_some()
+        self.rejected.is_some() && !self.is_searching
     }
 
     /// Whether it is known to have attached the definition that the store has now.
@@ -129,7 +132,7 @@ impl Node {
         let items = report
             .items
             .iter()
-            .filter(|it| it.failed || it.name == NOTE_ITEM);
+            .filter(|it| it.failed || [NOTE_ITEM, SEARCH_ITEM].contains(&it.name.as_str()));
         let certificate = certificates.iter().find(|it| it.identity == entry.identity);
         let certificate = certificate.filter(|it| it.report.state == ReportState::Rejected);
         let problems = silence
@@ -147,9 +150,16 @@ impl Node {
         }
 
         let conflict_ms = item(CONFLICT_ITEM).and_then(|it| it.result.parse().ok());
+        let is_searching = standing == Standing::Rejected && item(SEARCH_ITEM).is_some();
+        let shown = if is_searching {
+            Standing::Pending
+        } else {
+            standing
+        };
         Self {
             runs_service,
-            state: standing.as_str(),
+            is_searching,
+            state: shown.as_str(),
             problems,
             rejected: (standing == Standing::Rejected).then_some(report.offered),
             instance: entry.instance.clone(),

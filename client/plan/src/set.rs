@@ -110,6 +110,10 @@ impl Set {
         if usage.activity.is_some() {
             self.versions.shared = usage.shared;
         }
+        // Only what is on the disk now can be a save of the service that has left.
+        if usage.has_left() && self.usage.activity > Some(Activity::Spare) {
+            self.note_stop(Time::default());
+        }
         self.usage = usage;
     }
 

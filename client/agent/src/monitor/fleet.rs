@@ -2,7 +2,9 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use holdfast_app::{CONFLICT_ITEM, LOADED_ITEM, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM};
+use holdfast_app::{
+    CONFLICT_ITEM, LOADED_ITEM, NOTE_ITEM, SAVING_ITEM, SEARCH_ITEM, UNPROVEN_ITEM,
+};
 use holdfast_client::{
     Client, Place, Report, ReportItem, Reporter, Rollout, Subject, default_instance,
 };
@@ -157,6 +159,10 @@ fn report(name: &str, status: &SetStatus, place: &Place) -> Report {
                 "the hook has succeeded with the last good files",
             ),
         );
+    }
+    if status.is_searching {
+        let result = "the agent tries which files work, so the stored ones may still be good";
+        report.items.insert(0, item(SEARCH_ITEM, result));
     }
     if cfg!(windows) {
         let failed = status.step_back.map(|step| match step {

@@ -44,6 +44,8 @@ pub(crate) struct SetStatus {
     pub(crate) is_damaged: bool,
     /// Whether the hook has succeeded with the files that stay because of `problem`, if only before a reboot.
     pub(crate) has_working_fallback: bool,
+    /// Whether a search has yet to decide if the newest files are the cause of `problem`.
+    pub(crate) is_searching: bool,
     /// How far it has gone back, because the newest files have failed.
     pub(crate) step_back: Option<StepBack>,
     /// The revision of the proven files, or 0.

@@ -150,6 +150,7 @@ fn join(settings: &SetSettings, details: &Details, report: &Report) -> SetStatus
         is_damaged: problem.is_some() && report.damage.is_some(),
         problem,
         has_working_fallback: report.has_working_fallback && settings.hook.is_some(),
+        is_searching: report.is_searching,
         step_back: report.step_back,
         proven: report.proven,
         waits_for: report.waits_for.clone(),

@@ -1,6 +1,6 @@
 //! What people and other nodes may know of a set.
 
-use super::{Activity, Evidence, Health, Set, Symptom, Unpublished};
+use super::{Activity, Evidence, Health, Search, Set, Symptom, Unpublished};
 
 /// The state of a set, for people and for other nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub struct Report {
     pub is_spare: bool,
     /// How far it has gone back, if the newest files have failed and others are installed.
     pub step_back: Option<StepBack>,
+    /// Whether the problem is that of a search, which may yet clear the newest files.
+    pub is_searching: bool,
     /// Whether the newest files are rejected or refused, and the hook has succeeded with earlier ones.
     pub has_working_fallback: bool,
     /// The revision of the proven files, or 0.
@@ -92,6 +94,7 @@ impl Report {
             has_working_fallback: problem.is_some()
                 && progress == Progress::Done
                 && !versions.search.is_running(),
+            is_searching: problem.is_some() && is_undecided(set),
             step_back: versions.step_back().map(|(_, step)| step),
             damage: versions.damage.clone(),
             evidence: set
@@ -119,6 +122,19 @@ fn awaits_verdict(set: &Set) -> bool {
     let is_quick =
         versions.search.is_running() && versions.search.symptom() < Some(Symptom::Service);
     is_quick && set.is_changing() && !versions.newest.is_staged() && !versions.is_behind()
+}
+
+/// The first failure decides a trial. Harmless attempts never end, and the files count as rejected between them.
+fn is_undecided(set: &Set) -> bool {
+    let versions = &set.versions;
+    let is_open = match &versions.search {
+        Search::Searching(case, _) | Search::Confirming(case, _) => {
+            case.symptom > Symptom::Harmless
+        }
+        Search::Waiting(case, files) => case.suspect == *files,
+        Search::Settled | Search::Rejected(..) => false,
+    };
+    is_open && !versions.newest.is_staged() && !versions.is_behind()
 }
 
 fn progress(set: &Set) -> Progress {

@@ -55,7 +55,10 @@ fn files_are_rejected_after_their_second_try() {
     assert_eq!(story.shelf(0), [2, 4]);
     let report = story.report(0);
     assert_eq!((report.revision, report.offered), (2, 4));
-    assert_eq!(report.step_back, Some(StepBack::Second));
+    assert_eq!(
+        (report.step_back, report.is_searching),
+        (Some(StepBack::Second), false)
+    );
     assert!(report.has_working_fallback && report.problem.unwrap().contains("were restored"));
 
     // The save would take two pushes out of the store.
@@ -92,7 +95,7 @@ fn the_second_end_within_ten_minutes_is_a_failure() {
         // The earlier files must last twice as long as the newest have.
         assert!(story.kill().wait(190.0).starts().ends_with('2'));
         assert_eq!(story.report(0).step_back, Some(StepBack::Unconfirmed));
-        assert!(!story.report(0).has_working_fallback);
+        assert!(story.report(0).is_searching && !story.report(0).has_working_fallback);
         assert_eq!(story.wait(20.0).starts(), "4");
         assert!(story.report(0).problem.unwrap().contains("once more"));
         assert_eq!(story.wait(200.0).report(0).problem, None);

@@ -219,3 +219,12 @@ fn if_no_spare_is_ready_one_takes_over_without_its_edits() {
     assert_eq!(story.wait(5.0).starts(), "n2:2");
     assert_eq!(story.world.nodes[1].copies, [edit]);
 }
+
+#[test]
+fn an_edit_just_after_a_move_waits_for_a_push() {
+    let mut story = Story::begin(failover());
+    faults::move_service(&mut story.wait(5.0).world, 0);
+    let edit = story.wait(1.0).world.content(Flaw::None);
+    story.world.write(0, SITE, Some(edit));
+    assert_eq!(story.wait(100.0).disks(), [4, 2, 2]);
+}

@@ -13,6 +13,7 @@ use crate::{
     certificate, faults,
     files::{Flaw, Tree},
     properties::TIME_TO_CALM,
+    setup::Check,
     world::{NAMES, World, seconds},
 };
 
@@ -70,7 +71,9 @@ pub(crate) fn check_capture(world: &mut World, next: &Tree) {
 }
 
 pub(crate) fn check_step_back(world: &mut World, node: usize) {
-    if world.oracle.mishap == Some(Mishap::RareKills) {
+    // Such a check fails while a renewal restarts the service, and a failed check begins a search.
+    let may_fail_check = world.setup.check == Check::NeedsService && world.setup.has_certificate;
+    if world.oracle.mishap == Some(Mishap::RareKills) && !may_fail_check {
         world.violate("patient", format!("{} goes back", NAMES[node]));
     }
 }

@@ -43,7 +43,9 @@ pub(crate) fn findings(
                 .entry(&key.prefix)
                 .or_insert_with(|| due_revision(state, &key.prefix, now));
             let mut report = stored.report.to_wire();
-            report.offered = undos.note(&report);
+            if !is_searching(&report) {
+                report.offered = undos.note(&report);
+            }
             problems(&report, *due)
         } else if has_quorum && !is_escrow {
             let minutes = now.millis_since(stored.received_at) / MINUTE_MS;
@@ -153,10 +155,23 @@ fn due_revision(state: &State, prefix: &Bytes, now: Timestamp) -> u64 {
         .unwrap_or(0)
 }
 
+/// The stored files may turn out to be good, so nobody is advised to undo them.
+fn is_searching(report: &v1::FleetReport) -> bool {
+    report
+        .items
+        .iter()
+        .any(|item| item.name == "search" && !item.result.is_empty())
+}
+
 /// The ids and descriptions of what is wrong with one instance.
 fn problems(report: &v1::FleetReport, due: u64) -> Vec<(&'static str, String)> {
     let mut problems = Vec::new();
-    if report.state() == v1::FleetState::Rejected {
+    if is_searching(report) {
+        problems.push((
+            TROUBLED,
+            format!("tries which files work: {}", report.detail),
+        ));
+    } else if report.state() == v1::FleetState::Rejected {
         problems.push((
             REJECTED,
             match report.offered {

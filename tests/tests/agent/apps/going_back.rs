@@ -110,3 +110,32 @@ async fn a_restart_that_finds_a_signalled_typo_goes_back_to_the_files_before_it(
     node.until_file("a", "2").await;
     node.admin.ok("service stop shop").await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: slow"]
+async fn a_search_is_no_rejection_and_its_files_are_not_published() {
+    let options = [
+        "--failover",
+        "--exec",
+        SERVICE,
+        "--health",
+        "[ ! -e $ROOT/busy ]",
+    ];
+    let (_cluster, first) = added(&options).await;
+    until_running_on(&first).await;
+    first.write("a", "typo");
+    first.app("push", &["--now"]).await.success();
+    fs::write(first.root.join("busy"), "").unwrap();
+    kill_service(&first).await;
+    first.until_status("tries which files work").await;
+    let findings = first.admin.run("check").await.stdout;
+    assert!(
+        findings.contains("tries which files work") && !findings.contains("--to"),
+        "{findings}"
+    );
+    first
+        .app("push", &["--force"])
+        .await
+        .fails(1, &["tries earlier files"]);
+    first.admin.ok("service stop shop").await;
+}

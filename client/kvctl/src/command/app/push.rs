@@ -47,6 +47,21 @@ impl Push {
                 )));
             }
         };
+        let is_searching = |it: &Node| it.node == attachment.node && it.is_searching;
+        // Whoever may publish need not be allowed to see the nodes.
+        if self.force
+            && app
+                .nodes()
+                .await
+                .unwrap_or_default()
+                .iter()
+                .any(is_searching)
+        {
+            return Err(CommandError::failed(format!(
+                "this node tries earlier files, so --force could undo good changes; nothing was published. Leave it out, or correct \
+                 the stored files with `kvctl app edit {name} FILE`"
+            )));
+        }
         let has_rejected = |it: &Node| it.node == attachment.node && it.has_rejected();
         if base.entries != stored.manifest.within(&scope).entries
             && app.nodes().await?.iter().any(has_rejected)
