@@ -249,7 +249,7 @@ fn purpose(set: &Set, wanted: &Wanted) -> Purpose {
         search if versions.is_change(wanted) && search.is_running() => Purpose::Advance,
         _ if versions.is_change(wanted) => Purpose::Change,
         _ if set.is_spare() && runs_elsewhere => Purpose::Follow,
-        Search::Searching(..) if goes_back => Purpose::Search,
+        Search::Searching(case, _) if digest != case.first() => Purpose::Search,
         Search::Searching(..) | Search::Waiting(..) => Purpose::Retry,
         Search::Confirming(..) if !goes_back => Purpose::Advance,
         Search::Confirming(..) | Search::Rejected(..) | Search::Settled => Purpose::Return,

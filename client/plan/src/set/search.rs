@@ -110,7 +110,8 @@ impl Case {
         self.retry.is_due(clock)
     }
 
-    fn first(&self) -> Digest {
+    /// The files with which the search has begun.
+    pub(super) fn first(&self) -> Digest {
         self.states.first().copied().unwrap_or(self.suspect)
     }
 

@@ -75,7 +75,7 @@ pub enum Source {
 pub enum Purpose {
     /// The files are new. The edits that they replace return if the set goes back.
     Change,
-    /// A search goes back to the files. The edits that they replace are set aside.
+    /// A search tries the files. The edits that they replace are set aside.
     Search,
     /// The files replace those that a search has tried. Unlike a change, they also replace what the service has saved since.
     Advance,

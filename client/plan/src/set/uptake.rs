@@ -144,6 +144,12 @@ impl Uptake {
         let has_ended = self.monitor.has_ended();
         let hangs = self.monitor.is_ill() && self.has_recent_change && rules.unit.is_some();
         let has_failed = search.symptom() == Some(Symptom::Service);
+        // The check may need a running service. If it has failed with all files, it must not prevent a start.
+        let needs_start = match search {
+            Search::Settled => false,
+            Search::Waiting(..) => self.monitor.is_down(),
+            _ => has_ended,
+        };
         let circumstances = Circumstances {
             activity: self
                 .is_spare(rules, usage)
@@ -152,7 +158,7 @@ impl Uptake {
             restarted: usage.restarted,
             needs_restart: self.written.asks_restart || has_ended || hangs || has_failed,
             skips_probe: has_failed && !matches!(search, Search::Confirming(..)),
-            skips_check: has_failed || (has_ended && search.case().is_some()),
+            skips_check: has_failed || needs_start,
         };
         let task = self.loading.next(clock, rules, &circumstances);
         match task {

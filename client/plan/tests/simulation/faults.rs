@@ -170,6 +170,12 @@ pub(crate) fn back_up(world: &mut World, restore_after: Duration) {
 fn restore(world: &mut World, backup: Cluster) {
     world.note("person", "restores a backup");
     world.oracle.note_disturbance(world.now);
+    // A restore loses the later saves that only the store has.
+    for content in world.cluster.newest().1.tree {
+        if world.nodes.iter().all(|it| !it.disk.contains(&content)) {
+            world.oracle.note_overwritten(content);
+        }
+    }
     let revision = world.cluster.revision;
     let (_, manifest) = backup.newest();
     world.cluster = Cluster { revision, ..backup };

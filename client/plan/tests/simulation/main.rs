@@ -60,7 +60,9 @@ fn the_properties_hold_in_every_history() {
 /// Each has shown a fault of the planner. Other choices of the simulation make these seeds meaningless.
 #[test]
 fn rare_histories_that_have_failed_pass() {
-    for seed in [3_896, 4_265, 4_574, 7_496, 11_026, 20_227, 22_375] {
+    for seed in [
+        3_896, 4_265, 4_574, 7_496, 11_026, 20_227, 22_375, 55_136, 65_067,
+    ] {
         let result = World::new(seed, None).run();
         result.unwrap_or_else(|violation| panic!("{violation}"));
     }

@@ -344,7 +344,11 @@ fn check_status(world: &mut World, node: usize) {
     let is_outdated = differences(process.loaded, stored).any(is_published);
     // No rule can see that a reload ignores files which the check has passed.
     let has_hidden_flaw = machine.package != Package::Installed
-        || has(&stored, Flaw::Fatal)
+        || world
+            .cluster
+            .history
+            .iter()
+            .any(|(_, it)| has(&it.tree, Flaw::Fatal))
         || has_bad_certificate(world);
     let may_ignore = world.setup.reload == Reload::Lenient
         && report.evidence == Some(Evidence::Checked)
