@@ -91,7 +91,7 @@ async fn the_second_node_has_the_settings_and_decrypts_after_a_renewal_and_witho
     pair.admin
         .ok("certificate issue shop --purpose encryption --dns shop.test")
         .await;
-    pair.attach("--capture --dns shop.test").await;
+    pair.attach("--capture --certificate shop").await;
     let Pair {
         active,
         passive,
