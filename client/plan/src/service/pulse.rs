@@ -141,6 +141,7 @@ mod tests {
             pulse.restart();
             pulse.poll(&clock, Duration::ZERO).unwrap()
         });
+        assert_ne!(earlier, later);
         for number in [earlier, later] {
             pulse.note(clock.now, number, Ok(()), false);
             assert_eq!(pulse.is_passing(), number == later);
