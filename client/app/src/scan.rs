@@ -68,6 +68,12 @@ pub fn scan(scope: &Scope, known: &Manifest) -> Result<Scan, AppError> {
     Ok(scanner.scan)
 }
 
+/// Whether a package manager has put this beside a file that someone has changed. Earlier releases have stored such files.
+fn is_leftover(path: &str) -> bool {
+    path.rsplit_once('.')
+        .is_some_and(|(_, extension)| LEFTOVERS.contains(&extension))
+}
+
 impl Scan {
     /// Names the refused paths.
     pub fn refusal(&self) -> Option<String> {
@@ -180,6 +186,9 @@ impl Scanner<'_> {
     fn add_folder(&mut self, folder: &Directory, path: &str) -> Result<(), AppError> {
         for name in folder.names()? {
             let below = self.spelled(format!("{path}/{}", name.to_string_lossy()));
+            if is_leftover(&below) && !self.known.entries.contains_key(&below) {
+                continue;
+            }
             match name.to_str().filter(|_| is_plain(&below)) {
                 Some(_)
                     if is_windows(path)
@@ -278,4 +287,38 @@ fn refusal(name: &str, found: holdfast_os::Entry) -> Option<&'static str> {
 const ADMINISTRATORS: &str = "S-1-5-32-544";
 const DATABASE: &str = "a database";
 const SQLITE: &[u8] = b"SQLite format 3\0";
+const LEFTOVERS: [&str; 9] = [
+    "dpkg-dist",
+    "dpkg-old",
+    "dpkg-bak",
+    "ucf-dist",
+    "ucf-old",
+    "ucf-new",
+    "rpmnew",
+    "rpmsave",
+    "rpmorig",
+];
 const MAX_NAMED: usize = 10;
+
+#[cfg(all(test, unix))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_leftover_of_a_package_counts_only_if_it_is_stored() {
+        let root = tempfile::tempdir().unwrap();
+        std::fs::create_dir(root.path().join("shop")).unwrap();
+        for name in ["a", "a.dpkg-dist", "a.rpmnew"] {
+            std::fs::write(root.path().join("shop").join(name), "1").unwrap();
+        }
+        let scope = Scope::of_path(root.path(), "/shop");
+        let mut stored = scan(&scope, &Manifest::default()).unwrap().manifest;
+        assert_eq!(Vec::from_iter(stored.entries.keys()), ["/shop", "/shop/a"]);
+        let entry = stored.entries["/shop/a"].clone();
+        stored.entries.insert("/shop/a.rpmnew".to_owned(), entry);
+        assert_eq!(
+            scan(&scope, &stored).unwrap().manifest.entries,
+            stored.entries
+        );
+    }
+}
