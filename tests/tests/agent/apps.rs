@@ -333,6 +333,21 @@ async fn data_is_named_before_anything_is_stored() {
         .await
         .fails(2, &["address of the node n1"]);
     assert_eq!(machine.admin.json("status").await["revision"], 0);
+
+    let add = |name: &str| {
+        format!(
+            "app add {name} /etc/shop/a --root {} --no-attach --exec true --address 192.0.2.50/24",
+            machine.root.display()
+        )
+    };
+    machine.admin.ok(&add("till")).await;
+    machine
+        .admin
+        .run(&add("shop"))
+        .await
+        .fails(2, &["address of the app till"]);
+    machine.admin.ok(&(add("shop") + " --reuse-address")).await;
+    machine.app("set", &["--grace", "5s"]).await.success();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

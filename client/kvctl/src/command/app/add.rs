@@ -61,6 +61,9 @@ impl Add {
         if !self.no_attach {
             self.setup.check(name, &definition)?;
         }
+        if !self.options.reuse_address {
+            change.check_addresses_are_free(&definition).await?;
+        }
         change.store(session, &definition, &self.setup).await?;
         if self.setup.dry_run {
             return attach::report(session, json!({ "app": name, "dry_run": true }));

@@ -49,6 +49,10 @@ pub(super) struct Options {
     #[arg(long, value_name = "ADDRESS")]
     address: Vec<String>,
 
+    /// Accept an address that another app has, because the two run in separate networks
+    #[arg(long, requires = "address")]
+    pub(super) reuse_address: bool,
+
     /// Run the service on one node at a time
     #[arg(long)]
     failover: bool,

@@ -1,6 +1,6 @@
 //! Stores a new or changed definition, with the new files, the certificate and the role that it needs.
 
-use std::path::Path;
+use std::{net::IpAddr, path::Path};
 
 use holdfast_app::{App, AppError, Definition, Manifest, Scan, Scope, scan};
 use holdfast_client::{Condition, Operation, Retention, Transaction, limits};
@@ -104,6 +104,30 @@ impl<'a> Redefinition<'a> {
         role::update(app).await
     }
 
+    /// Two apps with one address would put it on two machines. An address that this app has already may stay.
+    pub(super) async fn check_addresses_are_free(
+        &self,
+        definition: &Definition,
+    ) -> Result<(), CommandError> {
+        let mut new = ips(definition);
+        new.retain(|ip| self.earlier.iter().all(|it| !ips(it).contains(ip)));
+        if new.is_empty() {
+            return Ok(());
+        }
+        let client = self.app.client();
+        for other in App::names(client).await? {
+            let stored = client.get(other.definition_key()).await?;
+            let theirs = stored.and_then(|it| Definition::read(it.value()).ok());
+            if let Some(ip) = theirs.iter().flat_map(ips).find(|ip| new.contains(ip)) {
+                return Err(CommandError::usage(format!(
+                    "{ip} is the address of the app {other}; nothing was stored. Choose another, or add the unit to {other} so \
+                     that both move together. For separate networks, add --reuse-address"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     fn confirm_removals(
         &self,
         session: &Session,
@@ -169,6 +193,13 @@ async fn check_addresses(app: &App, definition: &Definition) -> Result<(), Comma
         }
     }
     Ok(())
+}
+
+fn ips(definition: &Definition) -> Vec<IpAddr> {
+    let addresses = definition.addresses.iter();
+    addresses
+        .filter_map(|it| it.split('/').next()?.parse().ok())
+        .collect()
 }
 
 /// The local files that the app did not cover before.

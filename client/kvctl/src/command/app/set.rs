@@ -77,6 +77,9 @@ impl Set {
         if attachment.is_some() {
             self.setup.check(name, &definition)?;
         }
+        if !self.options.reuse_address {
+            change.check_addresses_are_free(&definition).await?;
+        }
         change.store(session, &definition, &self.setup).await?;
         let result = json!({ "app": name, "dry_run": self.setup.dry_run });
         if self.setup.dry_run {
