@@ -345,6 +345,15 @@ mod tests {
     }
 
     #[test]
+    fn a_guess_is_never_answered_with_a_command_that_destroys() {
+        let answer = |line: &str| parse(&format!("kvctl {line}")).unwrap_err().to_string();
+        assert!(answer("app move shop").contains("service move"));
+        assert!(!answer("member move n1").contains("remove"));
+        assert!(!answer("certificate decrypt data").contains("destroy"));
+        assert!(answer("app statsu").contains("'status'"));
+    }
+
+    #[test]
     fn invalid_command_lines_are_rejected() {
         for (line, kind) in [
             ("kvctl", ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand),

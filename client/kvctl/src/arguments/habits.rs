@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 
-use clap::error::ErrorKind;
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::spellings;
 
@@ -40,9 +40,23 @@ pub(super) fn advise(words: &[OsString], error: clap::Error) -> clap::Error {
         }
         _ => None,
     };
-    advice.map_or(error, |advice| {
+    advice.map_or(without_destruction(error), |advice| {
         clap::Error::raw(ErrorKind::InvalidSubcommand, format!("{advice}\n"))
     })
+}
+
+/// People run what is suggested, and `move` is similar to `remove` only in its letters.
+fn without_destruction(mut error: clap::Error) -> clap::Error {
+    if let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand) {
+        names.retain(|name| name.split('-').all(|word| !DESTRUCTIVE.contains(&word)));
+        if !names.is_empty() {
+            error.insert(
+                ContextKind::SuggestedSubcommand,
+                ContextValue::Strings(names),
+            );
+        }
+    }
+    error
 }
 
 fn find(table: &[(&str, &'static str)], is_typed: impl Fn(&str) -> bool) -> Option<&'static str> {
@@ -52,6 +66,9 @@ fn find(table: &[(&str, &'static str)], is_typed: impl Fn(&str) -> bool) -> Opti
     row.map(|(_, advice)| *advice)
 }
 
+const DESTRUCTIVE: [&str; 10] = [
+    "del", "delete", "destroy", "detach", "discard", "forget", "remove", "retire", "revoke", "rm",
+];
 /// The beginnings of command lines. The first that fits applies.
 const COMMANDS: &[(&str, &str)] = &[
     (
@@ -137,6 +154,10 @@ const COMMANDS: &[(&str, &str)] = &[
     (
         "service restart, app restart",
         "`kvctl service stop` and `kvctl service start` restart a service with failover; otherwise use systemctl",
+    ),
+    (
+        "app move, app failover, app switch",
+        "`kvctl service move NAME` moves the service of an app to another node",
     ),
     (
         "ca create",
