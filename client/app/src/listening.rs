@@ -4,6 +4,7 @@
 //! right to inspect the processes of other users.
 
 use std::{
+    collections::BTreeMap,
     fs, io,
     net::SocketAddr,
     os::unix::fs::MetadataExt as _,
@@ -30,19 +31,49 @@ pub struct Listener {
 
 /// The listeners of a control group, as systemd names it, and of the groups below it. Fails if this machine cannot tell.
 pub fn listeners(control_group: &str) -> io::Result<Vec<Listener>> {
-    let root = Path::new("/sys/fs/cgroup");
-    // Only the second version of control groups has this file.
-    fs::metadata(root.join("cgroup.controllers"))?;
-    let groups = match control_group.trim_start_matches('/') {
-        "" => return Ok(Vec::new()),
-        below => ids(root.join(below)),
+    Ok(sockets(&folders(control_group)?)?.into_values().collect())
+}
+
+/// The ids of the processes that have one of these listeners open. Only root sees those of other users.
+pub fn listening_processes(control_group: &str) -> io::Result<Vec<String>> {
+    let folders = folders(control_group)?;
+    let sockets = sockets(&folders)?;
+    let targets = Vec::from_iter(
+        sockets
+            .keys()
+            .map(|inode| PathBuf::from(format!("socket:[{inode}]"))),
+    );
+    let listens = |pid: &&str| {
+        let mut files = fs::read_dir(format!("/proc/{pid}/fd"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        files.any(|file| {
+            file.path()
+                .read_link()
+                .is_ok_and(|it| targets.contains(&it))
+        })
     };
+    let lists = folders
+        .iter()
+        .flat_map(|it| fs::read_to_string(it.join("cgroup.procs")));
+    Ok(String::from_iter(lists)
+        .lines()
+        .filter(listens)
+        .map(str::to_owned)
+        .collect())
+}
+
+/// The id of a group is the inode number of its folder.
+fn sockets(folders: &[PathBuf]) -> io::Result<BTreeMap<u32, Listener>> {
+    let groups = Vec::from_iter(folders.iter().flat_map(fs::metadata).map(|it| it.ino()));
     of_groups(|group| groups.contains(&group))
 }
 
-fn of_groups(is_wanted: impl Fn(u64) -> bool) -> io::Result<Vec<Listener>> {
+/// By their inode numbers.
+fn of_groups(is_wanted: impl Fn(u64) -> bool) -> io::Result<BTreeMap<u32, Listener>> {
     let first_client_port = first_client_port()?;
-    let mut listeners = Vec::new();
+    let mut listeners = BTreeMap::new();
     for protocol in [IPPROTO_TCP, IPPROTO_UDP] {
         for socket in [dump(AF_INET, protocol)?, dump(AF_INET6, protocol)?].concat() {
             let id = &socket.header.socket_id;
@@ -51,23 +82,30 @@ fn of_groups(is_wanted: impl Fn(u64) -> bool) -> io::Result<Vec<Listener>> {
             let is_client = is_udp && id.source_port >= first_client_port;
             if is_wanted(group_of(&socket)?) && !is_client {
                 let address = SocketAddr::new(id.source_address, id.source_port);
-                listeners.push(Listener { address, is_udp });
+                listeners.insert(socket.header.inode, Listener { address, is_udp });
             }
         }
     }
     Ok(listeners)
 }
 
-/// The id of a group is the inode number of its folder. A group can vanish at any time.
-fn ids(folder: PathBuf) -> Vec<u64> {
-    let (mut ids, mut unseen) = (Vec::new(), vec![folder]);
+/// Those of a group and of the groups below it. A group can vanish at any time.
+fn folders(control_group: &str) -> io::Result<Vec<PathBuf>> {
+    let root = Path::new("/sys/fs/cgroup");
+    // Only the second version of control groups has this file.
+    fs::metadata(root.join("cgroup.controllers"))?;
+    let mut unseen = match control_group.trim_start_matches('/') {
+        "" => Vec::new(),
+        below => vec![root.join(below)],
+    };
+    let mut all = Vec::new();
     while let Some(folder) = unseen.pop() {
-        ids.extend(folder.metadata().map(|it| it.ino()));
         let entries = folder.read_dir().into_iter().flatten().flatten();
         let folders = entries.filter(|it| it.file_type().is_ok_and(|it| it.is_dir()));
         unseen.extend(folders.map(|it| it.path()));
+        all.push(folder);
     }
-    ids
+    Ok(all)
 }
 
 fn group_of(socket: &InetResponse) -> io::Result<u64> {
@@ -156,9 +194,9 @@ mod tests {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = UdpSocket::bind("127.0.0.1:0").unwrap();
         let all = of_groups(|_| true).unwrap();
-        let has = |address, is_udp| all.contains(&Listener { address, is_udp });
+        let has = |address, is_udp| all.values().any(|it| *it == Listener { address, is_udp });
         assert!(has(server.local_addr().unwrap(), false));
         assert!(!has(client.local_addr().unwrap(), true));
-        assert_eq!(of_groups(|group| group == 0).unwrap(), []);
+        assert!(of_groups(|group| group == 0).unwrap().is_empty());
     }
 }

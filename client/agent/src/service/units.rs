@@ -21,6 +21,12 @@ enum State {
 
 impl Workload for Units {
     async fn run(&mut self, tell: impl Fn(Option<Ending>)) {
+        // A start script would take a process that is left for the service, although it has other files.
+        for unit in &self.0 {
+            if !unit.is_gone().await {
+                unit.stop().await;
+            }
+        }
         for unit in &self.0 {
             if let Err(error) = unit.start(true).await {
                 tell(Some(Ending::NotStarted(error.to_string())));

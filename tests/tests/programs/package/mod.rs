@@ -6,6 +6,7 @@ mod apps;
 mod build;
 mod cluster;
 mod failover;
+mod found;
 mod guides;
 mod idle_apps;
 mod lifecycle;

@@ -8,7 +8,7 @@ use std::{
 use holdfast_app::{AppName, Definition, is_socket};
 use holdfast_client::guarded_fs;
 
-use super::systemd::systemctl;
+use super::systemd::{systemctl, waits_for};
 use crate::{command::kv::edit::file_error, error::CommandError};
 
 /// The text of the app's drop-in for each unit.
@@ -23,6 +23,10 @@ pub(super) fn texts(
             Some(main) => binding(unit, main),
             // It would have to start both before and after the early units of a boot.
             None if is_socket(unit) => continue,
+            // Such a unit starts with the files of the last run.
+            None if waits_for(&agent_unit(name), unit)? => {
+                format!("[Unit]\nWants={}\n", agent_unit(name))
+            }
             None => format!("[Unit]\nWants={0}\nAfter={0}\n", agent_unit(name)),
         };
         texts.push((unit.to_owned(), text));
@@ -49,7 +53,7 @@ fn binding(unit: &str, main: &str) -> String {
         true => {
             text + "DefaultDependencies=no\nConflicts=shutdown.target\nBefore=shutdown.target\n"
         }
-        false => format!("{text}\n[Service]\nEnvironmentFile=/run/kvagent/guards/{stem}.env\n"),
+        false => format!("{text}\n[Service]\nEnvironmentFile=-/run/kvagent/guards/{stem}.env\n"),
     }
 }
 

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, fs, process::Command};
 
 use holdfast_app::{
     Definition, is_socket,
-    listening::{Listener, listeners},
+    listening::{Listener, listeners, listening_processes},
     unit::why_unwatchable,
 };
 use holdfast_os::Owner;
@@ -153,7 +153,7 @@ impl Inspection<'_> {
         }
         let main = &self.services[0];
         let of_unit = Some(main.get("User").to_owned()).filter(|it| !it.is_empty());
-        let of_process = user_of(main.get("MainPID")).filter(|_| of_unit.is_none());
+        let of_process = serving_user(main).filter(|_| of_unit.is_none());
         let reader = match of_unit.as_ref().or(of_process.as_ref()) {
             _ if main.is_dynamic() => "the dynamic user of the service".to_owned(),
             Some(user) => format!("the user {user}"),
@@ -231,6 +231,15 @@ fn installed_units(definition: &Definition) -> Result<Option<Vec<Unit>>, Command
         .map(Unit::show)
         .collect::<Result<_, _>>()?;
     Ok(units.iter().all(Unit::is_loaded).then_some(units))
+}
+
+/// The user of the main process, or else that of the processes that listen. If root is among those, it reads the key for them.
+fn serving_user(unit: &Unit) -> Option<String> {
+    user_of(unit.get("MainPID")).or_else(|| {
+        let processes = listening_processes(unit.get("ControlGroup")).ok()?;
+        let mut users = BTreeSet::from_iter(processes.iter().map(|pid| user_of(pid)));
+        users.pop_first()?.filter(|_| users.is_empty())
+    })
 }
 
 /// `None` for root, and for `nobody`, whom unrelated programs share.

@@ -101,8 +101,12 @@ pub(super) fn attach(
     release(name, &dropped, !is_replaced)?;
     reset_owner(&attachment.certificate_folder(), &reader);
     if definition.failover {
-        order("disable", definition.units())?;
-        order("stop", unbound)?;
+        order("disable", definition.units().filter(can_be_enabled))?;
+        order("stop", unbound.iter().copied())?;
+        // Some units leave processes behind. For the others, this fails.
+        for unit in unbound {
+            drop(systemctl(&["kill", "--signal=KILL", "--", unit]));
+        }
     }
     order("try-restart", lacks_group.map(String::as_str))?;
     order("enable", [agent.as_str()])?;
@@ -206,12 +210,17 @@ fn release(name: &AppName, units: &[String], runs_here: bool) -> Result<(), Comm
     );
     for unit in units {
         let must_stay_stopped = !runs_here && bound.contains(&unit.as_str());
-        // Its wrapper would start it at the next boot.
-        if !(must_stay_stopped && is_wrapped(unit)) {
+        // Its wrapper or its generator would start it at the next boot.
+        let is_started_by_others = || is_wrapped(unit) || !can_be_enabled(&unit.as_str());
+        if !(must_stay_stopped && is_started_by_others()) {
             drop_in::remove(unit, name)?;
         }
     }
     enable(if runs_here { bound } else { Vec::new() })
+}
+
+fn can_be_enabled(unit: &&str) -> bool {
+    Unit::show(unit).map_or(true, |it| it.can_be_enabled())
 }
 
 fn is_wrapped(unit: &str) -> bool {
@@ -243,7 +252,7 @@ fn reset_owner(folder: &Path, reader: &KeyReader) {
 
 /// Also starts them. systemd refuses to start a socket while its service runs.
 fn enable(units: Vec<&str>) -> Result<(), CommandError> {
-    order("enable", units.iter().copied())?;
+    order("enable", units.iter().copied().filter(can_be_enabled))?;
     let (sockets, services): (Vec<_>, Vec<_>) = units.into_iter().partition(|it| is_socket(it));
     if order("start", sockets.iter().copied()).is_err() {
         order("stop", services.iter().copied())?;
