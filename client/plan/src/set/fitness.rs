@@ -1,6 +1,6 @@
 //! What a service with failover needs to know of a set.
 
-use super::{Evidence, Files, Set, StepBack, Symptom};
+use super::{Case, Evidence, Files, Set, StepBack, Symptom};
 use crate::Time;
 
 /// Whether a service could start with the files of a set.
@@ -77,8 +77,11 @@ impl Findings {
             Some(Evidence::InPlace | Evidence::Unread)
         );
         let is_news = works && (was_loaded || case.is_some());
-        let rejection =
-            case.filter(|it| it.symptom != Symptom::Harmless && !versions.newest.is_staged());
+        // The second attempt confirms a harmless failure. Spares wait for a certificate anyway, and must try it after a takeover.
+        let is_confirmed = |case: &Case| {
+            case.symptom != Symptom::Harmless || (case.rounds() > 1 && !set.rules.is_certificate())
+        };
+        let rejection = case.filter(|it| is_confirmed(it) && !versions.newest.is_staged());
         Self {
             proven: set.proven().or(versions.shelf.proven()).copied(),
             running: versions.installed.filter(|it| is_news && !it.is_staged),

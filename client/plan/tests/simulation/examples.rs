@@ -366,3 +366,16 @@ fn sets_that_fail_alone_get_one_try_together() {
         "{starts}"
     );
 }
+
+#[test]
+fn sets_that_wait_search_together_even_if_their_pauses_differ() {
+    let mut story = Story::begin(Setup {
+        has_certificate: true,
+        ..local()
+    });
+    story.push(Flaw::Typo).world.database = Database::Down;
+    story.restart().wait(200.0).renew(Flaw::Fatal).starts();
+    story.world.database = Database::Up;
+    let starts = story.wait(60.0).starts();
+    assert!(starts.ends_with("2+0"), "{starts}");
+}

@@ -7,7 +7,7 @@ use holdfast_plan::{
 };
 
 use crate::{
-    rig::{Rig, edit, refusal, rules},
+    rig::{Rig, edit, refusal, refuse_reload_of_11, rules},
     seat::holder,
 };
 
@@ -153,4 +153,16 @@ fn a_holder_proves_files_although_it_cannot_tell_the_others() {
     });
     rig.change_record(has_worked(10)).push(11).wait(610.0);
     assert_eq!(rig.report().proven, 11);
+}
+
+#[test]
+fn spares_learn_of_a_harmless_failure_when_it_is_repeated() {
+    let mut rig = active(rules());
+    rig.answer = refuse_reload_of_11;
+    rig.push(11);
+    for (time, rejected) in [(1.9, None), (3.5, Some(&11))] {
+        rig.wait(time);
+        rig.change_record(|_| {});
+        assert_eq!(rig.seat.record.state.rejected.get("shop"), rejected);
+    }
 }

@@ -118,3 +118,12 @@ fn a_proof_counts_for_equal_files_of_an_earlier_revision() {
     rig.tell(Event::Shared(proof(12))).wait(5.0);
     assert_eq!((rig.report().proven, rig.kept()), (12, vec![10, 13]));
 }
+
+#[test]
+fn it_looks_at_its_unit_again_before_it_runs_a_hook() {
+    let mut rig = passive();
+    rig.observation.unit = Some(running(1));
+    rig.wait(5.2);
+    rig.observation.unit = Some(Unit::Stopped);
+    assert_eq!(rig.push(11).wait(5.0), "Change 11, Reinstall");
+}

@@ -1,4 +1,5 @@
-//! The executor of the service of a [`Rig`](crate::rig::Rig). Only the test and a release change the record.
+//! The executor of the service of a [`Rig`](crate::rig::Rig). Only the test, a release and findings about files change
+//! the record.
 
 use std::sync::Arc;
 
@@ -89,6 +90,13 @@ impl Seat {
             Effect::Record(Change::Holder(token, Step::Released(_))) => {
                 self.record.holder = Some(holder(2, token + 1));
                 Event::Released
+            }
+            Effect::Record(
+                event
+                @ Change::Holder(_, Step::Worked { .. } | Step::Uses(..) | Step::Rejected(..)),
+            ) => {
+                self.record.state = self.record.change(event).ok()??.state;
+                return None;
             }
             Effect::TakeOver { .. } | Effect::Record(_) | Effect::RunHook | Effect::Log(_) => {
                 return None;

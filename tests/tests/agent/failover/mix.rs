@@ -231,6 +231,10 @@ impl Mix {
                 && !MEMORIES.contains(finding["id"].as_str().unwrap())
             {
                 let code = operator.follow_advice(finding).await.code;
+                // Its advice has this second step. A move can come before the second try of a mistyped value.
+                if finding["id"] == "service-failed" {
+                    operator.ok("service resume web").await;
+                }
                 println!(
                     "     {}: {} ends with {code:?}",
                     finding["description"], finding["solution"]
