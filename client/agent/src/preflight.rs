@@ -42,9 +42,10 @@ pub(crate) async fn load(file: &Path, sandbox: Option<&Sandbox>) -> Result<Setti
     );
     problems.extend(addresses::problems(&settings).await);
     problems.extend(paths::problems(&settings, sandbox));
-    match problems.is_empty() {
-        true => Ok(settings),
-        false => Err(CommandError::new(exit, problems.join("\n"))),
+    if problems.is_empty() {
+        Ok(settings)
+    } else {
+        Err(CommandError::new(exit, problems.join("\n")))
     }
 }
 

@@ -277,9 +277,10 @@ impl Settings {
         }
         let mut has_all_sets = is_complete;
         for certificate in std::mem::take(&mut self.certificates) {
-            match fails(&certificate.table(), certificate.check()) {
-                true => has_all_sets = false,
-                false => self.sets.push(certificate.into_set()),
+            if fails(&certificate.table(), certificate.check()) {
+                has_all_sets = false
+            } else {
+                self.sets.push(certificate.into_set())
             }
         }
         self.share_service_of_app();

@@ -254,9 +254,10 @@ impl Values {
             }
             self.last_change = self.last_change.max(entry.modified.get());
             self.is_staged |= holdfast_model::rollout::unstaged(entry.key.as_bytes()).is_some();
-            let item = match entry.is_secret() {
-                true => open(&entry)?,
-                false => Item::Plaintext(entry),
+            let item = if entry.is_secret() {
+                open(&entry)?
+            } else {
+                Item::Plaintext(entry)
             };
             self.keys.insert(format!("{folder}{name}"), item);
         }

@@ -56,9 +56,10 @@ pub(crate) async fn until_delivered(
         nodes = app.nodes().await.unwrap_or_default();
     }
     for node in nodes.iter().filter(|it| !it.works()) {
-        let state = match node.state == Standing::Applied.as_str() {
-            true => "not healthy",
-            false => node.state,
+        let state = if node.state == Standing::Applied.as_str() {
+            "not healthy"
+        } else {
+            node.state
         };
         let name = app.name();
         tell(Progress::Warning(format!(

@@ -104,9 +104,10 @@ pub fn install<'a>(
                 announce(&folder, name, path, &mut before_loss)?;
                 folder.remove_file(name)?;
                 #[cfg(windows)]
-                let access = match scope.paths().iter().any(|own| own == path) {
-                    true => access,
-                    false => folder.inherited_if_possible(access)?,
+                let access = if scope.paths().iter().any(|own| own == path) {
+                    access
+                } else {
+                    folder.inherited_if_possible(access)?
                 };
                 folder.make(name, access)?;
             } else {
@@ -129,9 +130,10 @@ pub fn install<'a>(
             let Ok((folder, name)) = scope.open(path) else {
                 continue;
             };
-            match announce(&folder, name, path, &mut before_loss)? {
-                true => folder.remove_file(name)?,
-                false => folder.remove_if_empty(name)?,
+            if announce(&folder, name, path, &mut before_loss)? {
+                folder.remove_file(name)?
+            } else {
+                folder.remove_if_empty(name)?
             }
         }
         for path in &staged {

@@ -12,8 +12,9 @@ pub fn settings(root: &Path) -> PathBuf {
 
 /// The state folder of the main agent, which also contains those of apps.
 pub fn state(root: &Path) -> PathBuf {
-    match cfg!(windows) {
-        true => settings(root).join("state"),
-        false => root.join("var/lib/kvagent"),
+    if cfg!(windows) {
+        settings(root).join("state")
+    } else {
+        root.join("var/lib/kvagent")
     }
 }

@@ -309,9 +309,10 @@ async fn confirm(
 }
 
 fn describe(loaded: Loaded, app: &App, definition: &Definition) -> String {
-    let how = match definition.can_restart() {
-        true => format!(": `kvctl app push {} --restart`", app.name()),
-        false => String::new(),
+    let how = if definition.can_restart() {
+        format!(": `kvctl app push {} --restart`", app.name())
+    } else {
+        String::new()
     };
     match loaded {
         Loaded::Started => "the service has started with the files".to_owned(),

@@ -79,9 +79,12 @@ impl Scan {
     pub fn refusal(&self) -> Option<String> {
         let named = self.refused.iter().take(MAX_NAMED);
         let mut named: Vec<_> = named
-            .map(|(path, what)| match is_windows(path) {
-                true => format!("{} is {what}", shown(path)),
-                false => format!("{} is {what}", path.escape_debug()),
+            .map(|(path, what)| {
+                if is_windows(path) {
+                    format!("{} is {what}", shown(path))
+                } else {
+                    format!("{} is {what}", path.escape_debug())
+                }
             })
             .collect();
         if self.refused.len() > MAX_NAMED {
@@ -115,9 +118,10 @@ impl Scanner<'_> {
             self.scan.hard_links.insert(path.to_owned());
         }
         self.add_entry(path, kind, found.access)?;
-        match found.is_dir() {
-            true => self.add_folder(&folder.enter(name)?, path),
-            false => Ok(()),
+        if found.is_dir() {
+            self.add_folder(&folder.enter(name)?, path)
+        } else {
+            Ok(())
         }
     }
 
@@ -138,15 +142,16 @@ impl Scanner<'_> {
         access: Access,
     ) -> Result<(), AppError> {
         let known = self.known.entries.get(path);
-        let (mode, (user, group)) = match is_windows(path) {
-            true => (
+        let (mode, (user, group)) = if is_windows(path) {
+            (
                 mode_on_windows(&kind, access, known),
                 (ADMINISTRATORS.to_owned(), ADMINISTRATORS.to_owned()),
-            ),
-            false => (
+            )
+        } else {
+            (
                 kind.allowed(access.mode),
                 self.names_of(access.owner, known),
-            ),
+            )
         };
         let entry = Entry {
             mode,

@@ -24,9 +24,10 @@ use crate::{
 
 /// A stored path as its machine writes it.
 pub fn shown(path: &str) -> String {
-    match is_windows(path) {
-        true => path[1..].replace('/', r"\").replacen("HKLM:", "HKLM", 1),
-        false => path.to_owned(),
+    if is_windows(path) {
+        path[1..].replace('/', r"\").replacen("HKLM:", "HKLM", 1)
+    } else {
+        path.to_owned()
     }
 }
 
@@ -85,9 +86,12 @@ pub fn stored(path: &Path) -> String {
 /// Where a stored path is on Windows. That of the registry begins with `HKLM:\`, and a value keeps its stored name.
 pub(crate) fn on_machine(path: &str) -> PathBuf {
     let (drive, rest) = path[1..].split_once('/').unwrap_or((&path[1..], ""));
-    let name = |name: &str| match is_registry(path) && !name.starts_with(VALUE) {
-        true => unescape(name),
-        false => name.to_owned(),
+    let name = |name: &str| {
+        if is_registry(path) && !name.starts_with(VALUE) {
+            unescape(name)
+        } else {
+            name.to_owned()
+        }
     };
     format!(
         r"{drive}\{}",
@@ -136,9 +140,10 @@ pub(crate) fn escape(name: &str) -> String {
             ' ' | '.' => Some(at) == last,
             _ => character == '%' || is_forbidden(character),
         };
-        match is_special {
-            true => format!("%{:02X}", u32::from(character)),
-            false => character.to_string(),
+        if is_special {
+            format!("%{:02X}", u32::from(character))
+        } else {
+            character.to_string()
         }
     });
     escaped.collect()

@@ -53,12 +53,11 @@ pub fn is_same_value(one: &Value, other: &Value) -> bool {
 fn has_long_number(text: &str) -> bool {
     let is_long = |number: &str| {
         let mantissa = number.split(['e', 'E']).next().unwrap_or_default();
-        match mantissa == number && !number.contains('.') {
-            true => number.parse::<i64>().is_err(),
-            false => {
-                let digits = mantissa.trim_start_matches(['-', '0', '.']);
-                digits.bytes().filter(u8::is_ascii_digit).count() > FLOAT_DIGITS
-            }
+        if mantissa == number && !number.contains('.') {
+            number.parse::<i64>().is_err()
+        } else {
+            let digits = mantissa.trim_start_matches(['-', '0', '.']);
+            digits.bytes().filter(u8::is_ascii_digit).count() > FLOAT_DIGITS
         }
     };
     let unescaped = text.replace("\\\\", "").replace("\\\"", "");

@@ -42,9 +42,10 @@ pub(super) fn decode(
         Some(TextEncoding(encoding)) => {
             let (text, actual, has_errors) = encoding.decode(bytes);
             let name = actual.name();
-            match has_errors {
-                false => Ok(text),
-                true => Err(refused(text.split('\u{fffd}').next().unwrap_or(""), name)),
+            if has_errors {
+                Err(refused(text.split('\u{fffd}').next().unwrap_or(""), name))
+            } else {
+                Ok(text)
             }
         }
         None => detect(bytes),

@@ -153,9 +153,10 @@ impl Findings {
     }
 
     pub(super) fn finish(self) -> Result<FileContent, InvalidFile> {
-        match self.problems.is_empty() {
-            true => Ok(self.content),
-            false => Err(InvalidFile::new(self.problems)),
+        if self.problems.is_empty() {
+            Ok(self.content)
+        } else {
+            Err(InvalidFile::new(self.problems))
         }
     }
 }

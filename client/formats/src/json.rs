@@ -114,13 +114,13 @@ fn list(text: &str, line: usize) -> Result<Content, FormatError> {
 }
 
 fn number(text: &str) -> Content {
-    let number = match text.contains(['.', 'e', 'E']) {
-        true => text
-            .parse()
+    let number = if text.contains(['.', 'e', 'E']) {
+        text.parse()
             .ok()
             .filter(|number: &f64| number.is_finite())
-            .map(Value::Float),
-        false => text.parse().ok().map(Value::Integer),
+            .map(Value::Float)
+    } else {
+        text.parse().ok().map(Value::Integer)
     };
     number.map_or(Content::LARGE_NUMBER, Content::Scalar)
 }

@@ -68,12 +68,13 @@ impl Content {
     }
 
     pub(super) fn float(number: f64) -> Self {
-        match number.is_nan() {
-            true => Self::Unsupported(Unsupported {
+        if number.is_nan() {
+            Self::Unsupported(Unsupported {
                 found: "NaN",
                 advice: "use a number or remove it",
-            }),
-            false => Self::Scalar(Value::Float(number)),
+            })
+        } else {
+            Self::Scalar(Value::Float(number))
         }
     }
 

@@ -41,9 +41,10 @@ pub(super) fn read(text: &str, found: &mut Findings) {
         if value.contains("${") {
             found.content.variables.push(key.clone());
         }
-        let value = match is_text {
-            true => Value::Text(value),
-            false => env::parse_unquoted(&value),
+        let value = if is_text {
+            Value::Text(value)
+        } else {
+            env::parse_unquoted(&value)
         };
         found.last_parameter(key, value, Some(number));
     }

@@ -61,9 +61,12 @@ pub(super) fn nest(
     format: Format,
     is_plain: bool,
 ) -> Result<Table<'_>, RenderError> {
-    let escape = |name: String| match !is_plain && marker::needs_escape(&name) {
-        true => format!("${name}"),
-        false => name,
+    let escape = |name: String| {
+        if !is_plain && marker::needs_escape(&name) {
+            format!("${name}")
+        } else {
+            name
+        }
     };
     let mut top = Table::new();
     for (key, value) in entries {

@@ -77,9 +77,10 @@ fn written(form: &Form<'_>, date_tag: &str) -> Yaml {
 }
 
 fn date(text: &str, tag: &str) -> Yaml {
-    match is_timestamp(text) {
-        true => emit::verbatim(format!("{tag}{text}")),
-        false => text.into(),
+    if is_timestamp(text) {
+        emit::verbatim(format!("{tag}{text}"))
+    } else {
+        text.into()
     }
 }
 

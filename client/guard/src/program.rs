@@ -153,9 +153,10 @@ impl Workload for Program {
             let Some(pid) = state.pid.get() else { return };
             state.is_interrupted.set(true);
             // Fails only if it has just ended.
-            let _ = match has_group {
-                true => kill_process_group(pid, Signal::TERM),
-                false => kill_process(pid, Signal::TERM),
+            let _ = if has_group {
+                kill_process_group(pid, Signal::TERM)
+            } else {
+                kill_process(pid, Signal::TERM)
             };
         }
     }

@@ -87,11 +87,12 @@ impl ConsoleCommand {
             output.line(format_args!("token:   {}", auth.token()))?;
             output.info("the token works once; ctrl-c ends the console");
         }
-        let sign_in_file = match self.no_browser {
-            true => None,
-            false => launch::open(&origin, auth.token())
+        let sign_in_file = if self.no_browser {
+            None
+        } else {
+            launch::open(&origin, auth.token())
                 .inspect_err(|error| output.warn(error))
-                .ok(),
+                .ok()
         };
         let sign_in = async {
             auth.signed_in().await;
@@ -111,7 +112,8 @@ impl ConsoleCommand {
     }
 }
 
-const SETTINGS: &str = match cfg!(windows) {
-    true => r"C:\ProgramData\Holdfast\console.toml",
-    false => "/etc/holdfast/console.toml",
+const SETTINGS: &str = if cfg!(windows) {
+    r"C:\ProgramData\Holdfast\console.toml"
+} else {
+    "/etc/holdfast/console.toml"
 };

@@ -58,11 +58,12 @@ pub(super) async fn run(import: &Import, session: &Session) -> Result<(), Comman
         }
     };
     summary.show(session)?;
-    match summary.up_to_date {
-        true => Ok(()),
-        false => Err(CommandError::failed(format!(
+    if summary.up_to_date {
+        Ok(())
+    } else {
+        Err(CommandError::failed(format!(
             "{NOT_READY}: clients are still writing; stop them and run the import again"
-        ))),
+        )))
     }
 }
 

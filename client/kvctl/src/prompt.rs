@@ -75,9 +75,10 @@ pub(crate) fn confirm_unless(yes: bool, question: &str) -> Result<(), CommandErr
             "this cannot be undone, and there is no terminal to confirm it; nothing was changed, add --yes",
         ));
     };
-    match prompt.confirm(question)? {
-        true => Ok(()),
-        false => Err(CommandError::failed("nothing was changed")),
+    if prompt.confirm(question)? {
+        Ok(())
+    } else {
+        Err(CommandError::failed("nothing was changed"))
     }
 }
 

@@ -127,14 +127,13 @@ pub(crate) async fn warn_about_refused<'a>(
     for (key, value) in changes {
         let (batch, bytes) = batches.pop().unwrap_or_default();
         let size = key.as_bytes().len() + value.map_or(0, Value::size);
-        let (batch, bytes) = match batch.operations() == limits::TRANSACTION_OPERATIONS
+        let (batch, bytes) = if batch.operations() == limits::TRANSACTION_OPERATIONS
             || bytes + size > limits::VALUE_BYTES
         {
-            true => {
-                batches.push((batch, bytes));
-                (Transaction::new(), 0)
-            }
-            false => (batch, bytes),
+            batches.push((batch, bytes));
+            (Transaction::new(), 0)
+        } else {
+            (batch, bytes)
         };
         let operation = match value {
             None => Operation::delete(key),

@@ -73,15 +73,15 @@ impl<'a> Selection<'a> {
 
     /// Like [`Selection::read`] for the keys of a list. Without a prefix, those that the caller may list.
     pub(crate) async fn read_allowed(&self, options: RangeOptions) -> Result<Page, ReadError> {
-        let allowed = match self.prefix.is_empty() {
+        let allowed = if self.prefix.is_empty() {
             // An agent does not answer this question for everyone.
-            true => self
-                .client
+            self.client
                 .access()
                 .allowed(Capability::List, KeyRange::all())
                 .await
-                .unwrap_or_default(),
-            false => Vec::new(),
+                .unwrap_or_default()
+        } else {
+            Vec::new()
         };
         let Some((first, others)) = allowed.split_first() else {
             return self.read(options).await;
@@ -218,9 +218,10 @@ impl<'a> Selection<'a> {
         range: KeyRange,
         options: &RangeOptions,
     ) -> Result<Option<Page>, ReadError> {
-        let capability = match options.keys_only {
-            true => Capability::List,
-            false => Capability::Read,
+        let capability = if options.keys_only {
+            Capability::List
+        } else {
+            Capability::Read
         };
         // The question needs a quorum.
         if options.consistency != Consistency::Local && self.is_denied(capability, &range).await {

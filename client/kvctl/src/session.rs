@@ -84,9 +84,10 @@ impl Session {
     /// Connects to write. With `force`, no schema applies.
     pub(crate) async fn connect_to_write(&self, force: bool) -> Result<Client, CommandError> {
         let client = self.connect().await?;
-        Ok(match force {
-            true => client.ignoring_schemas(),
-            false => client,
+        Ok(if force {
+            client.ignoring_schemas()
+        } else {
+            client
         })
     }
 
@@ -230,9 +231,10 @@ pub(crate) fn state_folder() -> Option<PathBuf> {
             .map(PathBuf::from)
             .filter(|path| path.is_absolute())
     };
-    let state = match cfg!(windows) {
-        true => named("LOCALAPPDATA"),
-        false => named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state"))),
+    let state = if cfg!(windows) {
+        named("LOCALAPPDATA")
+    } else {
+        named("XDG_STATE_HOME").or_else(|| Some(named("HOME")?.join(".local/state")))
     };
     Some(state?.join("holdfast"))
 }

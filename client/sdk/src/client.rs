@@ -222,9 +222,10 @@ impl Client {
             nodes,
             sessions: Sessions::new(),
             options,
-            cluster: match cluster.is_empty() {
-                true => OnceLock::new(),
-                false => OnceLock::from(cluster),
+            cluster: if cluster.is_empty() {
+                OnceLock::new()
+            } else {
+                OnceLock::from(cluster)
             },
             cache_key,
             agent: None,

@@ -420,9 +420,10 @@ fn message_of(status: &Status) -> String {
 
 /// That a refused write had no effect, which many messages of the server say themselves.
 fn unless_stated(message: &str) -> &'static str {
-    match message.contains("nothing was ") {
-        true => "",
-        false => "; nothing was written",
+    if message.contains("nothing was ") {
+        ""
+    } else {
+        "; nothing was written"
     }
 }
 

@@ -70,9 +70,10 @@ impl TransitClient {
         if key.exists() {
             return Err(TransitError::Exists(name.clone()));
         }
-        let needed = match is_derived {
-            true => cluster_version::DERIVED_KEYS,
-            false => cluster_version::TRANSIT,
+        let needed = if is_derived {
+            cluster_version::DERIVED_KEYS
+        } else {
+            cluster_version::TRANSIT
         };
         if self.0.cluster().info().await?.version < needed {
             return Err(TransitError::NotPossible(

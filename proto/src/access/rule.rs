@@ -130,9 +130,10 @@ impl Rule {
         let ends_name = |c: char| !c.is_ascii_alphanumeric() && !"._-{".contains(c);
         let prefix = std::str::from_utf8(&self.prefix).unwrap_or_default();
         let mut rests = prefix.split(IDENTITY).skip(1);
-        match self.has_identity() && rests.all(|rest| rest.starts_with(ends_name)) {
-            true => prefix.replace(IDENTITY, name).into(),
-            false => self.prefix.clone(),
+        if self.has_identity() && rests.all(|rest| rest.starts_with(ends_name)) {
+            prefix.replace(IDENTITY, name).into()
+        } else {
+            self.prefix.clone()
         }
     }
 

@@ -42,9 +42,10 @@ pub(super) fn range(permit: &Permit, request: &RangeRequest) -> Result<(), Denie
     let range = convert::range(&request.key, &request.range_end);
     let shows_values = !(request.keys_only || request.count_only);
     // Sorting by value reveals the order of values.
-    match shows_values || super::range::needs_values(request) && !request.count_only {
-        true => permit.read(&range),
-        false => permit.list(&range),
+    if shows_values || super::range::needs_values(request) && !request.count_only {
+        permit.read(&range)
+    } else {
+        permit.list(&range)
     }
 }
 

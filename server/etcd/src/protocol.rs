@@ -32,9 +32,10 @@ impl Protocol for Etcd {
     const METHODS: &'static [Method] = METHODS;
 
     fn unlisted(path: &str) -> &'static Method {
-        match path.starts_with("/grpc.") {
-            true => &HEALTH_OR_REFLECTION,
-            false => &UNKNOWN,
+        if path.starts_with("/grpc.") {
+            &HEALTH_OR_REFLECTION
+        } else {
+            &UNKNOWN
         }
     }
 
@@ -109,9 +110,10 @@ where
     }
 
     fn call(&mut self, request: Request) -> Self::Future {
-        match request.uri().path().starts_with(KV_PATH) {
-            true => Either::Left(self.kv.call(request)),
-            false => Either::Right(self.router.call(request)),
+        if request.uri().path().starts_with(KV_PATH) {
+            Either::Left(self.kv.call(request))
+        } else {
+            Either::Right(self.router.call(request))
         }
     }
 }

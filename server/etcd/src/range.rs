@@ -37,9 +37,10 @@ impl EtcdApi {
         deadline: Instant,
     ) -> Result<RangeResponse, Status> {
         check::range(&request)?;
-        match request.serializable {
-            true => self.wait_for_own_writes(deadline).await,
-            false => self.barrier(deadline).await?,
+        if request.serializable {
+            self.wait_for_own_writes(deadline).await
+        } else {
+            self.barrier(deadline).await?
         }
         let may = |_: &State, permit: &Permit| permit::range(permit, &request);
         self.permit(caller, deadline, may).await?;

@@ -36,12 +36,13 @@ fn writes_secret(state: &State, range: &KeyRange) -> bool {
 impl EtcdApi {
     /// Refuses a write to a range that contains a secret.
     pub(super) fn allow_write(&self, range: &KeyRange) -> Result<(), Status> {
-        match self.context.read(|state| writes_secret(state, range)) {
-            true => Err(holdfast_kernel::audit::with_target(
+        if self.context.read(|state| writes_secret(state, range)) {
+            Err(holdfast_kernel::audit::with_target(
                 error::permission_denied(),
                 range.start(),
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -53,9 +54,10 @@ impl EtcdApi {
     ) -> Result<(), Status> {
         let touches =
             |state: &State| state.has_secrets() && is_touching(state, request, only_reads);
-        match self.context.read(touches) {
-            true => Err(error::permission_denied()),
-            false => Ok(()),
+        if self.context.read(touches) {
+            Err(error::permission_denied())
+        } else {
+            Ok(())
         }
     }
 }

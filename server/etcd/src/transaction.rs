@@ -43,9 +43,10 @@ impl EtcdApi {
         }
         self.allow_transaction(&request, only_reads.is_some())?;
         if let Some(serializable) = only_reads {
-            match serializable {
-                true => self.wait_for_own_writes(deadline).await,
-                false => self.barrier(deadline).await?,
+            if serializable {
+                self.wait_for_own_writes(deadline).await
+            } else {
+                self.barrier(deadline).await?
             }
             // Check again: the state may have a newer policy after the barrier.
             self.permit(caller, deadline, may).await?;
@@ -82,9 +83,10 @@ impl EtcdApi {
                 Compare::try_from(compare).is_ok_and(|compare| view.holds(&compare))
             }))
         };
-        let succeeded = match has_ranges {
-            true => on_blocking_thread(decide).await?,
-            false => decide()?,
+        let succeeded = if has_ranges {
+            on_blocking_thread(decide).await?
+        } else {
+            decide()?
         };
         let steps = if succeeded {
             request.success

@@ -248,9 +248,10 @@ impl NodeContext {
         deadline: Instant,
     ) -> Result<Reply, Failure> {
         let audited = audited::Audited::of(self, &write);
-        let result = match write.needs_review(self) {
-            true => Box::pin(self.write_reviewed(write, deadline)).await,
-            false => self.submit_command(write.into_command(), deadline).await,
+        let result = if write.needs_review(self) {
+            Box::pin(self.write_reviewed(write, deadline)).await
+        } else {
+            self.submit_command(write.into_command(), deadline).await
         };
         if let Some(audited) = audited {
             Box::pin(audited.record(&result)).await;

@@ -203,9 +203,10 @@ where
         let (gate, span) = (Arc::clone(&self.gate), P::span(method, &call.caller));
         gate.context.observed.traffic.count(method.traffic);
         let (ticket, begun) = (gate.context.in_flight.enter(), Instant::now());
-        let response = match method.class.is_recorded_first() {
-            false => Either::Left(self.inner.call(request)),
-            true => Either::Right(self.take_ready().call_audited(&call, request)),
+        let response = if method.class.is_recorded_first() {
+            Either::Right(self.take_ready().call_audited(&call, request))
+        } else {
+            Either::Left(self.inner.call(request))
         };
         let answer = async move {
             let mut response = response.await;

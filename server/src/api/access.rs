@@ -132,9 +132,10 @@ impl Access for AccessService {
         }
         // Until all nodes are updated, only the client's own check keeps it from replacing a role.
         let can_create = cluster_version::require(&self.context, ROLE_CREATIONS, "this", deadline);
-        let body = match request.only_new && can_create.await.is_ok() {
-            true => Body::RoleCreate(role.to_wire()),
-            false => Body::RoleSet(role.to_wire()),
+        let body = if request.only_new && can_create.await.is_ok() {
+            Body::RoleCreate(role.to_wire())
+        } else {
+            Body::RoleSet(role.to_wire())
         };
         let header = self
             .change(&caller, request.request, body, deadline)

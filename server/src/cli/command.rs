@@ -290,9 +290,10 @@ fn print_next_steps(dir: &NodeDir, path: &Path) {
 }
 
 fn start_command(path: &Path) -> String {
-    match service_dir::is(path) {
-        true => "systemctl enable --now holdfast".to_owned(),
-        false => format!("kvd run --dir {}", absolute(path).display()),
+    if service_dir::is(path) {
+        "systemctl enable --now holdfast".to_owned()
+    } else {
+        format!("kvd run --dir {}", absolute(path).display())
     }
 }
 

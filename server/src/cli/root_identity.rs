@@ -54,9 +54,10 @@ async fn answer(context: Arc<NodeContext>, health: Health, mut stream: Stream) {
     let answer = Answer {
         node: context.name.to_string(),
         waiting: health.ready().and_then(|()| check_keys(&context)).err(),
-        root: match is_root {
-            true => issue(&context).await,
-            false => Err("only root gets an identity from it; use sudo, or --context".to_owned()),
+        root: if is_root {
+            issue(&context).await
+        } else {
+            Err("only root gets an identity from it; use sudo, or --context".to_owned())
         },
     };
     let text = Zeroizing::new(serde_json::to_vec(&answer).expect("strings are JSON"));
@@ -67,9 +68,10 @@ async fn answer(context: Arc<NodeContext>, health: Health, mut stream: Stream) {
 fn check_keys(context: &NodeContext) -> Result<(), String> {
     context.read(|state| {
         let needs_keys = !context.is_witness && state.newest_epoch().is_some();
-        match needs_keys && context.keys.opened(state).is_err() {
-            true => Err("the node has not received the keyring yet".to_owned()),
-            false => Ok(()),
+        if needs_keys && context.keys.opened(state).is_err() {
+            Err("the node has not received the keyring yet".to_owned())
+        } else {
+            Ok(())
         }
     })
 }

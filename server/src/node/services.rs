@@ -54,9 +54,10 @@ impl Serving {
             .http2_max_pending_accept_reset_streams(Some(CANCELLED_STREAMS))
             .max_concurrent_streams(Some(STREAMS_PER_CONNECTION))
             .add_routes(routes.routes());
-        let services = match context.is_witness {
-            true => &WITNESS_SERVICES[..],
-            false => &SERVICES[..],
+        let services = if context.is_witness {
+            &WITNESS_SERVICES[..]
+        } else {
+            &SERVICES[..]
         };
         tokio::spawn(health::report(context.clone(), health.clone(), services));
         let running = Running::begin("the services", |stopped| {

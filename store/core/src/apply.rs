@@ -270,9 +270,10 @@ fn perform(
             if let Some(before) = state.retired_before() {
                 let has_leaked = (state.authorities().filter_map(|one| one.cause.as_ref()))
                     .any(|cause| cause.at >= before && cause.member.is_some());
-                match has_leaked {
-                    true => state.access.revoke_tokens(before, now),
-                    false => state.access.revoke_machine_tokens(before, now),
+                if has_leaked {
+                    state.access.revoke_tokens(before, now)
+                } else {
+                    state.access.revoke_machine_tokens(before, now)
                 }
             }
             Ok(ReplyBody::Done)

@@ -117,9 +117,10 @@ impl Fleet {
                 continue;
             }
             let stored = StoredReport::after(before.map(|before| &**before), report, now);
-            match eviction.make_space(self, &key, &stored, now, limits) {
-                true => self.insert(key, stored),
-                false => refused.push(index),
+            if eviction.make_space(self, &key, &stored, now, limits) {
+                self.insert(key, stored)
+            } else {
+                refused.push(index)
             }
         }
         refused
@@ -203,17 +204,20 @@ impl StoredReport {
         let alternates = run != last && run == before.previous_run;
         Self {
             // A restarted process with the same content does not reset the time.
-            unchanged_since: match new.report.has_same_content(&before.report) {
-                true => before.unchanged_since,
-                false => reported_at,
+            unchanged_since: if new.report.has_same_content(&before.report) {
+                before.unchanged_since
+            } else {
+                reported_at
             },
-            previous_run: match run == last {
-                true => before.previous_run,
-                false => last,
+            previous_run: if run == last {
+                before.previous_run
+            } else {
+                last
             },
-            shared_at: match alternates {
-                true => Some(now),
-                false => before.shared_at,
+            shared_at: if alternates {
+                Some(now)
+            } else {
+                before.shared_at
             },
             ..new
         }

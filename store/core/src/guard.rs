@@ -50,12 +50,13 @@ impl Guard {
             });
             count == Some(*keys)
         };
-        match self.unchanged.iter().all(is_unchanged) {
-            true => Ok(self.spared),
-            false => Err(Refusal::new(
+        if self.unchanged.iter().all(is_unchanged) {
+            Ok(self.spared)
+        } else {
+            Err(Refusal::new(
                 Reason::Outdated,
                 "keys have changed since the request was checked; repeat it",
-            )),
+            ))
         }
     }
 }

@@ -216,9 +216,10 @@ impl State {
         if !head.cluster_id.is_empty() {
             let id: Arc<str> = head.cluster_id.into();
             self.members.cluster = Some(ClusterInfo {
-                lineage: match head.lineage.is_empty() {
-                    true => Arc::clone(&id),
-                    false => head.lineage.into(),
+                lineage: if head.lineage.is_empty() {
+                    Arc::clone(&id)
+                } else {
+                    head.lineage.into()
                 },
                 id,
                 name: head.cluster_name.into(),
@@ -307,9 +308,10 @@ impl State {
                 let token = Token {
                     role: Role::from_wire(row.role()).ok_or(damaged("token", "it has no role"))?,
                     expires: Timestamp::from_millis(row.expires_at_ms),
-                    name: match row.name.is_empty() {
-                        true => None,
-                        false => Some(row.name.parse().map_err(CommandError::from)?),
+                    name: if row.name.is_empty() {
+                        None
+                    } else {
+                        Some(row.name.parse().map_err(CommandError::from)?)
                     },
                 };
                 self.tokens.insert(TokenDigest::from_bytes(digest), token);
@@ -340,13 +342,14 @@ impl State {
         let key = parse_key(&row.key)?;
         let revision =
             |number| Revision::new(number).ok_or(damaged("version", "it has no revision"));
-        let kind: Option<ValueKind> = match row.kind.is_empty() {
-            true => None,
-            false => Some(
+        let kind: Option<ValueKind> = if row.kind.is_empty() {
+            None
+        } else {
+            Some(
                 row.kind
                     .parse()
                     .map_err(|_| damaged("version", "its kind is not known"))?,
-            ),
+            )
         };
         let digest = match kind {
             None => Digest::NONE,
@@ -455,9 +458,10 @@ fn member(row: wire::MemberRow) -> Result<Member, RowError> {
     let known = row.member.ok_or(damaged("member", "it is empty"))?;
     Ok(Member {
         id: NodeId(known.id),
-        role: match known.standby {
-            true => Role::Standby,
-            false => Role::from_wire(known.role()).ok_or(damaged("member", "it has no role"))?,
+        role: if known.standby {
+            Role::Standby
+        } else {
+            Role::from_wire(known.role()).ok_or(damaged("member", "it has no role"))?
         },
         name: known.name.parse().map_err(CommandError::from)?,
         address: known.address.into(),

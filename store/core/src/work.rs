@@ -118,9 +118,12 @@ impl Budget<'_> {
 
     fn delete(&mut self, range: &KeyRange) -> Option<()> {
         let mut entries = self.state.keys.range(range);
-        entries.try_for_each(|(key, _)| match self.spared.contains(key.as_bytes()) {
-            true => self.spend(1),
-            false => self.spend(READS_PER_DELETION),
+        entries.try_for_each(|(key, _)| {
+            if self.spared.contains(key.as_bytes()) {
+                self.spend(1)
+            } else {
+                self.spend(READS_PER_DELETION)
+            }
         })
     }
 

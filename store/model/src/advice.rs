@@ -4,12 +4,13 @@
 pub fn quoted(word: &str) -> String {
     let is_plain =
         |character: char| character.is_ascii_alphanumeric() || "/._-".contains(character);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!(
+    if !word.is_empty() && word.chars().all(is_plain) {
+        word.to_owned()
+    } else {
+        format!(
             "'{}'",
             word.replace('\'', r"'\''").replace(char::is_control, "?")
-        ),
+        )
     }
 }
 

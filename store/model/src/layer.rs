@@ -81,9 +81,10 @@ pub fn split_name(name: &str) -> Result<(&str, Layer), &'static str> {
             }
         },
     };
-    match field.split('/').any(str::is_empty) {
-        true => Err("a part of its name is empty; remove the / at its end, or the doubled one"),
-        false => Ok((field, layer)),
+    if field.split('/').any(str::is_empty) {
+        Err("a part of its name is empty; remove the / at its end, or the doubled one")
+    } else {
+        Ok((field, layer))
     }
 }
 

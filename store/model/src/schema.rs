@@ -83,9 +83,10 @@ impl ConfigSchema {
     /// The key under which it is stored.
     pub fn key(&self) -> Result<Key, KeyError> {
         let part = |text: &str| text.replace(['/', '@'], "-");
-        let separator = match self.prefix.is_empty() || self.prefix.ends_with('/') {
-            true => "",
-            false => "/",
+        let separator = if self.prefix.is_empty() || self.prefix.ends_with('/') {
+            ""
+        } else {
+            "/"
         };
         Key::new(format!(
             "{}{}{separator}{}/{}",

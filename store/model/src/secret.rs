@@ -117,9 +117,10 @@ fn list_text(items: &[String]) -> String {
     let text = items.join("\n");
     let resembles_json = text.starts_with(['[', '{']) || is_json(&text);
     let is_exact = text.lines().eq(items) && fits(text.as_bytes(), SecretType::List);
-    match items.len() < 2 || resembles_json || !is_exact {
-        true => serde_json::Value::from(items).to_string(),
-        false => text,
+    if items.len() < 2 || resembles_json || !is_exact {
+        serde_json::Value::from(items).to_string()
+    } else {
+        text
     }
 }
 

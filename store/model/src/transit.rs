@@ -120,9 +120,10 @@ pub fn parse_version(text: &str) -> Option<u32> {
 /// The value of the key `active`.
 pub fn active_value(version: u32, derived: bool) -> Value {
     let active = Active { version, derived };
-    Value::Json(match derived {
-        true => format::write_as(&active, DERIVED_FORMAT),
-        false => format::write(&active),
+    Value::Json(if derived {
+        format::write_as(&active, DERIVED_FORMAT)
+    } else {
+        format::write(&active)
     })
 }
 

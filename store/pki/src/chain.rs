@@ -210,9 +210,10 @@ impl CertificateChain {
         }
         Err(CertificateError::Names {
             missing: missing.join(", "),
-            names: match self.info.names.is_empty() {
-                true => "no names".to_owned(),
-                false => self.info.names.join(", "),
+            names: if self.info.names.is_empty() {
+                "no names".to_owned()
+            } else {
+                self.info.names.join(", ")
             },
         })
     }

@@ -202,9 +202,10 @@ fn signed_data(bytes: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
 }
 
 fn nothing_in(text: &str) -> CertificateError {
-    match text.contains("CERTIFICATE REQUEST-----") {
-        true => CertificateError::IsRequest,
-        false => CertificateError::Unknown,
+    if text.contains("CERTIFICATE REQUEST-----") {
+        CertificateError::IsRequest
+    } else {
+        CertificateError::Unknown
     }
 }
 

@@ -38,9 +38,10 @@ pub(crate) fn sections(text: &str) -> Result<Vec<Section<'_>>, CertificateError>
         sections.push(section.ok_or_else(|| damaged("a section has no end"))?);
         ends += part.matches(END).count();
     }
-    match ends > sections.len() {
-        true => Err(damaged("a section has no beginning")),
-        false => Ok(sections),
+    if ends > sections.len() {
+        Err(damaged("a section has no beginning"))
+    } else {
+        Ok(sections)
     }
 }
 

@@ -18,9 +18,10 @@ pub(crate) struct PeerDisks(Mutex<BTreeMap<u64, Instant>>);
 
 impl PeerDisks {
     pub(crate) fn record(&self, peer: u64, is_full: bool) {
-        match is_full {
-            true => self.0.lock().remove(&peer),
-            false => self.0.lock().insert(peer, Instant::now()),
+        if is_full {
+            self.0.lock().remove(&peer)
+        } else {
+            self.0.lock().insert(peer, Instant::now())
         };
     }
 

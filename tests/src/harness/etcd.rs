@@ -81,9 +81,10 @@ impl Etcd {
             Some(parent) => Folder::new_in(parent)?,
             None => Folder::new()?,
         };
-        let certificates = match options.tls {
-            true => Some(Certificates::make(&folder.join("certificates"))?),
-            false => None,
+        let certificates = if options.tls {
+            Some(Certificates::make(&folder.join("certificates"))?)
+        } else {
+            None
         };
         let node = |place: usize| {
             let name = format!("e{}", place + 1);

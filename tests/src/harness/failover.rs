@@ -96,13 +96,14 @@ impl Site {
             ..options
         };
         let site = Self::create(options, nodes, "").await?;
-        let (address, length, listen) = match is_ipv6 {
-            true => (
+        let (address, length, listen) = if is_ipv6 {
+            (
                 site.cluster.namespaces().address_v6(FLOATING),
                 64,
                 "[::]:80 ipv6only=off",
-            ),
-            false => (site.cluster.namespaces().address(FLOATING), 24, "80"),
+            )
+        } else {
+            (site.cluster.namespaces().address(FLOATING), 24, "80")
         };
         let settings =
             format!("address = '{address}/{length}'\nhealth.url = 'http://127.0.0.1/'\n{more}");
@@ -133,12 +134,12 @@ impl Site {
 
     /// Starts an agent. A running one is killed first.
     pub fn start(&mut self, node: usize) -> anyhow::Result<()> {
-        let command = match self.is_in_namespaces {
-            true => self
-                .cluster
+        let command = if self.is_in_namespaces {
+            self.cluster
                 .namespaces()
-                .command(node, &binaries::kvagent()),
-            false => Command::new(binaries::kvagent()),
+                .command(node, &binaries::kvagent())
+        } else {
+            Command::new(binaries::kvagent())
         };
         self.agents[node].start_command(command, &[]).map(drop)
     }

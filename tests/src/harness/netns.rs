@@ -104,9 +104,10 @@ impl Namespaces {
     /// Connects a node to the bridge, or disconnects it. Its own link stays up, as if a switch further away had failed.
     pub fn connect(&self, node: usize, is_connected: bool) -> anyhow::Result<()> {
         let (port, bridge) = (format!("hf{}v{node}", self.tag), self.bridge());
-        match is_connected {
-            true => ip(&["link", "set", &port, "master", &bridge]),
-            false => ip(&["link", "set", &port, "nomaster"]),
+        if is_connected {
+            ip(&["link", "set", &port, "master", &bridge])
+        } else {
+            ip(&["link", "set", &port, "nomaster"])
         }
     }
 

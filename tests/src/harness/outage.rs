@@ -161,11 +161,12 @@ async fn ask(client: &Client) -> Option<Result<(), String>> {
     let ids: Vec<_> = findings.clone().map(|finding| &finding.id).collect();
     // A node that serves only its status has no severities.
     let is_critical = findings.any(|it| it.severity == Severity::Critical || it.id == "problem");
-    Some(match is_critical && !problems.is_empty() {
-        true => Ok(()),
-        false => Err(format!(
+    Some(if is_critical && !problems.is_empty() {
+        Ok(())
+    } else {
+        Err(format!(
             "node {node} has the findings {ids:?} and the problems {problems:?}"
-        )),
+        ))
     })
 }
 

@@ -175,9 +175,10 @@ impl Scene {
 
 /// Another group than the current one, if this user may set it.
 fn group() -> u32 {
-    match rustix::process::geteuid().is_root() {
-        true => 1,
-        false => rustix::process::getegid().as_raw(),
+    if rustix::process::geteuid().is_root() {
+        1
+    } else {
+        rustix::process::getegid().as_raw()
     }
 }
 

@@ -270,9 +270,10 @@ async fn a_destroyed_or_denied_secret_does_not_return() {
             .put("app/password", "second")
             .await
             .unwrap();
-        let withdrawal = match is_destroyed {
-            true => format!("secret destroy app/password --revision {first} --yes"),
-            false => "role set app --allow read:app/".to_owned(),
+        let withdrawal = if is_destroyed {
+            format!("secret destroy app/password --revision {first} --yes")
+        } else {
+            "role set app --allow read:app/".to_owned()
         };
         let size = || -> u64 {
             let files = node.good_files("cache").into_iter();

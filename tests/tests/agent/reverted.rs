@@ -66,9 +66,12 @@ async fn has_finding(client: &Client) -> bool {
 async fn until_fleet(client: &Client, reports: usize, is_applied: bool) {
     let listed = || async {
         let entries = client.fleet().list("app/").await.ok()?.entries;
-        let matching = entries.iter().filter(|entry| match is_applied {
-            true => entry.standing() == Standing::Applied,
-            false => entry.report.detail.contains("kvctl fleet accept-revert"),
+        let matching = entries.iter().filter(|entry| {
+            if is_applied {
+                entry.standing() == Standing::Applied
+            } else {
+                entry.report.detail.contains("kvctl fleet accept-revert")
+            }
         });
         (matching.count() == reports).then_some(())
     };

@@ -26,9 +26,12 @@ fn billing(client: &Client, folder: &Path) -> ConfigBuilder<Billing> {
         .config("billing/")
         .node("n1")
         .reveal("the service starts")
-        .validate(|billing: &Billing| match billing.number == billing.twin {
-            true => Ok(()),
-            false => Err("half a change"),
+        .validate(|billing: &Billing| {
+            if billing.number == billing.twin {
+                Ok(())
+            } else {
+                Err("half a change")
+            }
         })
         .cache(folder)
         .start(StartPolicy::ServerThenCache {

@@ -193,9 +193,12 @@ async fn configuration(client: &Client, cache: &Path) {
         .config::<Shop>("shop/config/")
         .reveal("the shop starts")
         .instance("shop-1")
-        .validate(|shop: &Shop| match shop.number < 100 {
-            true => Ok(()),
-            false => Err("too many"),
+        .validate(|shop: &Shop| {
+            if shop.number < 100 {
+                Ok(())
+            } else {
+                Err("too many")
+            }
         })
         .cache_with_key(cache, key)
         .start(StartPolicy::ServerThenCache { wait: TIMEOUT })

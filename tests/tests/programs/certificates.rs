@@ -136,9 +136,10 @@ impl Subject {
             "req -new -key {name}.key -subj {subject} -out {name}.csr"
         ));
         self.write("extensions", extensions.replace("; ", "\n"));
-        let signer = match issuer == name {
-            true => format!("-key {name}.key"),
-            false => format!("-CA {issuer}.crt -CAkey {issuer}.key"),
+        let signer = if issuer == name {
+            format!("-key {name}.key")
+        } else {
+            format!("-CA {issuer}.crt -CAkey {issuer}.key")
         };
         self.openssl(&format!(
             "x509 -req -in {name}.csr {signer} -days {days} -extfile extensions -out {name}.crt"

@@ -48,9 +48,10 @@ impl Setup {
 
     fn command(&self, line: &str) -> Command {
         let (program, arguments) = line.split_once(' ').unwrap();
-        let mut command = Command::new(match program.starts_with("kv") {
-            true => binaries::kvd().with_file_name(program),
-            false => Path::new(program).to_owned(),
+        let mut command = Command::new(if program.starts_with("kv") {
+            binaries::kvd().with_file_name(program)
+        } else {
+            Path::new(program).to_owned()
         });
         command.args(arguments.split(' ')).current_dir(&self.folder);
         command.env("HOLDFAST_CONTEXT", "node/context/admin.toml");

@@ -17,9 +17,10 @@ use crate::{
 pub(crate) async fn run(render: &Render) -> Result<ExitCode, CommandError> {
     let mut settings = Settings::load(&render.config)?;
     let sets = select_sets(&mut settings, &render.sets)?;
-    match render.dry_run {
-        true => crate::enroll::require_done(&settings)?,
-        false => crate::enroll::if_pending(&settings, !render.once).await?,
+    if render.dry_run {
+        crate::enroll::require_done(&settings)?
+    } else {
+        crate::enroll::if_pending(&settings, !render.once).await?
     }
     let mut agent = Agent::new(&settings, render.dry_run)?;
     if render.dry_run || render.once {
@@ -67,12 +68,13 @@ fn select_sets(
     let is_selected =
         |set: &SetSettings| names.is_empty() || names.iter().any(|name| name == set.name.as_str());
     let selected: Vec<_> = sets.into_iter().filter(is_selected).map(Arc::new).collect();
-    match selected.is_empty() {
-        true => Err(CommandError::new(
+    if selected.is_empty() {
+        Err(CommandError::new(
             Exit::Usage,
             "the settings contain no set of files; add one with [[set]]",
-        )),
-        false => Ok(selected),
+        ))
+    } else {
+        Ok(selected)
     }
 }
 

@@ -75,9 +75,10 @@ async fn serve(mut settings: Settings, control: Control) -> Result<(), CommandEr
         never = own_report.run(problems) => match never {},
     };
     // The next agent must renew the lease of a service soon, and the end of that lease says enough.
-    match has_failover {
-        true => drop(reporting),
-        false => reporting.report_stop().await,
+    if has_failover {
+        drop(reporting)
+    } else {
+        reporting.report_stop().await
     }
     escrow.shutdown().await;
     #[cfg(unix)]

@@ -44,11 +44,12 @@ pub(crate) async fn run(wait: &Wait) -> Result<ExitCode, CommandError> {
             Ok(state) => state,
             Err(why) => return Some(format!("{name}: {why}, and {obstacle}")),
         };
-        match is_current {
-            true => anstream::println!("{name}: current"),
-            false => anstream::println!(
+        if is_current {
+            anstream::println!("{name}: current")
+        } else {
+            anstream::println!(
                 "{name}: the last good state, of revision {revision}, because {obstacle}"
-            ),
+            )
         }
         if changed > 0 {
             anstream::println!(
@@ -58,9 +59,10 @@ pub(crate) async fn run(wait: &Wait) -> Result<ExitCode, CommandError> {
         None
     });
     let problems = Vec::from_iter(join_all(waits).await.into_iter().flatten());
-    match problems.is_empty() {
-        true => Ok(ExitCode::SUCCESS),
-        false => Err(CommandError::new(Exit::Failed, problems.join("\n"))),
+    if problems.is_empty() {
+        Ok(ExitCode::SUCCESS)
+    } else {
+        Err(CommandError::new(Exit::Failed, problems.join("\n")))
     }
 }
 
@@ -86,9 +88,10 @@ async fn until_current(settings: &Settings, set: &Arc<SetSettings>, obstacle: &m
                 .to_string()
                 .replacen(&format!("{}: ", set.name), "", 1),
             (Ok(current), _) if installed.is_some_and(|it| it.digest == current.digest) => {
-                match has_hook_run {
-                    true => return true,
-                    false => "its hook has not succeeded; see the agent's log".to_owned(),
+                if has_hook_run {
+                    return true;
+                } else {
+                    "its hook has not succeeded; see the agent's log".to_owned()
                 }
             }
             (Ok(current), Some(failed))

@@ -20,9 +20,10 @@ pub(crate) fn start(
     let [program, arguments @ ..] = command else {
         return Err(CommandError::new(Exit::Usage, "give the command after --"));
     };
-    let mut command = match has_sockets() {
-        true => with_sockets(program),
-        false => Command::new(program),
+    let mut command = if has_sockets() {
+        with_sockets(program)
+    } else {
+        Command::new(program)
     };
     command.args(arguments);
     // With the id of kvagent, the command would not send the notifications that systemd waits for.

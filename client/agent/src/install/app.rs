@@ -83,11 +83,12 @@ impl AppFiles {
             })?;
             contents.insert(wanted.to_owned(), (key, Arc::clone(values)));
         }
-        match manifest.entries.is_empty() {
-            true => Err(AppError::Invalid(format!(
+        if manifest.entries.is_empty() {
+            Err(AppError::Invalid(format!(
                 "the store has none of the attached paths; run `kvctl app attach {name}` on this node"
-            ))),
-            false => Ok(Self { manifest, contents }),
+            )))
+        } else {
+            Ok(Self { manifest, contents })
         }
     }
 
@@ -350,9 +351,10 @@ pub(crate) fn changes_of_whole(
         return Err(format!("{} is missing or empty", shown(path)));
     }
     let changes = local_changes(&scope, installed, &present);
-    match changes.len() == base.changes_to(&present).len() {
-        true => Ok(changes),
-        false => Err("the installation was interrupted".to_owned()),
+    if changes.len() == base.changes_to(&present).len() {
+        Ok(changes)
+    } else {
+        Err("the installation was interrupted".to_owned())
     }
 }
 

@@ -151,13 +151,14 @@ impl DesiredSet {
                     .filter_map(|key| values.secret_version(key)),
             );
             let has_secrets = !content.secrets.is_empty();
-            let redacted = match has_secrets {
-                true => Some(match render(SecretMode::Redact) {
+            let redacted = if has_secrets {
+                Some(match render(SecretMode::Redact) {
                     Ok(redacted) => diff::utf_16(&redacted.bytes)
                         .unwrap_or_else(|| String::from_utf8_lossy(&redacted.bytes).into_owned()),
                     Err(_) => NOT_SHOWN.to_owned(),
-                }),
-                false => None,
+                })
+            } else {
+                None
             };
             let chosen = access::choose(settings, file, record, has_secrets);
             let (access, is_stricter) = chosen.map_err(|why| BuildError::Owner {
@@ -296,13 +297,14 @@ fn check_guard(
     }
     let (before, now) = (previous_keys.unwrap_or(0), values.len());
     let vanished = before.saturating_sub(now);
-    match vanished * 100 > before * usize::from(guard.vanish_percent) {
-        true => Err(BuildError::Vanished {
+    if vanished * 100 > before * usize::from(guard.vanish_percent) {
+        Err(BuildError::Vanished {
             before,
             now,
             allowed: guard.vanish_percent,
-        }),
-        false => Ok(()),
+        })
+    } else {
+        Ok(())
     }
 }
 

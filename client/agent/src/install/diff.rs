@@ -107,18 +107,16 @@ fn diff_file(
         (true, Some(_)) => text(path, &on_disk.content),
         (true, None) => "(the current content is not shown: it may contain secrets)\n".to_owned(),
     };
-    match old == new {
-        true => out.push_str(&format!("{}: only secrets change\n", path.display())),
-        false => out.push_str(&unified(path, &old, &new, false)),
+    if old == new {
+        out.push_str(&format!("{}: only secrets change\n", path.display()))
+    } else {
+        out.push_str(&unified(path, &old, &new, false))
     }
 }
 
 fn unified(path: &Path, old: &str, new: &str, is_new: bool) -> String {
     let name = path.display().to_string();
-    let old_name = match is_new {
-        true => "/dev/null",
-        false => name.as_str(),
-    };
+    let old_name = if is_new { "/dev/null" } else { name.as_str() };
     let diff = TextDiff::from_lines(old, new);
     diff.unified_diff().header(old_name, &name).to_string()
 }

@@ -160,11 +160,12 @@ pub(super) fn current(folder: &Path) -> Result<Option<PathBuf>, InstallError> {
 }
 
 fn version_in_use(root: &Directory) -> Result<Option<PathBuf>, InstallError> {
-    match HAS_LINKS {
-        true => root.link(LINK),
-        false => Ok(root
+    if HAS_LINKS {
+        root.link(LINK)
+    } else {
+        Ok(root
             .read(LINK)?
-            .map(|(_, name)| String::from_utf8_lossy(&name).into_owned().into())),
+            .map(|(_, name)| String::from_utf8_lossy(&name).into_owned().into()))
     }
 }
 

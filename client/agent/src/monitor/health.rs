@@ -141,9 +141,10 @@ fn describe(certificate: &CertificateStatus, now: SystemTime) -> String {
         return "not installed".to_owned();
     };
     let used = certificate.served.as_ref().map(|(address, served)| {
-        match served.fingerprint == installed.fingerprint {
-            true => format!("; {address} uses it"),
-            false => format!("; {address} uses another one: {}", served.describe(now)),
+        if served.fingerprint == installed.fingerprint {
+            format!("; {address} uses it")
+        } else {
+            format!("; {address} uses another one: {}", served.describe(now))
         }
     });
     installed.describe(now) + &used.unwrap_or_default()

@@ -86,9 +86,10 @@ pub(super) async fn install(
         // It may have failed after the files were replaced.
         let before = journal.installed();
         journal.resolve_pending_installation();
-        return Err(match journal.installed() == before {
-            true => Outcome::Failed(why),
-            false => Outcome::Interrupted(why),
+        return Err(if journal.installed() == before {
+            Outcome::Failed(why)
+        } else {
+            Outcome::Interrupted(why)
         });
     }
     journal.commit().await;

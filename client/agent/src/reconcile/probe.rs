@@ -145,11 +145,12 @@ fn verify(
     checked
         .and_then(|()| chain.check_names(probe.server_name.as_deref()))
         .map_err(|error| refused(error.to_string()))?;
-    match Usage::of(&chain).contains(&Usage::Server) {
-        true => Ok(()),
-        false => Err(refused(
+    if Usage::of(&chain).contains(&Usage::Server) {
+        Ok(())
+    } else {
+        Err(refused(
             "its key usages do not allow TLS servers".to_owned(),
-        )),
+        ))
     }
 }
 

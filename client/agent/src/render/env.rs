@@ -119,9 +119,10 @@ fn name_of(key: &str, spelling: Names) -> String {
     let name = parts
         .join("__")
         .replace(|character| !is_allowed(character), "_");
-    match name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_') {
-        true => name,
-        false => format!("_{name}"),
+    if name.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_') {
+        name
+    } else {
+        format!("_{name}")
     }
 }
 
@@ -171,9 +172,10 @@ fn changes_programs(name: &str) -> bool {
 
 /// Windows ignores the case of names.
 fn compared(name: &str) -> String {
-    match cfg!(windows) {
-        true => name.to_ascii_uppercase(),
-        false => name.to_owned(),
+    if cfg!(windows) {
+        name.to_ascii_uppercase()
+    } else {
+        name.to_owned()
     }
 }
 

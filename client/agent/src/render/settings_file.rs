@@ -34,11 +34,12 @@ pub(super) fn write<'a>(
                     why,
                 };
                 let text = secret.text().map_err(|error| refused(error.to_string()))?;
-                match settings.typed_secrets.contains(&name) {
-                    true => typed(text).ok_or_else(|| {
+                if settings.typed_secrets.contains(&name) {
+                    typed(text).ok_or_else(|| {
                         refused("the secret is not valid JSON; correct it".to_owned())
-                    })?,
-                    false => Value::Text(text.to_owned()),
+                    })?
+                } else {
+                    Value::Text(text.to_owned())
                 }
             }
         };

@@ -290,9 +290,10 @@ impl Session<'_> {
                     }
                     Err(error) => complaint.log("could not read the service", chain(&error)),
                 }
-                let interval = match self.candidate.is_active() {
-                    true => HOLDER_POLL_INTERVAL,
-                    false => POLL_INTERVAL,
+                let interval = if self.candidate.is_active() {
+                    HOLDER_POLL_INTERVAL
+                } else {
+                    POLL_INTERVAL
                 };
                 let _ = timeout(interval, self.refresh.notified()).await;
             }

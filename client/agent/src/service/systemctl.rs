@@ -88,9 +88,10 @@ pub(crate) async fn systemctl(arguments: &[&str]) -> Result<String, SystemctlErr
     let output = command.env_remove("NOTIFY_SOCKET").output().await;
     let output = output.map_err(SystemctlError::Start)?;
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(SystemctlError::Failed(text(&output.stderr))),
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(SystemctlError::Failed(text(&output.stderr)))
     }
 }
 

@@ -133,9 +133,10 @@ impl CertificateSettings {
     }
 
     pub(super) fn check(&self) -> Result<(), InvalidField> {
-        match self.trust {
-            true => self.check_trust()?,
-            false => self.check_files()?,
+        if self.trust {
+            self.check_trust()?
+        } else {
+            self.check_files()?
         }
         if self.store && !(cfg!(windows) && self.files().contains(&CertificateFiles::Pem)) {
             let why =
@@ -216,12 +217,11 @@ impl CertificateSettings {
 
     /// The set of files that installs the certificate.
     pub(super) fn into_set(self) -> SetSettings {
-        let outputs: Vec<CertificateOutput> = match self.trust {
-            true => vec![CertificateOutput::Trust],
-            false => {
-                let files = self.files().iter();
-                files.flat_map(|files| files.outputs()).copied().collect()
-            }
+        let outputs: Vec<CertificateOutput> = if self.trust {
+            vec![CertificateOutput::Trust]
+        } else {
+            let files = self.files().iter();
+            files.flat_map(|files| files.outputs()).copied().collect()
         };
         let has_pem = self.files() != [CertificateFiles::Pkcs12];
         // Only the keys that are needed. The feed adds the other versions of an encryption certificate.

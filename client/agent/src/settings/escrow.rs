@@ -69,9 +69,10 @@ impl EscrowSettings {
                 "name a program, as in [\"/usr/local/sbin/set-key\"]",
             ));
         }
-        match self.max_age.get() < Duration::from_secs(1) {
-            true => Err(InvalidField::new("max_age", "use at least 1s")),
-            false => Ok(()),
+        if self.max_age.get() < Duration::from_secs(1) {
+            Err(InvalidField::new("max_age", "use at least 1s"))
+        } else {
+            Ok(())
         }
     }
 }

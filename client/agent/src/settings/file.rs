@@ -92,9 +92,10 @@ impl FileSettings {
     }
 
     pub(super) fn check(&self, is_single: bool, prefixes: &[String]) -> Result<(), InvalidField> {
-        match is_single {
-            true => check_single(&self.path),
-            false => check_relative(&self.path),
+        if is_single {
+            check_single(&self.path)
+        } else {
+            check_relative(&self.path)
         }
         .map_err(|why| InvalidField::new("path", why))?;
         match (self.format, &self.template, &self.key) {
@@ -149,12 +150,13 @@ impl FileSettings {
             return Err(InvalidField::new("typed_secrets", why));
         }
         let has_prefix_format = !matches!(self.format, None | Some(FileFormat::Raw));
-        match self.prefix.is_some() && !has_prefix_format {
-            true => Err(InvalidField::new(
+        if self.prefix.is_some() && !has_prefix_format {
+            Err(InvalidField::new(
                 "prefix",
                 "raw files and templates have no prefix; remove it",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -204,11 +206,12 @@ fn check_relative(path: &Path) -> Result<(), String> {
     }
     // Rebuilding from the components removes redundant parts such as `.` and `//`.
     let normalized: PathBuf = path.components().collect();
-    match normalized.as_os_str().len() == path.as_os_str().len() {
-        true => Ok(()),
-        false => Err(format!(
+    if normalized.as_os_str().len() == path.as_os_str().len() {
+        Ok(())
+    } else {
+        Err(format!(
             "\"{shown}\" contains redundant parts such as `.` or `//`; remove them"
-        )),
+        ))
     }
 }
 
@@ -219,11 +222,12 @@ fn check_single(path: &Path) -> Result<(), String> {
             Component::Prefix(_) | Component::RootDir | Component::Normal(_)
         )
     });
-    match path.is_absolute() && parts_are_plain && path.file_name().is_some() {
-        true => Ok(()),
-        false => Err(format!(
+    if path.is_absolute() && parts_are_plain && path.file_name().is_some() {
+        Ok(())
+    } else {
+        Err(format!(
             "\"{}\" is not an absolute path without `..`, which single files need",
             path.display()
-        )),
+        ))
     }
 }

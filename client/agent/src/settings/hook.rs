@@ -176,12 +176,13 @@ impl HookSettings {
             let why = "the number must be at least 1; remove the hook to disable it";
             return Err(InvalidField::new("attempts", why));
         }
-        match self.backoff > self.longest_backoff {
-            true => Err(InvalidField::new(
+        if self.backoff > self.longest_backoff {
+            Err(InvalidField::new(
                 "longest_backoff",
                 "the value must not be shorter than backoff",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 }

@@ -19,15 +19,16 @@ impl HttpSettings {
             .listen
             .rsplit_once(':')
             .is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
-        match is_port {
-            true => Ok(()),
-            false => Err(InvalidField::new(
+        if is_port {
+            Ok(())
+        } else {
+            Err(InvalidField::new(
                 "listen",
                 format!(
                     "{:?} is not HOST:PORT, such as \"127.0.0.1:9464\"",
                     self.listen
                 ),
-            )),
+            ))
         }
     }
 }

@@ -210,12 +210,13 @@ impl SetSettings {
             .map_err(|error| InvalidField::new("app.paths", error.to_string()))?;
         let has_own_files =
             self.folder.is_some() || self.single || self.watched || !self.files.is_empty();
-        match has_own_files || !self.secrets || self.prefixes != [app.name.prefix()] {
-            true => Err(InvalidField::new(
+        if has_own_files || !self.secrets || self.prefixes != [app.name.prefix()] {
+            Err(InvalidField::new(
                 "app",
                 "the set of an app has its prefix and secrets, and no other files; repeat `kvctl app attach`",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 
@@ -302,11 +303,12 @@ impl<'de> Deserialize<'de> for SetName {
         let is_name = (1..=MAX_NAME_BYTES).contains(&name.len())
             && !name.starts_with('.')
             && name.bytes().all(is_allowed);
-        match is_name {
-            true => Ok(Self(name)),
-            false => Err(D::Error::custom(format!(
+        if is_name {
+            Ok(Self(name))
+        } else {
+            Err(D::Error::custom(format!(
                 "{name:?} is not a valid name of a set; use up to {MAX_NAME_BYTES} letters, digits, `-`, `_` and `.`"
-            ))),
+            )))
         }
     }
 }

@@ -79,9 +79,10 @@ fn is_ahead(
     answer: &Snapshot,
 ) -> bool {
     let range = KeyRange::prefix(prefix.clone());
-    let mirror = match reveals {
-        true => mirrors.revealing(&range),
-        false => mirrors.covering(&range),
+    let mirror = if reveals {
+        mirrors.revealing(&range)
+    } else {
+        mirrors.covering(&range)
     };
     let changes = answer.entries.iter().chain(&answer.last_deletion);
     let changed = changes.map(|entry| entry.modified).max().unwrap_or(0);

@@ -265,9 +265,10 @@ async fn send_unless_offline(
         is_local,
         waits: false,
         is_isolated: false,
-        timeout: match is_local {
-            true => timeout.min(LOCAL_TIMEOUT),
-            false => timeout,
+        timeout: if is_local {
+            timeout.min(LOCAL_TIMEOUT)
+        } else {
+            timeout
         },
     };
     send(shared, path, message, how).await

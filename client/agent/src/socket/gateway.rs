@@ -352,9 +352,10 @@ async fn await_quorum(client: Client, lacks_quorum: Arc<watch::Sender<bool>>) {
 }
 
 fn consistency(is_local: bool) -> i32 {
-    match is_local {
-        true => v1::Consistency::Local.into(),
-        false => v1::Consistency::Linearizable.into(),
+    if is_local {
+        v1::Consistency::Local.into()
+    } else {
+        v1::Consistency::Linearizable.into()
     }
 }
 

@@ -87,9 +87,10 @@ impl WatchSession {
         let mut has_requests = true;
         let mut ticks = tokio::time::interval(interval);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let first_wait = match self.shared.reachability.is_unreachable() {
-            true => Duration::ZERO,
-            false => LOCAL_TIMEOUT,
+        let first_wait = if self.shared.reachability.is_unreachable() {
+            Duration::ZERO
+        } else {
+            LOCAL_TIMEOUT
         };
         let mut use_copy_at = Instant::now() + first_wait;
         while !self.is_closed {

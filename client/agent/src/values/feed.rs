@@ -118,14 +118,15 @@ impl Feed {
         if let Some((_, mirror)) = self.mirrors.iter().find(|(known, _)| known == prefix) {
             return Some(Ok(mirror.clone()));
         }
-        let opened = match self.is_offline() {
-            true => tokio::time::timeout(
+        let opened = if self.is_offline() {
+            tokio::time::timeout(
                 SERVER_TIMEOUT,
                 pool.mirror_within(prefix, self.reveals, Duration::ZERO),
             )
             .await
-            .ok()?,
-            false => pool.mirror(prefix, self.reveals).await,
+            .ok()?
+        } else {
+            pool.mirror(prefix, self.reveals).await
         };
         if let Ok(mirror) = &opened {
             self.changes.push(mirror.changes());

@@ -241,17 +241,19 @@ impl MirrorPool {
     ) -> Result<KeptMirror, KeptMirrorError> {
         // If this fails, opening the cache fails as well.
         let _ = modes::create_private_folder(&state.join("cache"));
-        let folder = match key.reveals {
-            true => "cache/revealed",
-            false => "cache/plain",
+        let folder = if key.reveals {
+            "cache/revealed"
+        } else {
+            "cache/plain"
         };
         let builder = self
             .client
             .kept_mirror(key.prefix.clone(), state.join(folder))
             .start(start);
-        match key.reveals {
-            true => builder.reveal(REASON).open().await,
-            false => builder.open().await,
+        if key.reveals {
+            builder.reveal(REASON).open().await
+        } else {
+            builder.open().await
         }
     }
 

@@ -74,9 +74,10 @@ impl Call<'_> {
             ..self.query()
         };
         let current = self.folder(query).await?;
-        let history = match current.is_stale {
-            true => None,
-            false => self.api.gateway.history(&self.prefix).await?,
+        let history = if current.is_stale {
+            None
+        } else {
+            self.api.gateway.history(&self.prefix).await?
         };
         let is_gone = |history: &v1::FolderHistoryResponse| {
             current.changed == 0

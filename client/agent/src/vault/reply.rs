@@ -38,11 +38,10 @@ impl Reply {
 
     /// Adds a warning if no quorum has confirmed the data.
     pub(super) fn stale_if(self, is_stale: bool) -> Self {
-        match is_stale {
-            true => {
-                self.warn("the cluster has no quorum or does not answer, so this may be outdated")
-            }
-            false => self,
+        if is_stale {
+            self.warn("the cluster has no quorum or does not answer, so this may be outdated")
+        } else {
+            self
         }
     }
 }

@@ -36,9 +36,10 @@ impl KnownVersions {
 
     /// Learns from the answer of a quorum, and completes any other.
     pub(super) fn follow(&self, snapshot: &mut Snapshot) {
-        match snapshot.is_stale {
-            true => snapshot.versions = self.current.borrow().clone(),
-            false => self.set(&snapshot.versions),
+        if snapshot.is_stale {
+            snapshot.versions = self.current.borrow().clone()
+        } else {
+            self.set(&snapshot.versions)
         }
     }
 

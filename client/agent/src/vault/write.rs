@@ -143,11 +143,12 @@ async fn note_with_types(call: &Call<'_>, types: &str) -> Result<String, Failure
     if note.len() <= limits::NOTE_BYTES {
         return Ok(note);
     }
-    match call.api.client.cluster().info().await?.version >= SECRET_TYPES {
-        true => Ok(call.note()),
-        false => Err(Failure::invalid(
+    if call.api.client.cluster().info().await?.version >= SECRET_TYPES {
+        Ok(call.note())
+    } else {
+        Err(Failure::invalid(
             "too many fields are no strings, and too many strings look like them; update every node, or write all as strings",
-        )),
+        ))
     }
 }
 
@@ -241,12 +242,13 @@ impl Plan {
             // A client that writes back what it has read must not make this node's value that of all.
             (Some(entry), plain) if field.is_some_and(|field| field.is_overridden) => {
                 let may_compare = plain.is_none() && call.token.grants.reveals(&call.range);
-                return match may_compare && call.value(part, entry, false).await? == json {
-                    true => Ok(()),
-                    false => Err(Failure::invalid(format!(
+                return if may_compare && call.value(part, entry, false).await? == json {
+                    Ok(())
+                } else {
+                    Err(Failure::invalid(format!(
                         "{} overrides {key} on this node; change it with kvctl",
                         key_of(entry)?
-                    ))),
+                    )))
                 };
             }
             (_, Some(value)) => {

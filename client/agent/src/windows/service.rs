@@ -72,9 +72,10 @@ impl Install {
                 Err(error) => problems.push(error.to_string()),
             }
         }
-        match problems.is_empty() {
-            true => Ok(()),
-            false => Err(CommandError::new(Exit::Failed, problems.join("\n"))),
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(CommandError::new(Exit::Failed, problems.join("\n")))
         }
     }
 }

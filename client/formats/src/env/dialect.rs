@@ -81,10 +81,11 @@ pub(super) fn is_plain(character: char) -> bool {
 
 /// Whether shells, systemd and the libraries read the quoted text identically.
 fn has_common_form(text: &str) -> bool {
-    match text.contains('\'') {
+    if text.contains('\'') {
+        !text.contains(SPECIAL_IN_DOUBLE_QUOTES)
+    } else {
         // Python's library also replaces `\\` and `\'` in single quotes.
-        false => !text.contains("\\\\") && !text.ends_with('\\'),
-        true => !text.contains(SPECIAL_IN_DOUBLE_QUOTES),
+        !text.contains("\\\\") && !text.ends_with('\\')
     }
 }
 

@@ -119,8 +119,9 @@ pub(super) fn spell(text: &str, readers: &[Dialect]) -> String {
         || !matches!(env::parse_unquoted(text), Value::Text(_))
         || (text.contains(is_special) && !text.contains(['"', '\n']) && !php::is_expression(text));
     let text = text.replace('\n', "\n\t");
-    match needs_quotes {
-        true => format!("\"{text}\""),
-        false => text,
+    if needs_quotes {
+        format!("\"{text}\"")
+    } else {
+        text
     }
 }

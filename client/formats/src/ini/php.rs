@@ -80,9 +80,10 @@ impl<'a> Scanner<'a> {
         let start = self.rest;
         let parts = self.value()?;
         let source = start[..start.len() - self.rest.len()].trim_ascii_end();
-        let is_computed = match parts.has_operator || parts.has_constant {
-            true => !is_expression(source),
-            false => is_expression(&parts.text),
+        let is_computed = if parts.has_operator || parts.has_constant {
+            !is_expression(source)
+        } else {
+            is_expression(&parts.text)
         };
         let reading = match keyword(source) {
             Some(reading) => reading,
@@ -154,9 +155,10 @@ impl<'a> Scanner<'a> {
             parts.has_operand = true;
         }
         let is_incomplete = parts.has_operator && (!parts.has_operand || parts.open_brackets > 0);
-        match is_incomplete || (parts.has_keyword && (parts.count > 1 || parts.has_operator)) {
-            true => Err(NEEDS_QUOTES),
-            false => Ok(parts),
+        if is_incomplete || (parts.has_keyword && (parts.count > 1 || parts.has_operator)) {
+            Err(NEEDS_QUOTES)
+        } else {
+            Ok(parts)
         }
     }
 

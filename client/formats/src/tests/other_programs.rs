@@ -168,9 +168,12 @@ fn shown(value: &Value) -> String {
 fn shells_node_and_python_read_exported_env_files_identically() {
     let mut entries = sample(400);
     entries.retain(|key, value| {
-        let has_common_form = |text: &str| match text.contains('\'') {
-            true => !text.contains(['"', '\\', '$', '`']),
-            false => !text.contains("\\\\") && !text.ends_with('\\'),
+        let has_common_form = |text: &str| {
+            if text.contains('\'') {
+                !text.contains(['"', '\\', '$', '`'])
+            } else {
+                !text.contains("\\\\") && !text.ends_with('\\')
+            }
         };
         !key.contains('.') && !key.contains("__") && has_common_form(&shown(value))
     });

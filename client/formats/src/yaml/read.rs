@@ -381,9 +381,10 @@ fn has_false_blank(text: &str, is_name: bool) -> bool {
 
 fn check_depth(depth: usize, line: usize) -> Result<(), FormatError> {
     let (limit, what) = (limits::DEPTH, "nested tables and lists");
-    match depth > limit {
-        true => Err(FormatError::at(line, Problem::Limit { limit, what })),
-        false => Ok(()),
+    if depth > limit {
+        Err(FormatError::at(line, Problem::Limit { limit, what }))
+    } else {
+        Ok(())
     }
 }
 

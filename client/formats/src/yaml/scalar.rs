@@ -26,10 +26,11 @@ pub(super) fn resolve(text: &str, version: Option<Dialect>) -> (Content, bool) {
             // Leading zeros are part of postal codes and file modes, so they stay.
             let digits = unsigned(text).1;
             let is_code = digits.len() > 1 && digits.starts_with('0') && is_digits(digits, 10);
-            match is_code {
-                true => (Content::text(text), true),
+            if is_code {
+                (Content::text(text), true)
+            } else {
                 // The specification and Go's yaml.v2 read these letters as booleans.
-                false => (new, !agree || matches!(text, "y" | "Y" | "n" | "N")),
+                (new, !agree || matches!(text, "y" | "Y" | "n" | "N"))
             }
         }
     }

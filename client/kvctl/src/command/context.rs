@@ -41,9 +41,10 @@ impl ContextCommand {
                 ));
             }
             (Action::Refresh { endpoints }, Some(file)) => {
-                let client = match endpoints.is_empty() {
-                    true => session.connect().await?,
-                    false => session.connect_to(endpoints).await?,
+                let client = if endpoints.is_empty() {
+                    session.connect().await?
+                } else {
+                    session.connect_to(endpoints).await?
                 };
                 let members = with_all_members(&context, &client).await?;
                 // An address that answers and that no member has is a proxy or a tunnel, and may be the only way.

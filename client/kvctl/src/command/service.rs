@@ -146,13 +146,15 @@ impl ServiceCommand {
             Action::Stop { name, note, wait } => (name, Event::Stop(note.text), wait.time, false),
             Action::Start { name, wait } => (name, Event::Start, wait.time, false),
         };
-        let request = match force {
-            true => Event::Forced(Box::new(event.clone())),
-            false => event.clone(),
+        let request = if force {
+            Event::Forced(Box::new(event.clone()))
+        } else {
+            event.clone()
         };
-        let declared_off = match force {
-            true => client.services().get(&name).await?.0.state.maintenance,
-            false => None,
+        let declared_off = if force {
+            client.services().get(&name).await?.0.state.maintenance
+        } else {
+            None
         };
         let mut service = client.services().change(&name, &request).await?;
         if !wait.is_zero() {

@@ -97,9 +97,10 @@ impl Transit {
             Action::Decrypt(data) => return data.decrypt(&transit).await,
             Action::Rewrap(data) => return data.rewrap(session, &transit).await,
             Action::Create { change, derived } => {
-                match derived {
-                    true => transit.create_derived(&change.name, &change.note).await?,
-                    false => transit.create(&change.name, &change.note).await?,
+                if derived {
+                    transit.create_derived(&change.name, &change.note).await?
+                } else {
+                    transit.create(&change.name, &change.note).await?
                 }
                 change.name
             }
@@ -111,11 +112,12 @@ impl Transit {
             } => return retire(session, &transit, change, version, yes).await,
         };
         let key = transit.get(&name).await?;
-        match session.is_json() {
-            true => session.output.json(&json(&key)),
-            false => session
+        if session.is_json() {
+            session.output.json(&json(&key))
+        } else {
+            session
                 .output
-                .line(format_args!("{name} encrypts with version {}", key.active)),
+                .line(format_args!("{name} encrypts with version {}", key.active))
         }
     }
 }
@@ -226,13 +228,14 @@ async fn retire(
         Some(version) => transit.retire(&name, version, &note).await?,
         None => transit.destroy(&name, &note).await?,
     }
-    match session.is_json() {
-        true => session
+    if session.is_json() {
+        session
             .output
-            .json(&json!({ "name": name.as_str(), "retired": version })),
-        false => session.output.line(format_args!(
+            .json(&json!({ "name": name.as_str(), "retired": version }))
+    } else {
+        session.output.line(format_args!(
             "{what} is destroyed; older backups still contain it"
-        )),
+        ))
     }
 }
 

@@ -33,12 +33,13 @@ pub(crate) fn parse_author(text: &str) -> Result<String, String> {
 pub(crate) fn parse_identity(text: &str) -> Result<String, String> {
     let name = text.strip_prefix("client/").unwrap_or(text);
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
-    match (1..=63).contains(&name.len()) && name.bytes().all(is_allowed) {
-        true => Ok(format!("client/{name}")),
-        false => Err(
+    if (1..=63).contains(&name.len()) && name.bytes().all(is_allowed) {
+        Ok(format!("client/{name}"))
+    } else {
+        Err(
             "an identity's name has 1 to 63 characters of a-z, A-Z, 0-9, '.', '_' and '-'"
                 .to_owned(),
-        ),
+        )
     }
 }
 
@@ -49,9 +50,10 @@ pub(crate) fn expected(revision: u64) -> Expected {
 
 /// The consistency of a read with or without `--local`.
 pub(crate) fn consistency(local: bool) -> Consistency {
-    match local {
-        true => Consistency::Local,
-        false => Consistency::Linearizable,
+    if local {
+        Consistency::Local
+    } else {
+        Consistency::Linearizable
     }
 }
 

@@ -18,9 +18,12 @@ pub(crate) fn escape_lines(text: &str) -> String {
 
 /// Escapes control characters other than tabs and colours, for a formatted line.
 pub(crate) fn escape_line(text: &str) -> String {
-    escape_except(text, |rest| match rest.starts_with('\t') {
-        true => 1,
-        false => color_length(rest),
+    escape_except(text, |rest| {
+        if rest.starts_with('\t') {
+            1
+        } else {
+            color_length(rest)
+        }
     })
 }
 

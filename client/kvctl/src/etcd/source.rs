@@ -186,9 +186,10 @@ async fn read(connection: &Connection, request: &RangeRequest) -> Result<RangeRe
 /// The key and range end of a request. etcd refuses an empty key.
 fn bounds(range: &KeyRange) -> (Bytes, Bytes) {
     let v1::KeyRange { key, end } = range.clone().into();
-    match key.is_empty() {
-        true => (Bytes::from_static(&[0]), end),
-        false => (key, end),
+    if key.is_empty() {
+        (Bytes::from_static(&[0]), end)
+    } else {
+        (key, end)
     }
 }
 

@@ -381,9 +381,10 @@ impl Tenure {
         if view.is_some_and(|view| self.failures.send_away(&view.service, self.has_arrived)) {
             return leave(clock, needs, Release::Failure(why));
         }
-        effects.push(self.record(match self.failures.are_too_many() {
-            true => Step::GivingUp(why.clone()),
-            false => Step::Failing(why.clone()),
+        effects.push(self.record(if self.failures.are_too_many() {
+            Step::GivingUp(why.clone())
+        } else {
+            Step::Failing(why.clone())
         }));
 
         Phase::Waiting {

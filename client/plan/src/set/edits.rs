@@ -392,9 +392,10 @@ impl Edits {
             self.unpublished = self.held_back();
             return None;
         }
-        Some(match has_check && self.capture == Capture::Unchecked {
-            true => Task::Check { is_spare: false },
-            false => Task::Publish(publication),
+        Some(if has_check && self.capture == Capture::Unchecked {
+            Task::Check { is_spare: false }
+        } else {
+            Task::Publish(publication)
         })
     }
 

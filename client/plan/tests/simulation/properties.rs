@@ -138,9 +138,10 @@ pub(crate) fn check_end(world: &mut World) {
     let can_rest = |node: &Node| {
         can_run(world, node) || (node.package == Package::Purged && !node.processes[0].runs())
     };
-    let is_hopeless = match world.setup.has_failover {
-        true => !(0..3).any(|node| can_run(world, &nodes[node]) && !is_barred(world, node)),
-        false => !nodes.iter().all(can_rest),
+    let is_hopeless = if world.setup.has_failover {
+        !(0..3).any(|node| can_run(world, &nodes[node]) && !is_barred(world, node))
+    } else {
+        !nodes.iter().all(can_rest)
     };
 
     let last = world.oracle.disturbed_at + TIME_TO_CALM;
@@ -278,9 +279,10 @@ pub(crate) fn follow_push(world: &mut World, path: usize, pushed: Tree) {
 pub(crate) fn follow_revert(world: &mut World, node: usize) {
     let pushed_at = world.now;
     world.after(seconds(190.0), move |world| {
-        let is_back = match world.setup.has_failover {
-            true => answers(world, 0),
-            false => world.nodes[node].processes[0].answers(),
+        let is_back = if world.setup.has_failover {
+            answers(world, 0)
+        } else {
+            world.nodes[node].processes[0].answers()
         };
         if world.oracle.disturbed_at == pushed_at && !is_back {
             world.violate(
@@ -293,18 +295,17 @@ pub(crate) fn follow_revert(world: &mut World, node: usize) {
 
 fn check_return(world: &mut World, node: usize, service: usize) {
     let machine = &world.nodes[node];
-    let is_down = match world.setup.has_failover {
-        true => {
-            let mut candidates = world.cluster.services[service].candidates().into_iter();
-            let is_active = world.cluster.services[service].active() == Some(NAMES[node]);
-            let has_failed = world.cluster.services[service]
-                .state
-                .failed
-                .contains_key(NAMES[node]);
-            let may_run = is_active || (candidates.any(|it| it == NAMES[node]) && !has_failed);
-            may_run && !answers(world, service)
-        }
-        false => !machine.processes[service].answers(),
+    let is_down = if world.setup.has_failover {
+        let mut candidates = world.cluster.services[service].candidates().into_iter();
+        let is_active = world.cluster.services[service].active() == Some(NAMES[node]);
+        let has_failed = world.cluster.services[service]
+            .state
+            .failed
+            .contains_key(NAMES[node]);
+        let may_run = is_active || (candidates.any(|it| it == NAMES[node]) && !has_failed);
+        may_run && !answers(world, service)
+    } else {
+        !machine.processes[service].answers()
     };
     let is_owed = is_down && world.oracle.faults == 0 && can_run(world, machine);
     let since = &mut world.oracle.down_since[node][service];
@@ -324,9 +325,10 @@ fn check_status(world: &mut World, node: usize) {
         return;
     };
     let planner = &machine.agent.as_ref().unwrap().planner;
-    let is_healthy = match world.setup.has_failover {
-        true => planner.service(0).is_healthy,
-        false => report.health == Some(holdfast_plan::set::Health::Healthy),
+    let is_healthy = if world.setup.has_failover {
+        planner.service(0).is_healthy
+    } else {
+        report.health == Some(holdfast_plan::set::Health::Healthy)
     };
     let is_accepted = report.evidence.is_some_and(Evidence::is_acceptance);
     let is_well =

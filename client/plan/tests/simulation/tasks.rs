@@ -155,9 +155,12 @@ fn complete(world: &mut World, node: usize, task: Task) -> Outcome {
     if machine.is_full && writes {
         return Outcome::Failed("the disk is full".to_owned());
     }
-    let verdict = |is_valid: bool| match is_valid {
-        true => Outcome::Succeeded,
-        false => Outcome::Refused("the check failed".to_owned()),
+    let verdict = |is_valid: bool| {
+        if is_valid {
+            Outcome::Succeeded
+        } else {
+            Outcome::Refused("the check failed".to_owned())
+        }
     };
     match task {
         Task::Build => Outcome::Built(build(world, node)),

@@ -228,9 +228,10 @@ impl AlertsClient {
     ) -> Result<(), AlertError> {
         let change = Transaction::new().when(Condition::exists(&name.receiver_key()));
         let change = operations.into_iter().fold(change, Transaction::then);
-        match self.client.transact(change, "").await?.succeeded {
-            true => Ok(()),
-            false => Err(AlertError::Missing(name.clone())),
+        if self.client.transact(change, "").await?.succeeded {
+            Ok(())
+        } else {
+            Err(AlertError::Missing(name.clone()))
         }
     }
 }

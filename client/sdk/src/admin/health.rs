@@ -79,9 +79,10 @@ impl ClusterClient {
             Err(Failure::Refused(_)) => None,
             Err(failure) => return Err(failure.into()),
         };
-        let best = match first.as_ref().is_some_and(is_reliable) {
-            true => first,
-            false => self.reliable_health().await.or(first),
+        let best = if first.as_ref().is_some_and(is_reliable) {
+            first
+        } else {
+            self.reliable_health().await.or(first)
         };
         match best {
             Some(response) => Ok(ClusterHealth::from_wire(response)),
@@ -165,9 +166,10 @@ impl From<Status> for ClusterHealth {
     fn from(status: Status) -> Self {
         let findings = status.problems.iter().map(|problem| Finding {
             id: "problem".to_owned(),
-            severity: match status.has_quorum() {
-                true => Severity::Warning,
-                false => Severity::Critical,
+            severity: if status.has_quorum() {
+                Severity::Warning
+            } else {
+                Severity::Critical
             },
             subject: "cluster".to_owned(),
             since: status.cluster_time,

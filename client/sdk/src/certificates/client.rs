@@ -289,13 +289,14 @@ impl CertificatesClient {
             .info()
             .await
             .map_err(WriteError::before_writing)?;
-        match cluster.version >= CERTIFICATE_OPTIONS {
-            true => Ok(()),
-            false => Err(WriteError::Invalid {
+        if cluster.version >= CERTIFICATE_OPTIONS {
+            Ok(())
+        } else {
+            Err(WriteError::Invalid {
                 message: format!(
                     "a subject or a usage needs cluster version {CERTIFICATE_OPTIONS}; update every node first"
                 ),
-            }),
+            })
         }
     }
 
@@ -448,9 +449,12 @@ impl StoredCertificate {
         let is_ca = settings
             .as_ref()
             .is_ok_and(|it| it.purpose == CertificatePurpose::Ca);
-        let chain = chain.map(|pem| match is_ca {
-            true => CertificateChain::first_in(pem.as_bytes()),
-            false => CertificateChain::from_pem(pem.as_bytes()),
+        let chain = chain.map(|pem| {
+            if is_ca {
+                CertificateChain::first_in(pem.as_bytes())
+            } else {
+                CertificateChain::from_pem(pem.as_bytes())
+            }
         });
         let previous = entries.iter().filter_map(|entry| {
             let (_, part) = CertificateName::of_key(&entry.key)?;

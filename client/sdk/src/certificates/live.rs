@@ -340,9 +340,10 @@ impl<T: Send + Sync> Follower<T> {
             // A version that is not valid yet becomes valid without a change.
             let has_problem = self.shared.problem.lock().is_some();
             tokio::select! {
-                goes_on = self.changes.changed() => match goes_on {
-                    true => self.update().await,
-                    false => return,
+                goes_on = self.changes.changed() => if goes_on {
+                    self.update().await
+                } else {
+                    return
                 },
                 () = tokio::time::sleep(INTERVAL) => if has_problem {
                     self.update().await;

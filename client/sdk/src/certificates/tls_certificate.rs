@@ -159,9 +159,10 @@ fn build(
     let check = |info: &CertificateInfo| {
         let now = SystemTime::now();
         let is_valid = |in_use: &Version<_>| check_validity(&in_use.certificates[0], now).is_ok();
-        match in_use.is_some_and(is_valid) {
-            true => check_validity(info, now),
-            false => Ok(()),
+        if in_use.is_some_and(is_valid) {
+            check_validity(info, now)
+        } else {
+            Ok(())
         }
     };
     if let Some(entry) = state.view.get(name.key(CertificatePart::KeyUri).as_bytes()) {

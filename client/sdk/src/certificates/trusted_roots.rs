@@ -81,13 +81,14 @@ struct Verifiers {
 impl Verifiers {
     /// rustls would take the first list with the issuer's name, which a renewed CA shares with its predecessor.
     fn check_revocation(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        match self
+        if self
             .revocations
             .iter()
             .any(|list| list.contains(certificate))
         {
-            true => Err(rustls::CertificateError::Revoked.into()),
-            false => Ok(()),
+            Err(rustls::CertificateError::Revoked.into())
+        } else {
+            Ok(())
         }
     }
 }

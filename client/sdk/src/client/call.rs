@@ -200,9 +200,10 @@ impl Client {
                     (None, _) => Some(now + RECHECK_INTERVAL),
                 };
                 if let Some(node) = node {
-                    let timeout = match call.hedge && other.is_none() {
-                        true => deadline - now,
-                        false => attempt_timeout.min(deadline - now),
+                    let timeout = if call.hedge && other.is_none() {
+                        deadline - now
+                    } else {
+                        attempt_timeout.min(deadline - now)
                     };
                     let sending = attempt(Attempt::new(&node, timeout));
                     let info = AttemptInfo {
@@ -348,9 +349,10 @@ impl Client {
         }
         progress.may_be_applied |= class == FailureClass::RetryUnknown;
         // A node's own reason says more than a failed connection, and that more than a timeout.
-        let weight = match is_timeout(&status) {
-            true => 0,
-            false => 1 + u8::from(status.metadata().contains_key(reason::REASON)),
+        let weight = if is_timeout(&status) {
+            0
+        } else {
+            1 + u8::from(status.metadata().contains_key(reason::REASON))
         };
         if progress.last.is_empty()
             || weight >= progress.weight.max(1)
@@ -380,9 +382,10 @@ async fn run_attempt<T>(
     is_hedged: bool,
     sending: impl Future<Output = Result<Response<T>, Status>>,
 ) -> AttemptResult<T> {
-    let sending = match is_hedged {
-        true => Either::Left(sending),
-        false => Either::Right(Box::pin(info.node.unless_silent(sending))),
+    let sending = if is_hedged {
+        Either::Left(sending)
+    } else {
+        Either::Right(Box::pin(info.node.unless_silent(sending)))
     };
     // The transport enforces the same limit from the request header, but not while it still
     // connects.
@@ -431,9 +434,10 @@ impl Progress {
             .failing_since
             .get_or_insert_with(Instant::now)
             .elapsed();
-        match (self.failures as usize) < nodes {
-            true => Duration::ZERO,
-            false => jittered((outage / 4).clamp(MIN_BACKOFF, MAX_BACKOFF)),
+        if (self.failures as usize) < nodes {
+            Duration::ZERO
+        } else {
+            jittered((outage / 4).clamp(MIN_BACKOFF, MAX_BACKOFF))
         }
     }
 

@@ -90,9 +90,10 @@ impl Client {
         message: Bytes,
         options: Forwarding,
     ) -> Result<Response<Bytes>, NotForwarded> {
-        let attempt_timeout = match options.waits {
-            true => options.timeout,
-            false => self.options().attempt_timeout.min(options.timeout),
+        let attempt_timeout = if options.waits {
+            options.timeout
+        } else {
+            self.options().attempt_timeout.min(options.timeout)
         };
         let call = Call {
             route: options.route(self),
@@ -139,9 +140,10 @@ async fn send(
 
 /// A server of another cluster, as on a reinstalled host, must not keep the agent from using its mirrors.
 fn stranger_as_down(status: Status) -> Status {
-    match is_from_stranger(&status) {
-        true => refusal(Code::Unavailable, "wrong_cluster", describe(&status)),
-        false => status,
+    if is_from_stranger(&status) {
+        refusal(Code::Unavailable, "wrong_cluster", describe(&status))
+    } else {
+        status
     }
 }
 
@@ -159,16 +161,18 @@ async fn grpc_client(attempt: &Attempt) -> Result<tonic::client::Grpc<CheckedCha
 
 impl Forwarding {
     fn route(&self, client: &Client) -> Route {
-        match self.to_leader {
-            true => Route::Leader,
-            false => client.read_call().route,
+        if self.to_leader {
+            Route::Leader
+        } else {
+            client.read_call().route
         }
     }
 
     fn needs(&self) -> Needs {
-        match self.is_local {
-            true => Needs::Node,
-            false => Needs::Majority,
+        if self.is_local {
+            Needs::Node
+        } else {
+            Needs::Majority
         }
     }
 }

@@ -352,9 +352,10 @@ async fn cache_states(
             }
             && is_new(&now)
         {
-            requests.send_replace(Some(match now.is_complete() {
-                true => SavedState::of(&now),
-                false => SavedState::of(&complete).followed_by(&now),
+            requests.send_replace(Some(if now.is_complete() {
+                SavedState::of(&now)
+            } else {
+                SavedState::of(&complete).followed_by(&now)
             }));
             newest = Some(now);
             limit.wait().await;

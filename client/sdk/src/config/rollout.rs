@@ -342,9 +342,10 @@ impl RolloutsClient {
     }
 
     async fn apply(&self, change: Transaction, note: &str) -> Result<(), RolloutError> {
-        match self.client.transact(change, note).await?.succeeded {
-            true => Ok(()),
-            false => Err(RolloutError::Conflict),
+        if self.client.transact(change, note).await?.succeeded {
+            Ok(())
+        } else {
+            Err(RolloutError::Conflict)
         }
     }
 }

@@ -18,12 +18,11 @@ impl EscrowClient {
         &self,
         request: &v1::EscrowFindRequest,
     ) -> Result<(Vec<Deposit>, u64), ReadError> {
-        let mut ranges = match request.exact {
-            true => vec![KeyRange::prefix(escrow::folder_of(&request.text))],
-            false => {
-                let access = self.client.access();
-                access.allowed(Capability::List, FOLDER).await?
-            }
+        let mut ranges = if request.exact {
+            vec![KeyRange::prefix(escrow::folder_of(&request.text))]
+        } else {
+            let access = self.client.access();
+            access.allowed(Capability::List, FOLDER).await?
         };
         if ranges.is_empty() {
             // For the server's explanation.

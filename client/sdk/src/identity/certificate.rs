@@ -72,11 +72,12 @@ impl AccessClient {
 
     pub(super) async fn require_version(&self, version: u32, what: &str) -> Result<(), WriteError> {
         let cluster = self.client.cluster().info().await;
-        match cluster.map_err(WriteError::before_writing)?.version < version {
-            true => Err(WriteError::Invalid {
+        if cluster.map_err(WriteError::before_writing)?.version < version {
+            Err(WriteError::Invalid {
                 message: format!("{what} needs cluster version {version}; update every node first"),
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 

@@ -109,9 +109,10 @@ impl Enrolment {
             .filter(|token| token.fields.len() > 1)
             .ok_or(malformed)?;
         Ok(Self {
-            name: match token.fields[0].contains('*') {
-                true => host_name().to_lowercase(),
-                false => token.fields[0].clone(),
+            name: if token.fields[0].contains('*') {
+                host_name().to_lowercase()
+            } else {
+                token.fields[0].clone()
             },
             token,
             timeout: ClientOptions::default().request_timeout,
@@ -286,9 +287,10 @@ impl Enrolment {
         };
         Ok(Enrolled {
             // Older nodes do not send it.
-            identity: match response.identity.is_empty() {
-                true => format!("client/{}", self.name),
-                false => response.identity,
+            identity: if response.identity.is_empty() {
+                format!("client/{}", self.name)
+            } else {
+                response.identity
             },
             roles: response.roles,
             expires_at: issued.expires_at,
@@ -370,12 +372,13 @@ impl ContextFiles {
     fn lock(&self) -> Result<Option<fs::File>, EnrolmentError> {
         let folder = self.0.with_file_name("");
         guarded_fs::create_dir_all(&folder, 0o755).map_err(unusable(&folder))?;
-        let opened = match cfg!(windows) {
-            true => guarded_fs::open_to_write(
+        let opened = if cfg!(windows) {
+            guarded_fs::open_to_write(
                 folder.join(".lock"),
                 holdfast_os::write_options(0o600).create(true),
-            ),
-            false => fs::File::open(Path::new(".").join(folder)),
+            )
+        } else {
+            fs::File::open(Path::new(".").join(folder))
         };
         Ok(opened.ok().filter(|folder| folder.lock().is_ok()))
     }

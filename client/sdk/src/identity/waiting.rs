@@ -87,9 +87,10 @@ impl AccessClient {
         let response = self.client.call(self.client.write_call(), |attempt| {
             let request = attempt.request(request.clone());
             async move {
-                match admits {
-                    true => attempt.access().identity_admit(request).await,
-                    false => attempt.access().identity_reject(request).await,
+                if admits {
+                    attempt.access().identity_admit(request).await
+                } else {
+                    attempt.access().identity_reject(request).await
                 }
             }
         });

@@ -224,9 +224,10 @@ impl Version {
         Ok(Self {
             entry: Entry::from_wire(wire.entry.ok_or(InvalidResponse("version"))?)?,
             deleted: wire.deleted,
-            digest: match wire.deleted {
-                true => Vec::new(),
-                false => wire.digest.to_vec(),
+            digest: if wire.deleted {
+                Vec::new()
+            } else {
+                wire.digest.to_vec()
             },
         })
     }

@@ -316,11 +316,10 @@ impl TransitKey {
     /// The versions of a cluster that has lost the mirror's history. No new data may depend on one that only caches have.
     async fn surviving(&self, known: &KeyVersions) -> Result<KeyVersions, TransitError> {
         let cluster = self.newest(known.active).await?;
-        match cluster.versions.get(&cluster.active) == known.versions.get(&cluster.active) {
-            true => Ok(cluster),
-            false => {
-                Err(self.unavailable(cluster.active, self.mirror.problem().unwrap_or_default()))
-            }
+        if cluster.versions.get(&cluster.active) == known.versions.get(&cluster.active) {
+            Ok(cluster)
+        } else {
+            Err(self.unavailable(cluster.active, self.mirror.problem().unwrap_or_default()))
         }
     }
 

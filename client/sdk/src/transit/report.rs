@@ -39,10 +39,11 @@ pub(super) async fn run(
         let saved = cache
             .as_ref()
             .map_or(held, |cache| cache.revision.max(loaded).min(held));
-        let mut report = match mirror.is_reverted() {
+        let mut report = if mirror.is_reverted() {
             // Its revision is of another history, and would activate versions that it lacks.
-            true => Report::rejected(Subject::config(&prefix), 0, 0, ""),
-            false => Report::applied(Subject::config(&prefix), saved),
+            Report::rejected(Subject::config(&prefix), 0, 0, "")
+        } else {
+            Report::applied(Subject::config(&prefix), saved)
         };
         let problem = mirror.problem().or(cache.and_then(|cache| cache.problem));
         let is_saving = saved < held && problem.is_none();

@@ -141,9 +141,10 @@ impl Credentials {
 
     fn reload(&self, file: &Path, in_use: &InUse) -> Result<(), CredentialsError> {
         let context = Context::load(file).map_err(CredentialsError::Load)?;
-        match in_use.source != Source::Context && is_renewal(&in_use.context, &context) {
-            true => Ok(()),
-            false => self.replace(context, Source::Context),
+        if in_use.source != Source::Context && is_renewal(&in_use.context, &context) {
+            Ok(())
+        } else {
+            self.replace(context, Source::Context)
         }
     }
 

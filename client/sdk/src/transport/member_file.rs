@@ -117,9 +117,10 @@ impl MemberFile {
 fn replace(path: &Path, text: &str, syncs: bool) -> io::Result<()> {
     guarded_fs::create_dir_all(&path.with_file_name(""), 0o755)?;
     let new = Replacement::begin_concurrently(path, 0o666)?.with(text.as_bytes())?;
-    match syncs {
-        true => new.commit(),
-        false => new.commit_without_sync(),
+    if syncs {
+        new.commit()
+    } else {
+        new.commit_without_sync()
     }
 }
 

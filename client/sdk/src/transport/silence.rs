@@ -81,9 +81,10 @@ impl ConnectionSilence {
         loop {
             ready!(self.timer.as_mut().poll(context));
             let was_paused = self.timer.deadline().elapsed() > MOMENT;
-            let deadline = match was_paused {
-                true => Instant::now() + MOMENT,
-                false => self.since + self.limit,
+            let deadline = if was_paused {
+                Instant::now() + MOMENT
+            } else {
+                self.since + self.limit
             };
             if deadline <= Instant::now() {
                 let text = format!("the node has sent nothing for {:?}", self.limit);

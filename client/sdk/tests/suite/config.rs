@@ -405,9 +405,10 @@ impl TryFrom<String> for Quoting {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
-        match text.starts_with("postgres://") {
-            true => Ok(Self),
-            false => Err(format!("{text:?} is no address")),
+        if text.starts_with("postgres://") {
+            Ok(Self)
+        } else {
+            Err(format!("{text:?} is no address"))
         }
     }
 }

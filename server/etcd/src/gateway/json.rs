@@ -125,9 +125,10 @@ async fn convert<T: Send + 'static>(
     bytes: Bytes,
     work: impl FnOnce(Bytes) -> Result<T, Status> + Send + 'static,
 ) -> Result<T, Status> {
-    match bytes.len() > MAX_INLINE_BYTES {
-        true => on_blocking_thread(move || work(bytes)).await,
-        false => work(bytes),
+    if bytes.len() > MAX_INLINE_BYTES {
+        on_blocking_thread(move || work(bytes)).await
+    } else {
+        work(bytes)
     }
 }
 

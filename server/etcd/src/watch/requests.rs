@@ -150,9 +150,10 @@ impl Watches {
 
 /// Returns the start of a range. An empty key means the first possible key.
 fn first(key: &Bytes) -> Bytes {
-    match key.is_empty() {
-        true => Bytes::from_static(&[0]),
-        false => key.clone(),
+    if key.is_empty() {
+        Bytes::from_static(&[0])
+    } else {
+        key.clone()
     }
 }
 

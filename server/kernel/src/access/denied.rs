@@ -78,13 +78,14 @@ impl Denied {
     pub fn revoked(author: &str, rights: &Rights) -> Self {
         Self::new(
             b"",
-            match rights.is_only_certificate_revoked() {
-                true => format!(
+            if rights.is_only_certificate_revoked() {
+                format!(
                     "this certificate of {author} was revoked; ask an administrator for a new one, or for a token"
-                ),
-                false => format!(
+                )
+            } else {
+                format!(
                     "{author} was revoked; ask an administrator for a certificate with another name"
-                ),
+                )
             },
         )
     }
@@ -164,10 +165,13 @@ impl fmt::Display for Action<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(capability, target) = self;
         match target {
-            Target::Cluster => match capability.is_admin() {
-                true => write!(f, "act as {capability}"),
-                false => write!(f, "{capability} every key"),
-            },
+            Target::Cluster => {
+                if capability.is_admin() {
+                    write!(f, "act as {capability}")
+                } else {
+                    write!(f, "{capability} every key")
+                }
+            }
             Target::Key(key) => write!(f, "{capability} {}", DisplayKey(key)),
             Target::Range(range) => write!(f, "{capability} {}", format_range(range)),
         }
@@ -183,9 +187,10 @@ pub(super) fn format_range(range: &KeyRange) -> String {
         return "every key".to_owned();
     }
     let start = range.start();
-    match *range == KeyRange::prefix(start.clone()) {
-        true => format!("the keys under {}", DisplayKey(start)),
-        false => format!("the range from {}", DisplayKey(start)),
+    if *range == KeyRange::prefix(start.clone()) {
+        format!("the keys under {}", DisplayKey(start))
+    } else {
+        format!("the range from {}", DisplayKey(start))
     }
 }
 

@@ -86,9 +86,10 @@ impl Permit {
     /// Checks writing a key on condition that it does not exist.
     pub fn create(&self, key: &[u8]) -> Result<(), Denied> {
         // Writing `approvals/KEY` has conditions of its own.
-        match self.allows(Capability::Create, Target::Key(key)) && !key.starts_with(APPROVALS) {
-            true => Ok(()),
-            false => self.write(key),
+        if self.allows(Capability::Create, Target::Key(key)) && !key.starts_with(APPROVALS) {
+            Ok(())
+        } else {
+            self.write(key)
         }
     }
 
@@ -114,13 +115,15 @@ impl Permit {
         key: &[u8],
         is_own: bool,
     ) -> Result<(), Denied> {
-        let decision = match is_own {
-            true => self.rights().decide_emergency(capability, key),
-            false => self.rights().decide_approval(capability, key),
+        let decision = if is_own {
+            self.rights().decide_emergency(capability, key)
+        } else {
+            self.rights().decide_approval(capability, key)
         };
-        match decision.allowed {
-            true => Ok(()),
-            false => Err(self.denied(capability, Target::Key(key), &decision)),
+        if decision.allowed {
+            Ok(())
+        } else {
+            Err(self.denied(capability, Target::Key(key), &decision))
         }
     }
 
@@ -131,9 +134,10 @@ impl Permit {
 
     /// Checks seeing the holder of a lock, which both `lock` and `read` allow.
     pub fn watch_lock(&self, contenders: &KeyRange) -> Result<(), Denied> {
-        match self.allows(Capability::Lock, Target::Range(contenders)) {
-            true => Ok(()),
-            false => self.read(contenders),
+        if self.allows(Capability::Lock, Target::Range(contenders)) {
+            Ok(())
+        } else {
+            self.read(contenders)
         }
     }
 
@@ -191,9 +195,10 @@ impl Permit {
         target: Target<'_>,
         decision: &Decision<'_>,
     ) -> Denied {
-        match self.rights().is_revoked() {
-            true => Denied::revoked(&self.author, self.rights()),
-            false => Denied::by(&self.author, capability, target, decision),
+        if self.rights().is_revoked() {
+            Denied::revoked(&self.author, self.rights())
+        } else {
+            Denied::by(&self.author, capability, target, decision)
         }
     }
 }

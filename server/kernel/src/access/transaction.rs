@@ -45,9 +45,10 @@ impl Permit {
             return Ok(());
         };
         self.delete(&range)?;
-        match delete.previous {
-            true => self.read(&range),
-            false => Ok(()),
+        if delete.previous {
+            self.read(&range)
+        } else {
+            Ok(())
         }
     }
 
@@ -68,9 +69,10 @@ impl Permit {
                     let Some(range) = range(read.range.as_ref()) else {
                         continue;
                     };
-                    match read.keys_only || read.count_only {
-                        true => self.list(&range)?,
-                        false => self.read(&range)?,
+                    if read.keys_only || read.count_only {
+                        self.list(&range)?
+                    } else {
+                        self.read(&range)?
                     }
                 }
                 Kind::Put(put) => self.put(state, put)?,
@@ -92,18 +94,20 @@ impl Permit {
             compare.target,
             Some(Compared::Value(_) | Compared::Canonical(_))
         );
-        match by_value {
-            true => self.read(&range),
-            false => self.compare_presence(&range),
+        if by_value {
+            self.read(&range)
+        } else {
+            self.compare_presence(&range)
         }
     }
 
     /// Checks comparing the existence or age of keys.
     pub fn compare_presence(&self, range: &KeyRange) -> Result<(), Denied> {
         let listed = self.list(range);
-        match listed.is_err() && self.write_all(range).is_ok() {
-            true => Ok(()),
-            false => listed,
+        if listed.is_err() && self.write_all(range).is_ok() {
+            Ok(())
+        } else {
+            listed
         }
     }
 }

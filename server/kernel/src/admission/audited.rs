@@ -116,9 +116,10 @@ impl Drop for Audited<'_> {
 
 /// Whether the secret with this seal is in a branch that was executed.
 fn has_written(transaction: &v1::Transaction, result: &TransactionResult, seal: &v1::Seal) -> bool {
-    let branch = match result.succeeded {
-        true => &transaction.then,
-        false => &transaction.otherwise,
+    let branch = if result.succeeded {
+        &transaction.then
+    } else {
+        &transaction.otherwise
     };
     let mut steps = branch.iter().zip(&result.results);
     steps.any(|(step, result)| match (&step.operation, result) {
@@ -135,11 +136,10 @@ fn deleted(state: &State, range: &KeyRange, add: &mut impl FnMut(&'static str, &
     let means_alerts =
         range.as_single().is_some() || range.is_within(&KeyRange::prefix("holdfast"));
     let mut found = state.range(range).filter_map(|(key, entry)| {
-        match key.as_bytes().starts_with(ALERTS.as_bytes()) {
-            true => means_alerts.then_some((action::ALERT_DELETE, key)),
-            false => {
-                (entry.value.kind() == ValueKind::Sealed).then_some((action::SECRET_DELETE, key))
-            }
+        if key.as_bytes().starts_with(ALERTS.as_bytes()) {
+            means_alerts.then_some((action::ALERT_DELETE, key))
+        } else {
+            (entry.value.kind() == ValueKind::Sealed).then_some((action::SECRET_DELETE, key))
         }
     });
     for (act, key) in found.by_ref().take(MAX_DELETED) {

@@ -61,12 +61,13 @@ impl audit_server::Audit for AuditService {
             return tail(context, (context.id, context.audit.log()), &request).map(Response::new);
         }
         let known = context.read(|state| state.member(member).map(|known| known.removed));
-        let failure = match known.ok_or_else(|| missing(member))? {
-            true => None,
-            false => match self.tail_there(member, request).await {
+        let failure = if known.ok_or_else(|| missing(member))? {
+            None
+        } else {
+            match self.tail_there(member, request).await {
                 Ok(records) => return Ok(Response::new(records)),
                 Err(failure) => Some(failure),
-            },
+            }
         };
         let copy = exchange::copy_of(context, member).await?;
         let copied = copy.heads.borrow().sequence;
@@ -209,9 +210,10 @@ fn checker(state: &State, member: NodeId) -> Checker {
 }
 
 fn label(member: &Member) -> String {
-    match member.removed {
-        true => format!("{} (removed)", member.name),
-        false => member.name.to_string(),
+    if member.removed {
+        format!("{} (removed)", member.name)
+    } else {
+        member.name.to_string()
     }
 }
 

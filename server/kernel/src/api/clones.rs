@@ -54,12 +54,13 @@ async fn find_other(
     if member.id == context.id {
         return (request.instance != context.instance.id).then(|| member.address.to_string());
     }
-    let addresses = match request.starting {
-        true => context
+    let addresses = if request.starting {
+        context
             .peers
             .addresses()
-            .of(member.name.as_str(), &member.address),
-        false => vec![member.address.clone()],
+            .of(member.name.as_str(), &member.address)
+    } else {
+        vec![member.address.clone()]
     };
     let mut probes = FuturesUnordered::new();
     for address in addresses {

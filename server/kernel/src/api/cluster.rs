@@ -80,9 +80,10 @@ pub fn visible(mut status: v1::StatusResponse, permit: &Permit) -> v1::StatusRes
             report.refused_clients.clear();
         }
     }
-    match permit.is_empty() {
-        true => status::for_strangers(status),
-        false => status,
+    if permit.is_empty() {
+        status::for_strangers(status)
+    } else {
+        status
     }
 }
 

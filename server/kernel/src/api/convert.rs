@@ -11,9 +11,10 @@ use crate::status::{Reason, invalid};
 pub fn version(key: &Key, meta: &VersionMeta, value: Option<Value>) -> v1::Entry {
     // Also without values, so that clients can tell secrets.
     let is_secret = meta.kind == Some(ValueKind::Sealed);
-    let value = match is_secret {
-        true => Some(Value::Sealed(Bytes::new())),
-        false => value,
+    let value = if is_secret {
+        Some(Value::Sealed(Bytes::new()))
+    } else {
+        value
     };
     v1::Entry {
         value: value.map(Into::into),

@@ -31,9 +31,12 @@ pub async fn history(
     let key = convert::key(request.key.clone())?;
     context.barrier(deadline).await?;
     let range = KeyRange::single(&key);
-    let check = |_: &State, permit: &Permit| match request.values {
-        true => permit.read(&range),
-        false => permit.list(&range),
+    let check = |_: &State, permit: &Permit| {
+        if request.values {
+            permit.read(&range)
+        } else {
+            permit.list(&range)
+        }
     };
     context.permit(caller, deadline, check).await?;
     let state = context.replica.store().view();

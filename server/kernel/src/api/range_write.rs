@@ -149,9 +149,10 @@ pub fn is_secret(state: &State, key: &Key) -> bool {
 /// A plain value as the secret that takes its place.
 pub fn as_secret(state: &State, value: &Value) -> SecretBytes {
     let secret = secret::from_value(value);
-    let secret_type = match state.cluster_version() >= SECRET_TYPES {
-        true => secret.secret_type(),
-        false => SecretType::Untyped,
+    let secret_type = if state.cluster_version() >= SECRET_TYPES {
+        secret.secret_type()
+    } else {
+        SecretType::Untyped
     };
     SecretBytes::new(secret.expose().to_vec()).with_type(secret_type)
 }

@@ -132,9 +132,10 @@ impl Watcher {
         if create.snapshot || create.from == 0 {
             // Start after every acknowledged write if possible. Without a quorum, the local state has to
             // do. The time that this node has already waited for a quorum counts.
-            let timeout = match context.lacks_quorum.load(Ordering::Relaxed) {
-                true => Duration::ZERO,
-                false => BARRIER_TIMEOUT.saturating_sub(context.outage.reads.waited()),
+            let timeout = if context.lacks_quorum.load(Ordering::Relaxed) {
+                Duration::ZERO
+            } else {
+                BARRIER_TIMEOUT.saturating_sub(context.outage.reads.waited())
             };
             let fresh = context
                 .barrier(Instant::now() + timeout.max(MIN_BARRIER_TIMEOUT))

@@ -68,10 +68,7 @@ pub(crate) const DEMOTE: Describe = describe!(v1::DemoteRequest, |entry, it| ent
     .request(it.request.as_ref()));
 
 pub(crate) const REMOVE: Describe = describe!(v1::RemoveRequest, |entry, it| {
-    let why = match it.compromised {
-        true => ", compromised",
-        false => "",
-    };
+    let why = if it.compromised { ", compromised" } else { "" };
     entry
         .target(format!("member {}{why}", it.id))
         .request(it.request.as_ref())
@@ -115,9 +112,10 @@ pub(crate) const BACKUP_CREATE: Describe =
     });
 
 pub(crate) const BACKUP_VERIFY: Describe =
-    describe!(v1::VerifyBackupRequest, |entry, it| match it.drill {
-        true => entry.target(format!("{}, as a drill", it.name)),
-        false => entry.target(it.name),
+    describe!(v1::VerifyBackupRequest, |entry, it| if it.drill {
+        entry.target(format!("{}, as a drill", it.name))
+    } else {
+        entry.target(it.name)
     });
 
 pub(crate) const BACKUP_FETCH: Describe =

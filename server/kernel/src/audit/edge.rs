@@ -127,10 +127,11 @@ impl Audit {
     /// Records that an act was refused, unless its outcome is unknown or it may be repeated. Returns the error.
     pub fn note_failure(&self, entry: Entry, mut status: Status) -> Status {
         if is_final(&status) {
-            match entry.has_rule() {
+            if entry.has_rule() {
                 // It is in the log as allowed, so no limit may drop the correction.
-                true => self.note(entry.denied(status.message())),
-                false => self.note_denied(entry.denied(status.message())),
+                self.note(entry.denied(status.message()))
+            } else {
+                self.note_denied(entry.denied(status.message()))
             }
             let metadata = status.metadata_mut();
             metadata.insert(RECORDED, MetadataValue::from_static("true"));

@@ -94,9 +94,10 @@ pub async fn serve<F: Fn() -> bool + Send + 'static>(
     may_read: F,
 ) -> Result<impl Stream<Item = Result<AuditCopyPart, Status>> + Send + use<F>, Status> {
     let is_own = NodeId(request.member) == context.id;
-    let log = match is_own {
-        true => context.audit.log(),
-        false => copy_of(&context, NodeId(request.member)).await?,
+    let log = if is_own {
+        context.audit.log()
+    } else {
+        copy_of(&context, NodeId(request.member)).await?
     };
     let (source, follow) = (Source::new(&log.folder, &request), request.follow);
     let state = (source, log.heads, context, may_read);
@@ -142,9 +143,10 @@ pub(crate) async fn best(
         return Ok((context.audit.log(), None));
     }
     let is_removed = context.read(|state| state.member(member).is_some_and(|one| one.removed));
-    let pulled = match is_removed {
-        true => Ok(()),
-        false => pull(context, member, member, false).await,
+    let pulled = if is_removed {
+        Ok(())
+    } else {
+        pull(context, member, member, false).await
     };
     if is_removed || pulled.is_err() {
         pull_from_others(context, member).await;

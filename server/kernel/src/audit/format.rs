@@ -135,9 +135,10 @@ pub(crate) fn frame(bytes: &[u8]) -> Frame<'_> {
     let body_bytes = u32::from_le_bytes(length) as usize;
     if length.map(|byte| !byte) != inverse || body_bytes > RECORD_BYTES {
         // After a crash a file can be longer than its written content.
-        return match bytes.iter().all(|byte| *byte == 0) {
-            true => Frame::Torn,
-            false => Frame::Invalid,
+        return if bytes.iter().all(|byte| *byte == 0) {
+            Frame::Torn
+        } else {
+            Frame::Invalid
         };
     }
     let end = FRAME_BYTES + body_bytes;

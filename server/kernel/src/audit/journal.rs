@@ -97,9 +97,10 @@ impl Journal {
     /// Opens the log and records notices about damage, if any.
     pub(super) fn open(&mut self, at_ms: u64) -> Result<(), JournalError> {
         self.reopen()?;
-        match self.notices.is_empty() {
-            true => Ok(()),
-            false => self.append(Vec::new(), at_ms),
+        if self.notices.is_empty() {
+            Ok(())
+        } else {
+            self.append(Vec::new(), at_ms)
         }
     }
 
@@ -195,9 +196,10 @@ impl Journal {
                 continue;
             }
             self.write(own, at_ms)?;
-            match first == sound.segment {
-                true => drop(SegmentFile::open(&path)?.cut(sound.length)?),
-                false => fs::remove_file(path)?,
+            if first == sound.segment {
+                drop(SegmentFile::open(&path)?.cut(sound.length)?)
+            } else {
+                fs::remove_file(path)?
             }
         }
         Ok(())

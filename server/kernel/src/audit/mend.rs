@@ -66,9 +66,10 @@ impl Segments {
     }
 
     fn read(&self, (first, path): (u64, &Path)) -> Segment {
-        let end = match first == self.head.segment {
-            true => self.head.length,
-            false => u64::MAX,
+        let end = if first == self.head.segment {
+            self.head.length
+        } else {
+            u64::MAX
         };
         let mut bytes = Vec::new();
         let read = File::open(path).and_then(|file| file.take(end).read_to_end(&mut bytes));

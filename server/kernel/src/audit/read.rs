@@ -74,9 +74,10 @@ impl Tail {
             }) else {
                 return Ok(Vec::new());
             };
-            let end = match segment == head.segment {
-                true => head.length,
-                false => u64::MAX,
+            let end = if segment == head.segment {
+                head.length
+            } else {
+                u64::MAX
             };
             let path = self.folder.join(segment::name_of(segment));
             let (records, read) = read_chunk(&path, at, end.saturating_sub(at), self.next)?;
@@ -142,9 +143,10 @@ pub(crate) fn chain(folder: &Path, head: Head, mut give: impl FnMut(AuditChainPa
         .map(|(first, path)| (first, File::open(path)))
         .collect();
     for (first, file) in opened {
-        let most = match first == head.segment {
-            true => head.length,
-            false => u64::MAX,
+        let most = if first == head.segment {
+            head.length
+        } else {
+            u64::MAX
         };
         if !give(Part::Segment(segment::name_of(first))) {
             return;

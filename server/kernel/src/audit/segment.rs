@@ -128,12 +128,11 @@ pub(crate) fn read(first: u64, bytes: &[u8]) -> Content {
             return content;
         }
         Err(HeaderError::Damaged) => {
-            match bytes.iter().all(|byte| *byte == 0) {
-                true => content.ends = End::Torn,
-                false => {
-                    let records = bytes.get(HEADER_BYTES..).map_or(0, frames);
-                    content.last = first.saturating_add(records);
-                }
+            if bytes.iter().all(|byte| *byte == 0) {
+                content.ends = End::Torn
+            } else {
+                let records = bytes.get(HEADER_BYTES..).map_or(0, frames);
+                content.last = first.saturating_add(records);
             }
             let message = "its header was changed".to_owned();
             content.flaw(Kind::Edited, first, message);

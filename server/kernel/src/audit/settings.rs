@@ -71,9 +71,10 @@ impl Settings {
 
     fn parse(text: &str) -> Result<Self, String> {
         let settings: Self = toml::from_str(text).map_err(|error| error.to_string())?;
-        match settings.keep_days >= 1 && settings.max_mib >= 16 {
-            true => Ok(settings),
-            false => Err("keep_days must be at least 1, and max_mib at least 16".to_owned()),
+        if settings.keep_days >= 1 && settings.max_mib >= 16 {
+            Ok(settings)
+        } else {
+            Err("keep_days must be at least 1, and max_mib at least 16".to_owned())
         }
     }
 

@@ -92,9 +92,10 @@ impl NodeContext {
     /// The time for what is checked against this node's certificate. Before the clocks are compared, cluster time is that of the
     /// last command, which may be far off, as after a restore.
     pub fn signing_ms(&self) -> u64 {
-        match self.clocks.is_compared() {
-            true => self.replica.now_ms(),
-            false => self.clocks.wall_ms(),
+        if self.clocks.is_compared() {
+            self.replica.now_ms()
+        } else {
+            self.clocks.wall_ms()
         }
     }
 
@@ -103,9 +104,10 @@ impl NodeContext {
         let now_ms = self.replica.now_ms();
         let settled_ms = self.read(State::settled_time).as_millis();
         // The state only has the time of its last command.
-        match now_ms > settled_ms + CLOCK_APART_MS {
-            true => settled_ms,
-            false => now_ms,
+        if now_ms > settled_ms + CLOCK_APART_MS {
+            settled_ms
+        } else {
+            now_ms
         }
     }
 
@@ -116,9 +118,10 @@ impl NodeContext {
 
     /// The time by which audit records expire. None does while the cluster records no jumps.
     pub(crate) fn audit_expiry_ms(&self) -> u64 {
-        match self.read(State::cluster_version) >= TIME_CORRECTIONS {
-            true => self.settled_ms(),
-            false => 0,
+        if self.read(State::cluster_version) >= TIME_CORRECTIONS {
+            self.settled_ms()
+        } else {
+            0
         }
     }
 }

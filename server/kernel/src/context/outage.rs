@@ -30,9 +30,10 @@ impl Outage {
 
     /// Fails while a full disk keeps this node from receiving changes.
     pub(crate) fn check_following(&self) -> Result<(), Status> {
-        match *self.is_left_behind.borrow() {
-            true => Err(status::not_confirmed(&BarrierError::DiskFull)),
-            false => Ok(()),
+        if *self.is_left_behind.borrow() {
+            Err(status::not_confirmed(&BarrierError::DiskFull))
+        } else {
+            Ok(())
         }
     }
 

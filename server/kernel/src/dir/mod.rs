@@ -279,12 +279,13 @@ impl NodeDir {
     #[doc(hidden)]
     pub fn check_not_fenced(&self) -> Result<(), DirError> {
         let (data, fenced) = (self.data(), self.data().join(FENCED));
-        match fenced.is_file() {
-            true => Err(DirError::Fenced {
+        if fenced.is_file() {
+            Err(DirError::Fenced {
                 why: files::read(&fenced)?,
                 path: data,
-            }),
-            false => Ok(()),
+            })
+        } else {
+            Ok(())
         }
     }
 

@@ -133,9 +133,10 @@ fn with_setting(text: &str, setting: &str, value: &str) -> String {
     let lines = text.lines().map(|line| {
         is_top &= !line.trim_start().starts_with('[');
         let name = line.split_once('=').map(|(name, _)| name.trim());
-        match is_top && name == Some(setting) {
-            true => format!("{setting} = {}\n", toml::Value::from(value)),
-            false => format!("{line}\n"),
+        if is_top && name == Some(setting) {
+            format!("{setting} = {}\n", toml::Value::from(value))
+        } else {
+            format!("{line}\n")
         }
     });
     lines.collect()

@@ -49,9 +49,10 @@ fn admit_identity<'a>(
     let Some(identity) = caller.identity() else {
         if let Some(certificate) = caller.certificate() {
             let what = format!("the certificate of {}", certificate.identity);
-            let why = match certificate.was_early {
-                true => format!("{what} is not valid yet, because a clock is or was wrong"),
-                false => refused::expiry(&what, certificate.expires),
+            let why = if certificate.was_early {
+                format!("{what} is not valid yet, because a clock is or was wrong")
+            } else {
+                refused::expiry(&what, certificate.expires)
             };
             // Without a reason, clients take it like a failed handshake, and try again later.
             return Err(Status::unauthenticated(format!(

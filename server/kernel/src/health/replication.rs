@@ -165,9 +165,10 @@ fn slow_links(status: &v1::StatusResponse) -> Vec<Finding> {
         }
     }
     let findings = links.into_iter().map(|((one, other), time_ms)| {
-        let (severity, effect) = match time_ms > TOO_SLOW_LINK_MS {
-            true => (Warning, "at most 250 ms are supported"),
-            false => (Notice, "requests that need this link are that much slower"),
+        let (severity, effect) = if time_ms > TOO_SLOW_LINK_MS {
+            (Warning, "at most 250 ms are supported")
+        } else {
+            (Notice, "requests that need this link are that much slower")
         };
         Finding::new(
             "link-slow",

@@ -16,18 +16,20 @@ pub(super) fn findings(state: &State) -> Vec<Finding> {
 }
 
 fn finding(role: &str, rule: &Rule) -> Finding {
-    let (severity, effect) = match rule.is_deny() {
-        true => (Severity::Warning, "deny"),
-        false => (Severity::Notice, "allow"),
+    let (severity, effect) = if rule.is_deny() {
+        (Severity::Warning, "deny")
+    } else {
+        (Severity::Notice, "allow")
     };
     let text = rule.to_string();
     let description = format!(
         "the rule `{text}` of the role {role} applies only to keys with a * in their name, because rules have no wildcards"
     );
     let meant = text[effect.len() + 1..].trim_end_matches('*');
-    let replacement = match meant.contains('*') {
-        true => format!("# and add --{effect} RULE for each prefix that you mean"),
-        false => format!("--{effect} {}", quoted(meant)),
+    let replacement = if meant.contains('*') {
+        format!("# and add --{effect} RULE for each prefix that you mean")
+    } else {
+        format!("--{effect} {}", quoted(meant))
     };
     let solution = format!(
         "kvctl role change {role} --remove {} {replacement}",

@@ -24,9 +24,10 @@ pub(super) fn finding(state: &State, now_ms: u64) -> Option<Finding> {
         let jumps = state.unsettled_jumps();
         let jump = jumps.last()?;
         let (from, to) = (jump.from.as_millis(), jump.to.as_millis());
-        let (severity, cause) = match jumps.iter().any(|jump| jump.is_correction()) {
-            true => (Warning, "the clocks of most nodes were or are wrong"),
-            false => (Notice, "the cluster was down, or the clocks are wrong"),
+        let (severity, cause) = if jumps.iter().any(|jump| jump.is_correction()) {
+            (Warning, "the clocks of most nodes were or are wrong")
+        } else {
+            (Notice, "the cluster was down, or the clocks are wrong")
         };
         let description = format!(
             "cluster time jumped {} {}, from {} to {}: {cause}",

@@ -183,9 +183,10 @@ impl NodeTls {
 
     /// Refuses a certificate that another CA has signed.
     pub(crate) fn check_issuer(&self) -> Result<(), TlsError> {
-        match is_signed_by(&self.own.in_use().cert[0], &self.authority) {
-            true => Ok(()),
-            false => Err(mismatch(rustls::CertificateError::UnknownIssuer.into())),
+        if is_signed_by(&self.own.in_use().cert[0], &self.authority) {
+            Ok(())
+        } else {
+            Err(mismatch(rustls::CertificateError::UnknownIssuer.into()))
         }
     }
 

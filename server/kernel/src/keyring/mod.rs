@@ -72,9 +72,10 @@ impl Keys {
     /// Opens the node key. A witness has none.
     pub fn of(dir: &NodeDir) -> Result<Self, NodeKeyFileError> {
         let configuration = dir.configuration();
-        let (node, protector) = match configuration.witness {
-            true => (None, Protector::File),
-            false => (Some(dir.open_node_key()?), configuration.key_protector),
+        let (node, protector) = if configuration.witness {
+            (None, Protector::File)
+        } else {
+            (Some(dir.open_node_key()?), configuration.key_protector)
         };
         Ok(Self {
             node: node.cloned(),

@@ -100,9 +100,10 @@ async fn renew(
     tls: &NodeTls,
 ) -> Result<(), CertificateError> {
     // Before the clocks are compared, cluster time is that of the last command, which may be far off.
-    let now = match context.clocks.is_compared() {
-        true => context.now(),
-        false => SystemTime::now(),
+    let now = if context.clocks.is_compared() {
+        context.now()
+    } else {
+        SystemTime::now()
     };
     if !tls.is_due(now) {
         return Ok(());

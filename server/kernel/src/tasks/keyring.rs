@@ -115,9 +115,10 @@ fn open_and_test(context: &NodeContext, state: &State) -> Result<(), OpenError> 
     };
     let sealed = envelope::seal(&mut OsRandom, keyring.newest(), &binding, CANARY)?;
     let opened = envelope::open(&keyring, &binding, &sealed.payload, &sealed.wrap)?;
-    match opened.expose() == CANARY {
-        true => Ok(()),
-        false => Err(OpenError::Mismatch),
+    if opened.expose() == CANARY {
+        Ok(())
+    } else {
+        Err(OpenError::Mismatch)
     }
 }
 

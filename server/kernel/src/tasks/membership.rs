@@ -152,10 +152,13 @@ fn next_step(wanted: &[DesiredMember], now: &ReplicaStatus) -> Option<Step> {
             (false, true) if member.votes && !now.voters.contains(&id) => {
                 matched(id, now).map(|_| Step::Promote(id))
             }
-            (false, true) if !member.votes && now.voters.contains(&id) => match id == now.id {
-                true => Some(Step::TransferLeader),
-                false => Some(Step::Demote(id)),
-            },
+            (false, true) if !member.votes && now.voters.contains(&id) => {
+                if id == now.id {
+                    Some(Step::TransferLeader)
+                } else {
+                    Some(Step::Demote(id))
+                }
+            }
             (false, true) => {
                 let known = now.nodes.iter().find(|node| node.id == id);
                 let moved = known.is_some_and(|node| node.address != member.node.address);

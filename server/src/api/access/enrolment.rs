@@ -82,9 +82,10 @@ pub(super) async fn create_token(
     }
     check_name_pattern(&wanted.name).map_err(invalid)?;
     let validity = issue::validity(wanted.validity_ms)?;
-    let (version, what) = match wanted.sign_in || wanted.replace {
-        true => (ADMISSIONS, "this kind of token"),
-        false => (MACHINES, "a token for clients"),
+    let (version, what) = if wanted.sign_in || wanted.replace {
+        (ADMISSIONS, "this kind of token")
+    } else {
+        (MACHINES, "a token for clients")
     };
     cluster_version::require(context, version, what, deadline).await?;
     context.barrier(deadline).await?;
@@ -147,9 +148,10 @@ pub(super) async fn enroll(
         deadline,
     };
     certificates::held(attempt.context)?;
-    match request.subject.is_empty() {
-        true => attempt.enroll(&identity).await,
-        false => sign_in::sign_in(&attempt, identity, request).await,
+    if request.subject.is_empty() {
+        attempt.enroll(&identity).await
+    } else {
+        sign_in::sign_in(&attempt, identity, request).await
     }
 }
 
@@ -294,11 +296,12 @@ impl Attempt<'_> {
         if let Err(status) = check()
             && !self.service.attempts.admit(address, Instant::now())
         {
-            return Err(match Reason::TokenInvalid.is_of(&status) {
-                true => Reason::TooMany.status(
+            return Err(if Reason::TokenInvalid.is_of(&status) {
+                Reason::TooMany.status(
                     "too many enrolments from this address have failed; wait a minute, and use a valid token",
-                ),
-                false => status,
+                )
+            } else {
+                status
             });
         }
         self.context.barrier(self.deadline).await?;
@@ -311,9 +314,10 @@ impl Attempt<'_> {
         validity_ms: u64,
         is_temporary: bool,
     ) -> Result<Signed, Status> {
-        let renewal = match is_temporary {
-            true => v1::Renewal::Temporary,
-            false => v1::Renewal::Allowed,
+        let renewal = if is_temporary {
+            v1::Renewal::Temporary
+        } else {
+            v1::Renewal::Allowed
         };
         let (authority, validity) = (
             certificates::held(self.context)?,
@@ -379,12 +383,13 @@ impl Attempt<'_> {
 /// With the key of a CA that has leaked, anyone can pose as a node and collect tokens.
 fn check_ca_is_safe(state: &State) -> Result<(), Status> {
     let cause = state.next_authority().and_then(|next| next.cause.as_ref());
-    match cause.is_some_and(|cause| cause.member.is_some()) {
-        true => Err(Reason::NotPossible.status(
+    if cause.is_some_and(|cause| cause.member.is_some()) {
+        Err(Reason::NotPossible.status(
             "a compromised CA is being replaced, so no machine can enrol; complete this with `kvctl ca replace`, \
              then create a token",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

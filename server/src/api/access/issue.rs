@@ -52,16 +52,17 @@ pub(super) async fn issue(
         renewal,
     )?;
     let expires_at_ms = signed.listed.expires_at_ms;
-    let body = match context.read(State::cluster_version) >= MACHINES {
-        true => body_of(Change::Certify(log::Certify {
+    let body = if context.read(State::cluster_version) >= MACHINES {
+        body_of(Change::Certify(log::Certify {
             identity,
             certificate: Some(signed.listed),
             ..log::Certify::default()
-        })),
-        false => Body::IdentityIssued(log::IdentityIssued {
+        }))
+    } else {
+        Body::IdentityIssued(log::IdentityIssued {
             identity,
             expires_at_ms,
-        }),
+        })
     };
     Ok(v1::IdentityIssueResponse {
         header: service
@@ -104,11 +105,12 @@ impl Signed {
 
 /// `client/NAME`.
 pub(super) fn identity(name: &str) -> Result<String, Status> {
-    match is_client_name(name) {
-        true => Ok(format!("client/{name}")),
-        false => Err(invalid(
+    if is_client_name(name) {
+        Ok(format!("client/{name}"))
+    } else {
+        Err(invalid(
             "the name of an identity has 1 to 63 characters of a-z, A-Z, 0-9, '.', '_' and '-'",
-        )),
+        ))
     }
 }
 

@@ -70,9 +70,10 @@ pub(super) async fn renew(
         issued_at_ms: certificate.issued.as_millis().min(now_ms),
         expires_at_ms: certificate.expires.as_millis(),
         validity_ms: certificate.expires.millis_since(certificate.issued),
-        renewal: match certificate.is_temporary {
-            true => v1::Renewal::Temporary.into(),
-            false => v1::Renewal::Unspecified.into(),
+        renewal: if certificate.is_temporary {
+            v1::Renewal::Temporary.into()
+        } else {
+            v1::Renewal::Unspecified.into()
         },
         ..v1::IdentityCertificate::default()
     });

@@ -103,12 +103,13 @@ pub(super) fn check_not_a_person(state: &State, identity: &str) -> Result<(), St
         .starts_with(SIGN_IN_PREFIX)
         && is_free
         && access.tokens().any(|token| token.sign_in);
-    match is_reserved || access.is_from_sign_in(identity) {
-        true => Err(Reason::NameTaken.status(format!(
+    if is_reserved || access.is_from_sign_in(identity) {
+        Err(Reason::NameTaken.status(format!(
             "{identity} is reserved for a person who signs in at a console, and gets roles only from groups; nothing was \
              changed, change a role in [groups] of the console instead"
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 

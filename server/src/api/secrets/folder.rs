@@ -161,9 +161,10 @@ impl Allowed {
 }
 
 pub(super) fn range_of(folder: &Bytes) -> Result<KeyRange, Status> {
-    match folder.ends_with(b"/") {
-        true => Ok(KeyRange::prefix(folder.clone())),
-        false => Err(invalid("a folder ends with a /")),
+    if folder.ends_with(b"/") {
+        Ok(KeyRange::prefix(folder.clone()))
+    } else {
+        Err(invalid("a folder ends with a /"))
     }
 }
 

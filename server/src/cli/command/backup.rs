@@ -135,14 +135,15 @@ impl RestoreArguments {
             restored.old_revision,
             restored.old_cluster,
         );
-        match self.keep_identity {
-            true => print_consequences(&restored)?,
-            false => anstream::println!(
+        if self.keep_identity {
+            print_consequences(&restored)?
+        } else {
+            anstream::println!(
                 "Revisions continue after {}. Nodes and contexts of the old cluster cannot connect.\n\
                  If encryption keys were added after the backup, see docs/guides/lost-keys.md before you give\n\
                  agents new contexts.",
                 restored.revision
-            ),
+            )
         }
         print_undone(made_at_ms);
         if !is_checked {

@@ -139,15 +139,14 @@ struct Incomplete(#[source] Box<dyn Error>);
 async fn finish(root: &Context, kit: &Kit, protector: Protector) -> Result<(), Box<dyn Error>> {
     let client = Client::connect(root).await?;
     kit.complete(&client, root).await?;
-    match kit.exists(&root.cluster) {
-        true => anstream::println!(
+    if kit.exists(&root.cluster) {
+        anstream::println!(
             "The verified recovery kit is in {}. It opens every secret, and a restore needs it:\n\
              move it off this machine, and keep it apart from the backups.\n",
             kit.path().display()
-        ),
-        false => {
-            anstream::println!("The cluster has verified recovery shares, so no kit was written.\n")
-        }
+        )
+    } else {
+        anstream::println!("The cluster has verified recovery shares, so no kit was written.\n")
     }
     let members = client.cluster().member_list().await?.members.len();
     if members < NODES {

@@ -45,12 +45,13 @@ impl SetAddressArguments {
         }
         dir.move_to(&addresses, self.listen.as_deref())?;
         for (name, address) in &addresses {
-            match *name == own {
-                true => anstream::println!(
+            if *name == own {
+                anstream::println!(
                     "{name} (this node) will be reached at {address} and listen on {}.",
                     dir.configuration().listen
-                ),
-                false => anstream::println!("{name} will be looked for at {address}."),
+                )
+            } else {
+                anstream::println!("{name} will be looked for at {address}.")
             }
         }
         anstream::println!(

@@ -129,11 +129,11 @@ impl Plan {
 
 /// With `--start`, a missing folder is no reason to ask for `--dir`: the check of the unit says what is missing.
 pub(super) fn dir_of_the_unit(dir: Arg) -> Arg {
-    match dir.is_required_set() {
-        true => dir
-            .required(false)
+    if dir.is_required_set() {
+        dir.required(false)
             .required_unless_present("start")
-            .default_value_if("start", "true", service_dir::PATH),
-        false => dir,
+            .default_value_if("start", "true", service_dir::PATH)
+    } else {
+        dir
     }
 }

@@ -108,12 +108,13 @@ impl Summary {
             },
             Line {
                 what: "the killed node",
-                outcome: match same {
-                    true => format!(
+                outcome: if same {
+                    format!(
                         "restarted; all {} nodes have the state hash {short}… at index {index}",
                         self.nodes
-                    ),
-                    false => format!("differs: {}", self.describe_hashes()),
+                    )
+                } else {
+                    format!("differs: {}", self.describe_hashes())
                 },
                 passed: same,
             },

@@ -64,16 +64,18 @@ fn is_alias_of_loopback(address: &str) -> bool {
 /// All interfaces, with the port of `address`.
 fn everywhere(address: &str) -> String {
     let port = address.rsplit(':').next().unwrap_or_default();
-    match address.starts_with('[') {
-        true => format!("[::]:{port}"),
-        false => format!("0.0.0.0:{port}"),
+    if address.starts_with('[') {
+        format!("[::]:{port}")
+    } else {
+        format!("0.0.0.0:{port}")
     }
 }
 
 fn unspecified(is_ipv6: bool) -> IpAddr {
-    match is_ipv6 {
-        true => Ipv6Addr::UNSPECIFIED.into(),
-        false => Ipv4Addr::UNSPECIFIED.into(),
+    if is_ipv6 {
+        Ipv6Addr::UNSPECIFIED.into()
+    } else {
+        Ipv4Addr::UNSPECIFIED.into()
     }
 }
 

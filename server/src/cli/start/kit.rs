@@ -156,9 +156,10 @@ impl Kit {
     fn put(&self, name: &str, content: &[u8]) -> Result<(), Box<dyn Error>> {
         let file = self.path.join(name);
         files::write_atomically(&file, content, Mode::Private)?;
-        match *Zeroizing::new(fs::read(&file)?) == content {
-            true => Ok(()),
-            false => Err(format!("{name} differs from what was written; check the disk").into()),
+        if *Zeroizing::new(fs::read(&file)?) == content {
+            Ok(())
+        } else {
+            Err(format!("{name} differs from what was written; check the disk").into())
         }
     }
 }

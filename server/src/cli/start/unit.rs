@@ -32,9 +32,10 @@ pub(crate) fn check(dir: &Path) -> Result<(), String> {
             own.display()
         )));
     }
-    match Uid::effective().is_root() {
-        true => Ok(()),
-        false => Err(unusable("needs root: use sudo")),
+    if Uid::effective().is_root() {
+        Ok(())
+    } else {
+        Err(unusable("needs root: use sudo"))
     }
 }
 
@@ -75,9 +76,10 @@ fn systemctl(arguments: &[&str]) -> Result<String, String> {
     let output = command.args(arguments).stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("systemctl: {error}"))?;
     let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(text(&output.stderr).replace('\n', " ")),
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(text(&output.stderr).replace('\n', " "))
     }
 }
 

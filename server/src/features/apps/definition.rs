@@ -31,9 +31,10 @@ pub(super) fn review(review: &mut Review<'_>, name: &AppName) -> Result<(), Fail
     let has_it_already = read(review.before, name)
         .and_then(Result::ok)
         .is_some_and(|it| it.dns == definition.dns && it.certificate == definition.certificate);
-    let checked = match has_it_already {
-        true => check_no_ca(review.after, &certificate),
-        false => check_certificate(review.after, &definition, &certificate),
+    let checked = if has_it_already {
+        check_no_ca(review.after, &certificate)
+    } else {
+        check_certificate(review.after, &definition, &certificate)
     };
     checked.map_err(broken(&key))
 }
@@ -73,9 +74,10 @@ pub(crate) fn check_role(state: &State, role: &Role) -> Result<(), Violation> {
         let mut rules = role.rules().iter();
         rules.any(|rule| !rule.is_deny() && *rule.prefix() == prefix)
     };
-    match allows(app.prefix()) && allows(certificate.prefix()) {
-        true => check_no_ca(state, &certificate),
-        false => Ok(()),
+    if allows(app.prefix()) && allows(certificate.prefix()) {
+        check_no_ca(state, &certificate)
+    } else {
+        Ok(())
     }
 }
 

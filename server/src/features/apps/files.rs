@@ -178,8 +178,9 @@ fn has(state: &State, key: &Key) -> bool {
 }
 
 fn open(keys: &Keys, state: &State, key: &Key) -> Result<Option<SecretBytes>, Status> {
-    match is_secret(state, key) {
-        true => envelopes::open_current(keys, state, key),
-        false => Ok(None),
+    if is_secret(state, key) {
+        envelopes::open_current(keys, state, key)
+    } else {
+        Ok(None)
     }
 }

@@ -164,9 +164,10 @@ pub(crate) async fn create(
     context.founded()?;
     let not_copied = |why| Reason::NotPossible.status(why);
     let commands = CopyCommands::of(backup::of(context).dir().path());
-    let copied = match copies {
-        true => commands.required_names().await.map_err(not_copied)?,
-        false => Vec::new(),
+    let copied = if copies {
+        commands.required_names().await.map_err(not_copied)?
+    } else {
+        Vec::new()
     };
     let (begun, making) = (Instant::now(), context.clone());
     let made = tokio::spawn(async move { backup::of(&making).make(&making, false).await });

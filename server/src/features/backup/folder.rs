@@ -55,9 +55,10 @@ impl Folder {
             if !self.is_incomplete(&path) {
                 continue;
             }
-            let removed = match path.is_dir() {
-                true => fs::remove_dir_all(&path),
-                false => fs::remove_file(&path),
+            let removed = if path.is_dir() {
+                fs::remove_dir_all(&path)
+            } else {
+                fs::remove_file(&path)
             };
             removed.map_err(|error| BackupError::io(&path, "removed", error))?;
         }

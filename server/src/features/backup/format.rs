@@ -365,9 +365,10 @@ fn without_etcd_checksum(file: &mut File, bytes: u64) -> io::Result<u64> {
     file.seek(SeekFrom::Start(0))?;
     end.truncate(end.len() - ETCD_CHECKSUM_BYTES as usize);
     let zeros = end.iter().rev().take_while(|byte| **byte == 0).count();
-    match end[..end.len() - zeros].ends_with(END) {
-        true => Ok(bytes - ETCD_CHECKSUM_BYTES - zeros as u64),
-        false => Ok(bytes),
+    if end[..end.len() - zeros].ends_with(END) {
+        Ok(bytes - ETCD_CHECKSUM_BYTES - zeros as u64)
+    } else {
+        Ok(bytes)
     }
 }
 

@@ -72,9 +72,10 @@ pub(super) fn verify(
         _ => return Err("the signer is not the node in the header"),
     }
     let message = signed(digest, &signature.authority, &signature.certificate);
-    match is_signed_by(&maker, &message, &signature.signature) {
-        true => Ok(()),
-        false => Err("the file was changed after it was signed"),
+    if is_signed_by(&maker, &message, &signature.signature) {
+        Ok(())
+    } else {
+        Err("the file was changed after it was signed")
     }
 }
 

@@ -69,9 +69,10 @@ impl CertificatesService {
             self.context.barrier(write.deadline).await?;
             let check = |_: &State, permit: &Permit| {
                 permit.write_all(&range)?;
-                match write.is_issued {
-                    true => permit.write_all(&ca),
-                    false => Ok(()),
+                if write.is_issued {
+                    permit.write_all(&ca)
+                } else {
+                    Ok(())
                 }
             };
             self.context
@@ -141,9 +142,10 @@ impl CertificatesService {
             header: self.context.header(revision),
             revision,
             is_next: next.is_some(),
-            certificate: match signing_request.is_empty() {
-                true => next.unwrap_or_else(|| text(Part::Certificate)),
-                false => String::new(),
+            certificate: if signing_request.is_empty() {
+                next.unwrap_or_else(|| text(Part::Certificate))
+            } else {
+                String::new()
             },
             signing_request,
             warnings: change.warnings,
@@ -278,11 +280,12 @@ impl Write {
             .and_then(|it| it.try_into().ok());
         let is_repeated = id.is_some_and(|id| state.has_ended(&id));
         let name = &self.name;
-        match self.only_new && !is_repeated && stored::settings(state, name).is_some() {
-            true => Err(Reason::NotPossible.status(format!(
+        if self.only_new && !is_repeated && stored::settings(state, name).is_some() {
+            Err(Reason::NotPossible.status(format!(
                 "the certificate {name} exists; nothing was changed, use `kvctl certificate issue`"
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
     fn of_version(
@@ -291,9 +294,10 @@ impl Write {
         let mut write = Self::of(&request, &request.get_ref().name)?;
         let request = request.into_inner();
         (write.origin.request, write.origin.note) = (request.request, request.note);
-        let selection = match request.fingerprint.is_empty() {
-            true => Revision::new(request.revision).map(Selection::At),
-            false => Some(Selection::Fingerprint(request.fingerprint)),
+        let selection = if request.fingerprint.is_empty() {
+            Revision::new(request.revision).map(Selection::At)
+        } else {
+            Some(Selection::Fingerprint(request.fingerprint))
         };
         Ok((write, selection))
     }

@@ -97,9 +97,10 @@ pub(super) fn expiring(state: &State, name: &CertificateName, now: SystemTime) -
     let import_ca = |name| format!("kvctl certificate import {name} --purpose ca --file FILE");
     Some(Expiring {
         at: since_1970(first.not_after),
-        what: match is_issuer {
-            true => format!("{} in the chain of {name}", first.subject),
-            false => name.to_string(),
+        what: if is_issuer {
+            format!("{} in the chain of {name}", first.subject)
+        } else {
+            name.to_string()
         },
         command: match (renewal, settings.source, settings.purpose) {
             (Renewal::AfterCa, ..) => import_ca(&service_ca()),

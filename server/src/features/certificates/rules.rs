@@ -96,11 +96,12 @@ pub(crate) fn review_destruction(
     }
     let is_in_use = destruction.is_current && records::kind(review.before, key).is_some();
     require(!is_in_use || destruction.intent != Intent::Ordinary, || {
-        match *key == name.key(Part::RequestKey) {
-            true => format!("a signing request is pending; use `kvctl certificate cancel {name}`"),
-            false => format!(
+        if *key == name.key(Part::RequestKey) {
+            format!("a signing request is pending; use `kvctl certificate cancel {name}`")
+        } else {
+            format!(
                 "{name} needs this key; renew {name} and destroy the older version, or use `kvctl certificate destroy {name}`"
-            ),
+            )
         }
     })
     .map_err(broken(key))

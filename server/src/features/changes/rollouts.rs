@@ -212,9 +212,10 @@ pub(super) fn findings(state: &State, now: Timestamp) -> impl Iterator<Item = Fi
             Ok(_) => return None,
             Err(why) => return Some(invalid_record(key, &why)),
         };
-        let severity = match entry.meta.author.starts_with("node/") {
-            true => Severity::Warning,
-            false => Severity::Notice,
+        let severity = if entry.meta.author.starts_with("node/") {
+            Severity::Warning
+        } else {
+            Severity::Notice
         };
         let Rollout { prefix, reason, .. } = &rollout;
         let (description, solution) = match AppName::of_prefix(prefix) {

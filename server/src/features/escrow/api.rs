@@ -37,9 +37,10 @@ impl Escrow for EscrowService {
         context.freshen(request.consistency, deadline).await?;
         let state = context.replica.store().view();
         let permit = caller.permit(&state);
-        let folder = KeyRange::prefix(match request.exact {
-            true => escrow::folder_of(&request.text),
-            false => FOLDER.to_owned(),
+        let folder = KeyRange::prefix(if request.exact {
+            escrow::folder_of(&request.text)
+        } else {
+            FOLDER.to_owned()
         });
         let mut listable = permit.rights().ranges(Capability::List);
         listable.retain(|range| range.overlaps(&folder));
@@ -52,9 +53,10 @@ impl Escrow for EscrowService {
                 let mut ranges = listable.iter();
                 ranges.any(|range| range.contains(one.key.as_bytes()))
             };
-            let names = match request.exact {
-                true => [request.text.clone()].into(),
-                false => machines.names(),
+            let names = if request.exact {
+                [request.text.clone()].into()
+            } else {
+                machines.names()
             };
             let all = names.iter().flat_map(|name| machines.get(name).deposits());
             let found = Machine::find(all.filter(is_listable), &request.text);

@@ -86,9 +86,10 @@ pub(crate) fn findings(
 /// The prefix under which the problems of a report are listed.
 fn subject(key: &ReportKey) -> Bytes {
     // Each machine has a prefix of its own there.
-    match key.prefix.starts_with(escrow::FOLDER.as_bytes()) {
-        true => Bytes::from(escrow::FOLDER),
-        false => key.prefix.clone(),
+    if key.prefix.starts_with(escrow::FOLDER.as_bytes()) {
+        Bytes::from(escrow::FOLDER)
+    } else {
+        key.prefix.clone()
     }
 }
 

@@ -226,9 +226,10 @@ impl Access {
     /// The rights of an identity that shows this certificate.
     pub fn rights_with(&self, identity: &str, shown: ShownCertificate) -> Rights {
         let known = self.identity(identity).filter(|one| one.revoked.is_none());
-        match known.is_some_and(|known| known.is_certificate_revoked(shown)) {
-            true => Rights::of_revoked_certificate(),
-            false => self.rights(identity),
+        if known.is_some_and(|known| known.is_certificate_revoked(shown)) {
+            Rights::of_revoked_certificate()
+        } else {
+            self.rights(identity)
         }
     }
 

@@ -30,9 +30,10 @@ impl State {
     pub fn rights(&self, identity: &str) -> Rights {
         let node = identity.strip_prefix(CLIENT).and_then(node_of_root);
         let mut present = self.members().filter(|member| !member.removed);
-        match node.is_some_and(|node| present.any(|member| member.name == node)) {
-            true => Rights::of_node_root(identity),
-            false => self.access().rights(identity),
+        if node.is_some_and(|node| present.any(|member| member.name == node)) {
+            Rights::of_node_root(identity)
+        } else {
+            self.access().rights(identity)
         }
     }
 }

@@ -197,9 +197,10 @@ impl Rights {
         match key.strip_prefix(APPROVALS) {
             Some(approved) if decision.allowed => {
                 let named = self.decide_by(APPROVALS, capability, target);
-                match named.allowed {
-                    true => named,
-                    false => self.decide(capability, Target::Key(approved)),
+                if named.allowed {
+                    named
+                } else {
+                    self.decide(capability, Target::Key(approved))
                 }
             }
             _ => decision,
@@ -220,9 +221,10 @@ impl Rights {
         let is_named = approval
             .by
             .is_some_and(|by| by.rule.prefix().starts_with(APPROVALS));
-        match is_named && (!own.allowed || !approval.allowed) {
-            true => approval,
-            false => own,
+        if is_named && (!own.allowed || !approval.allowed) {
+            approval
+        } else {
+            own
         }
     }
 

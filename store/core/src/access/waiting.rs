@@ -48,9 +48,10 @@ impl Access {
                 limits::WAITING_FOR_NAME,
             ));
         }
-        match others().count() < limits::WAITING_MACHINES {
-            true => Ok(()),
-            false => Err(too_many("waiting machines", limits::WAITING_MACHINES)),
+        if others().count() < limits::WAITING_MACHINES {
+            Ok(())
+        } else {
+            Err(too_many("waiting machines", limits::WAITING_MACHINES))
         }
     }
 
@@ -107,9 +108,10 @@ impl Access {
             renewed: machine.token == 0,
             ..v1::IdentityCertificate::default()
         };
-        certificate.set_renewal(match machine.temporary {
-            true => v1::Renewal::Temporary,
-            false => v1::Renewal::Allowed,
+        certificate.set_renewal(if machine.temporary {
+            v1::Renewal::Temporary
+        } else {
+            v1::Renewal::Allowed
         });
         changed.certify(identity.clone(), certificate, Origin::Administrator, at)?;
         if let Some((digest, _)) = self

@@ -74,9 +74,10 @@ fn reordered_requests_are_applied_once() {
     for (sequence, (first, _)) in order().zip(&first) {
         let (again, _) = ask(&mut store, sequence, 1);
         let refusal = again.refusal().map(|refusal| refusal.reason);
-        match sequence < FLOOR {
-            true => assert_eq!(refusal, Some(Reason::RequestForgotten), "{sequence}"),
-            false => assert_eq!(again, *first, "{sequence}"),
+        if sequence < FLOOR {
+            assert_eq!(refusal, Some(Reason::RequestForgotten), "{sequence}")
+        } else {
+            assert_eq!(again, *first, "{sequence}")
         }
     }
     assert_eq!(store.state.revision(), REQUESTS + 1);

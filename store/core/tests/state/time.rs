@@ -154,9 +154,10 @@ fn kept(store: &Store) -> (usize, usize) {
 /// Continues from a snapshot afterwards.
 fn go_to(store: &mut Store, number: i64) {
     store.now = day(number).as_millis();
-    let body = match day(number) < store.state.clock() {
-        true => Body::TimeCorrect(day(number)),
-        false => Body::Tick,
+    let body = if day(number) < store.state.clock() {
+        Body::TimeCorrect(day(number))
+    } else {
+        Body::Tick
     };
     store.apply(Command::decode(Command::internal("node/n1", body).encode()).unwrap());
     assert_eq!(store.state.clock(), day(number));

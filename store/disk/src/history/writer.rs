@@ -99,9 +99,10 @@ struct Queue {
 
 impl Queue {
     fn has_space(&self) -> bool {
-        let limit = match self.is_renewing {
-            true => RENEWAL_QUEUE_BYTES,
-            false => QUEUE_BYTES,
+        let limit = if self.is_renewing {
+            RENEWAL_QUEUE_BYTES
+        } else {
+            QUEUE_BYTES
         };
         self.growth <= limit || self.is_closed
     }

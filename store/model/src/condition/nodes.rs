@@ -82,9 +82,10 @@ pub(super) fn availability(facts: &Facts<'_>) -> Option<Concern> {
         let concern = unknown("has no agent that is known to be up");
         let concern = concern.next(advice::revive(facts, &unheard));
         // One that nobody has attached yet has no service to lose.
-        return Some(match unheard.is_empty() {
-            true => concern,
-            false => concern.reported("service-unprotected", Severity::Warning),
+        return Some(if unheard.is_empty() {
+            concern
+        } else {
+            concern.reported("service-unprotected", Severity::Warning)
         });
     }
     if !definition.is_watched() {
@@ -108,9 +109,10 @@ pub(super) fn availability(facts: &Facts<'_>) -> Option<Concern> {
         None => ("runs on no node".to_owned(), advice::status(facts)),
     };
     let is_new = |node: &Node| facts.now.millis_since(node.since) <= SETTLE_MS;
-    Some(match facts.nodes.iter().all(is_new) {
-        true => facts.concern(Condition::Starting, &what),
-        false => facts.down(&what).next(step),
+    Some(if facts.nodes.iter().all(is_new) {
+        facts.concern(Condition::Starting, &what)
+    } else {
+        facts.down(&what).next(step)
     })
 }
 

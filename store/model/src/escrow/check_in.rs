@@ -155,10 +155,11 @@ impl Machine {
         let doubted_ms = self.facts.revoked_ms.max(self.facts.asked_ms);
         let is_outdated =
             earlier.heard.is_before(self.facts.lost) || earlier.heard.at_ms < doubted_ms;
-        let is_heard = match is_outdated {
+        let is_heard = if is_outdated {
             // A machine that does not know its secret cannot end a doubt about it.
-            true => holder.id == request.id || holder.id.is_empty(),
-            false => holder != earlier,
+            holder.id == request.id || holder.id.is_empty()
+        } else {
+            holder != earlier
         };
         if is_heard {
             holder.heard = now;

@@ -274,9 +274,10 @@ fn below<'s>(root: &'s Json, schema: &'s Json, name: &str, depth: usize) -> Look
     ]
     .iter()
     .any(|keyword| schema.get(keyword).is_some());
-    match is_any || !says_something {
-        true => Lookup::Any,
-        false => Lookup::Unknown,
+    if is_any || !says_something {
+        Lookup::Any
+    } else {
+        Lookup::Unknown
     }
 }
 

@@ -28,9 +28,10 @@ pub(super) fn bounds(format: &str) -> Option<(i64, u64)> {
         "" | "64" | "128" => 0,
         _ => return None,
     };
-    Some(match is_signed {
-        true => (i64::MIN >> unused, i64::MAX.cast_unsigned() >> unused),
-        false => (0, u64::MAX >> unused),
+    Some(if is_signed {
+        (i64::MIN >> unused, i64::MAX.cast_unsigned() >> unused)
+    } else {
+        (0, u64::MAX >> unused)
     })
 }
 

@@ -198,9 +198,10 @@ pub(super) fn is_root() -> bool {
 
 /// Otherwise root would later trust content that another user chose.
 pub(super) fn keep_owner(new: &File, old: &Metadata) -> io::Result<()> {
-    match is_root() {
-        true => fchown(new, Some(old.uid()), Some(old.gid())),
-        false => Ok(()),
+    if is_root() {
+        fchown(new, Some(old.uid()), Some(old.gid()))
+    } else {
+        Ok(())
     }
 }
 

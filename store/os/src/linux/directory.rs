@@ -90,11 +90,10 @@ impl Directory {
                     .is_some_and(|entry| entry.kind == FileType::Symlink);
                 Err(DirectoryError::Unusable {
                     path,
-                    why: match is_link {
-                        true => {
-                            "is a symbolic link, which is not followed; use the path of the directory"
-                        }
-                        false => "is not a directory; move it away",
+                    why: if is_link {
+                        "is a symbolic link, which is not followed; use the path of the directory"
+                    } else {
+                        "is not a directory; move it away"
                     },
                 })
             }

@@ -70,9 +70,10 @@ pub fn is_program(name: &str) -> bool {
             .is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
     };
     let folders = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    match name.contains('/') {
-        true => is_executable(Path::new(name)),
-        false => std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(name))),
+    if name.contains('/') {
+        is_executable(Path::new(name))
+    } else {
+        std::env::split_paths(&folders).any(|folder| is_executable(&folder.join(name)))
     }
 }
 

@@ -60,9 +60,10 @@ impl WrappedCommand {
 
     /// Sends SIGTERM to the command and its child processes.
     pub fn terminate_all(&self) {
-        match self.has_group {
-            true => self.signal_group(Signal::TERM),
-            false => self.forward(Signal::TERM),
+        if self.has_group {
+            self.signal_group(Signal::TERM)
+        } else {
+            self.forward(Signal::TERM)
         }
     }
 

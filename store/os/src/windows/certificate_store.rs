@@ -107,11 +107,12 @@ impl Store {
         certificate.delete()?;
         // Stores that write at once may not know this request. The result decides.
         let _ = ffi::commit(&store);
-        match self.contains(thumbprint)? {
-            true => Err(io::Error::other(
+        if self.contains(thumbprint)? {
+            Err(io::Error::other(
                 "it is still there; a group policy may provide it",
-            )),
-            false => Ok(()),
+            ))
+        } else {
+            Ok(())
         }
     }
 

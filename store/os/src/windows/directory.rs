@@ -97,11 +97,10 @@ impl Directory {
             .map_err(failed(&path, "inspect"))?
             .file_type();
         if !kind.is_dir() {
-            let why = match kind.is_symlink() {
-                true => {
-                    "is a link or a junction, which is not followed; use the path of the directory"
-                }
-                false => "is not a directory; move it away",
+            let why = if kind.is_symlink() {
+                "is a link or a junction, which is not followed; use the path of the directory"
+            } else {
+                "is not a directory; move it away"
             };
             return Err(DirectoryError::Unusable { path, why });
         }
@@ -291,9 +290,12 @@ impl Directory {
     /// Deletes a file or link, if it exists.
     pub fn remove_file(&self, name: impl AsRef<OsStr>) -> Result<(), DirectoryError> {
         let path = self.path.join(name.as_ref());
-        let removed = while_open(|| match path.is_symlink() {
-            true => fs::remove_dir(&path).or_else(|_| fs::remove_file(&path)),
-            false => fs::remove_file(&path),
+        let removed = while_open(|| {
+            if path.is_symlink() {
+                fs::remove_dir(&path).or_else(|_| fs::remove_file(&path))
+            } else {
+                fs::remove_file(&path)
+            }
         });
         unless_missing(removed)
             .map(drop)
@@ -315,9 +317,10 @@ impl Directory {
     /// Deletes an entry with everything in it, if it exists.
     pub fn remove_all(&self, name: impl AsRef<OsStr>) -> Result<(), DirectoryError> {
         let path = self.path.join(name.as_ref());
-        match self.stat(&name)?.is_some_and(Entry::is_dir) {
-            true => while_open(|| fs::remove_dir_all(&path)).map_err(failed(&path, "delete")),
-            false => self.remove_file(name),
+        if self.stat(&name)?.is_some_and(Entry::is_dir) {
+            while_open(|| fs::remove_dir_all(&path)).map_err(failed(&path, "delete"))
+        } else {
+            self.remove_file(name)
         }
     }
 
@@ -350,12 +353,13 @@ impl Directory {
 
     fn new_path(&self, name: &OsStr) -> Result<PathBuf, DirectoryError> {
         let path = self.path.join(name);
-        match windows_names::is_storable(&name.to_string_lossy()) {
-            true => Ok(path),
-            false => Err(DirectoryError::Unusable {
+        if windows_names::is_storable(&name.to_string_lossy()) {
+            Ok(path)
+        } else {
+            Err(DirectoryError::Unusable {
                 path,
                 why: "has a name that Windows cannot store; choose another",
-            }),
+            })
         }
     }
 }

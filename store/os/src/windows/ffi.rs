@@ -88,12 +88,13 @@ unsafe fn owned(handle: HANDLE) -> io::Result<OwnedHandle> {
 
 fn wide(text: impl AsRef<OsStr>) -> io::Result<Vec<u16>> {
     let units: Vec<u16> = text.as_ref().encode_wide().collect();
-    match units.contains(&0) {
-        true => Err(io::Error::new(
+    if units.contains(&0) {
+        Err(io::Error::new(
             io::ErrorKind::InvalidInput,
             "the text contains a NUL",
-        )),
-        false => Ok([&units[..], &[0]].concat()),
+        ))
+    } else {
+        Ok([&units[..], &[0]].concat())
     }
 }
 

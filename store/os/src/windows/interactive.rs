@@ -62,17 +62,19 @@ pub fn read_stdin(into: &mut [u8]) -> io::Result<usize> {
 
 /// Standard input without the buffer of the standard library, which is never wiped. A console needs its conversion, though.
 pub fn unbuffered_stdin() -> io::Result<Box<dyn Read>> {
-    Ok(match io::stdin().is_terminal() {
-        true => Box::new(io::stdin()),
-        false => Box::new(duplicate_stdin()?),
+    Ok(if io::stdin().is_terminal() {
+        Box::new(io::stdin())
+    } else {
+        Box::new(duplicate_stdin()?)
     })
 }
 
 /// The same for standard output.
 pub fn unbuffered_stdout() -> io::Result<Box<dyn Write>> {
-    Ok(match io::stdout().is_terminal() {
-        true => Box::new(io::stdout()),
-        false => Box::new(File::from(io::stdout().as_handle().try_clone_to_owned()?)),
+    Ok(if io::stdout().is_terminal() {
+        Box::new(io::stdout())
+    } else {
+        Box::new(File::from(io::stdout().as_handle().try_clone_to_owned()?))
     })
 }
 

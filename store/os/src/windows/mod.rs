@@ -92,9 +92,10 @@ pub fn is_program(name: &str) -> bool {
     let is_file = |path: &Path| path.is_file() || path.with_added_extension("exe").is_file();
     let folders = std::env::var_os("PATH").unwrap_or_default();
     let own = std::env::current_exe().map(|it| it.with_file_name(""));
-    match name.contains(['/', '\\']) {
-        true => is_file(Path::new(name)),
-        false => (std::env::split_paths(&folders).chain(own)).any(|it| is_file(&it.join(name))),
+    if name.contains(['/', '\\']) {
+        is_file(Path::new(name))
+    } else {
+        (std::env::split_paths(&folders).chain(own)).any(|it| is_file(&it.join(name)))
     }
 }
 

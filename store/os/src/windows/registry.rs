@@ -49,9 +49,10 @@ impl Key {
     /// Deletes a key, unless it has values or subkeys.
     pub fn remove_if_empty(path: &str) -> io::Result<()> {
         let key = Self(ffi::open_key(LOCAL_MACHINE, path, KEY_READ | DELETE)?);
-        match key.subkeys()?.is_empty() && key.values()?.is_empty() {
-            true => ffi::delete_key(&key.0),
-            false => Ok(()),
+        if key.subkeys()?.is_empty() && key.values()?.is_empty() {
+            ffi::delete_key(&key.0)
+        } else {
+            Ok(())
         }
     }
 

@@ -61,9 +61,10 @@ impl Forks {
 
     /// Refuses a peer with another history.
     pub(crate) fn check(&self, peer: u64) -> Result<(), &'static str> {
-        match self.0.lock().contains_key(&peer) {
-            true => Err(FORKED),
-            false => Ok(()),
+        if self.0.lock().contains_key(&peer) {
+            Err(FORKED)
+        } else {
+            Ok(())
         }
     }
 

@@ -80,9 +80,10 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for Field<T> {
     }
 
     fn visit_newtype_struct<D: Deserializer<'de>>(self, content: D) -> Result<T, D::Error> {
-        match SCOPE.with_borrow(Option::is_some) {
-            true => content.deserialize_any(ReferenceOrValue(PhantomData)),
-            false => T::deserialize(content),
+        if SCOPE.with_borrow(Option::is_some) {
+            content.deserialize_any(ReferenceOrValue(PhantomData))
+        } else {
+            T::deserialize(content)
         }
     }
 

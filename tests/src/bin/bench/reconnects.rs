@@ -45,21 +45,24 @@ pub(crate) async fn measure(watchers: usize) -> anyhow::Result<()> {
     ] {
         all_current(&client, &mirrors).await?;
         let (term, starts) = (client.cluster().status().await?.term, site.starts()?.len());
-        let node = match is_leader {
-            true => site.cluster.leader(&client).await?,
-            false => site.cluster.follower(&client).await?,
+        let node = if is_leader {
+            site.cluster.leader(&client).await?
+        } else {
+            site.cluster.follower(&client).await?
         };
         let began = Instant::now();
-        match is_frozen {
-            true => site.cluster.freeze(node),
-            false => site.cluster.kill(node),
+        if is_frozen {
+            site.cluster.freeze(node)
+        } else {
+            site.cluster.kill(node)
         }
         all_current(&client, &mirrors).await?;
         let took = began.elapsed();
         // All clients connect to the node when it returns, which must not cost the lease either.
-        match is_frozen {
-            true => site.cluster.thaw(node),
-            false => site.cluster.run(node)?,
+        if is_frozen {
+            site.cluster.thaw(node)
+        } else {
+            site.cluster.run(node)?
         }
         sleep(AFTERMATH).await;
         site.cluster.wait_until_caught_up(&client).await?;

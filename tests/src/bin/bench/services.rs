@@ -35,9 +35,10 @@ async fn holdfast(rounds: usize) -> anyhow::Result<()> {
         // Spreads the faults over the interval of the renewals.
         tokio::time::sleep(Duration::from_millis(rand::random_range(2_000..3_000))).await;
         client.gap_until(|node| node == node_name(active)).await?;
-        match is_lost {
-            true => site.lose(active)?,
-            false => drop(site.operator.ok("service move web").await),
+        if is_lost {
+            site.lose(active)?
+        } else {
+            drop(site.operator.ok("service move web").await)
         }
         let gap = client.gap_until(|node| node != node_name(active)).await?;
         [&mut moves, &mut followers, &mut leaders][round % 3].push(gap);

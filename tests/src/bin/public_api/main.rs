@@ -61,9 +61,10 @@ fn main() -> anyhow::Result<ExitCode> {
     for page in &unexplained {
         eprintln!("no example leads to {page}");
     }
-    Ok(match gone.is_empty() && unexplained.is_empty() {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
+    Ok(if gone.is_empty() && unexplained.is_empty() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
     })
 }
 

@@ -25,9 +25,10 @@ struct Seen {
 impl FloatingClient {
     /// Opens a connection to port 80 every 20 ms, without waiting for the earlier ones.
     pub fn start(address: &str) -> Self {
-        let address = match address.contains(':') {
-            true => format!("[{address}]:80"),
-            false => format!("{address}:80"),
+        let address = if address.contains(':') {
+            format!("[{address}]:80")
+        } else {
+            format!("{address}:80")
         };
         let seen = Arc::new(Mutex::new(Seen {
             answer: String::new(),

@@ -29,9 +29,10 @@ async fn escrow_works_with_programs_of_an_earlier_release() {
             wait::until_upgraded(&subject.cluster).await.unwrap();
         }
         for is_earlier in [false, true, false] {
-            match is_earlier {
-                true => subject.agent.start_program(&earlier_agent, &[]),
-                false => subject.agent.start(),
+            if is_earlier {
+                subject.agent.start_program(&earlier_agent, &[])
+            } else {
+                subject.agent.start()
             }
             .unwrap();
             id = subject.active_other_than(&id).await;

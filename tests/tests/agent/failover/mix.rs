@@ -146,9 +146,10 @@ impl Mix {
         let mut fields = Fields::new();
         for entry in listed["entries"].as_array().unwrap() {
             let key = entry["key"].as_str().unwrap();
-            let value = match entry["type"] == "secret" {
-                true => operator.ok(&format!("secret get {key} -o raw")).await,
-                false => entry["value"].as_str().unwrap().to_owned(),
+            let value = if entry["type"] == "secret" {
+                operator.ok(&format!("secret get {key} -o raw")).await
+            } else {
+                entry["value"].as_str().unwrap().to_owned()
             };
             fields.insert(key.replace("app/", ""), value);
         }

@@ -71,9 +71,10 @@ async fn answers(caller: &Caller) -> Vec<Json> {
             .replace("$F", &number(versions.first()));
         let line = line.replace("$C", &ciphertext);
         let (request, body) = line.split_at(line.find(" {").unwrap_or(line.len()));
-        let headers = match request.starts_with("PATCH") {
-            true => "Host: localhost\r\nContent-Type: application/merge-patch+json\r\n",
-            false => "Host: localhost\r\n",
+        let headers = if request.starts_with("PATCH") {
+            "Host: localhost\r\nContent-Type: application/merge-patch+json\r\n"
+        } else {
+            "Host: localhost\r\n"
         };
         let (status, answer) = caller.raw(request, headers, body).await.unwrap();
         let data = &answer["data"];

@@ -177,9 +177,12 @@ async fn a_rollout_changes_secrets_together_with_parameters() {
         .await;
     let config = client.config::<App>("app/").instance("web1").reveal("test");
     // A mixture would revert the rollout.
-    let config = config.validate(|app| match app.tokens.expose()[0].ends_with(&app.host) {
-        true => Ok(()),
-        false => Err("a mixture"),
+    let config = config.validate(|app| {
+        if app.tokens.expose()[0].ends_with(&app.host) {
+            Ok(())
+        } else {
+            Err("a mixture")
+        }
     });
     let config = config.open().await.unwrap();
     let until_uses = async |token: &str| {

@@ -52,14 +52,16 @@ fn options_that_are_named_alone_exist() {
 fn the_reference_is_the_help_of_every_command() {
     let mut text = INTRODUCTION.to_owned();
     for (command, help) in help::all() {
-        let own = match command.contains(' ') {
-            true => without_common_options(&help.text),
-            false => help.text.clone(),
+        let own = if command.contains(' ') {
+            without_common_options(&help.text)
+        } else {
+            help.text.clone()
         };
         // A new node needs that option only where the package is not installed.
-        let own = match ["kvd init", "kvd join", "kvd restore"].contains(&command.as_str()) {
-            true => own.replace(" --dir <DIR>\n\n", "\n\n"),
-            false => own,
+        let own = if ["kvd init", "kvd join", "kvd restore"].contains(&command.as_str()) {
+            own.replace(" --dir <DIR>\n\n", "\n\n")
+        } else {
+            own
         };
         let level = "#".repeat(command.split(' ').count().min(3) + 1);
         let lines = Vec::from_iter(own.trim().lines().map(str::trim_end));

@@ -204,8 +204,9 @@ fn rust_sources(path: &Path) -> String {
             .map(|entry| entry.unwrap().path());
         return entries.map(|path| rust_sources(&path)).collect();
     }
-    match path.extension().is_some_and(|extension| extension == "rs") {
-        true => fs::read_to_string(path).unwrap(),
-        false => String::new(),
+    if path.extension().is_some_and(|extension| extension == "rs") {
+        fs::read_to_string(path).unwrap()
+    } else {
+        String::new()
     }
 }

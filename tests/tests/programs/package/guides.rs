@@ -97,9 +97,10 @@ async fn follow(image: &Path, transcript: Transcript) {
         match &step.action {
             Action::Type(shown) => {
                 let (printed, has_succeeded) = type_in(machine, &text).await;
-                let is_expected = match shown.is_empty() {
-                    true => has_succeeded,
-                    false => shows(shown, &printed),
+                let is_expected = if shown.is_empty() {
+                    has_succeeded
+                } else {
+                    shows(shown, &printed)
                 };
                 assert!(
                     is_expected,

@@ -28,22 +28,24 @@ async fn serve(pair: &TestCertificate, strict: bool) -> Server {
     let chain = chain.unwrap();
     let key = PrivateKeyDer::from_pem_slice(pair.key.as_bytes()).unwrap();
     let provider = Arc::new(aws_lc_rs::default_provider());
-    let versions = match strict {
-        true => vec![&rustls::version::TLS12],
-        false => vec![&rustls::version::TLS13],
+    let versions = if strict {
+        vec![&rustls::version::TLS12]
+    } else {
+        vec![&rustls::version::TLS13]
     };
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_protocol_versions(&versions)
         .unwrap();
     let mut roots = RootCertStore::empty();
     roots.add(chain[1].clone()).unwrap();
-    let builder = match strict {
-        true => builder.with_client_cert_verifier(
+    let builder = if strict {
+        builder.with_client_cert_verifier(
             WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
                 .build()
                 .unwrap(),
-        ),
-        false => builder.with_no_client_auth(),
+        )
+    } else {
+        builder.with_no_client_auth()
     };
     let acceptor = TlsAcceptor::from(Arc::new(builder.with_single_cert(chain, key).unwrap()));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

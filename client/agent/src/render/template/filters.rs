@@ -74,9 +74,10 @@ pub(super) fn add(environment: &mut Environment<'_>) {
 
 /// minijinja prints `True` and `None` as Python does, which few settings files allow.
 pub(super) fn printable(value: &Value) -> Value {
-    match has_python_words(value) {
-        true => serde_json::to_string(value).map_or_else(|_| value.clone(), Value::from),
-        false => value.clone(),
+    if has_python_words(value) {
+        serde_json::to_string(value).map_or_else(|_| value.clone(), Value::from)
+    } else {
+        value.clone()
     }
 }
 
@@ -172,9 +173,10 @@ fn unless_redacted(
     value: &Value,
     make: impl FnOnce(&str) -> Result<Value, Error>,
 ) -> Result<Value, Error> {
-    match SecretValue::is_placeholder(value) {
-        true => Ok(value.clone()),
-        false => read(value, make),
+    if SecretValue::is_placeholder(value) {
+        Ok(value.clone())
+    } else {
+        read(value, make)
     }
 }
 

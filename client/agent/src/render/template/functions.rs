@@ -143,9 +143,10 @@ impl Branch {
 
 /// Adds the trailing `/` if it is missing.
 fn folder(prefix: &str) -> String {
-    match prefix.is_empty() || prefix.ends_with('/') {
-        true => prefix.to_owned(),
-        false => format!("{prefix}/"),
+    if prefix.is_empty() || prefix.ends_with('/') {
+        prefix.to_owned()
+    } else {
+        format!("{prefix}/")
     }
 }
 

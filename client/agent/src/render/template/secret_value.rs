@@ -43,9 +43,10 @@ pub(super) fn map(
     make: impl FnOnce(&[u8]) -> Result<Vec<u8>, Error>,
 ) -> Result<Value, Error> {
     if let Some(secret) = value.downcast_object_ref::<SecretValue>() {
-        return match secret.is_placeholder {
-            true => Ok(value.clone()),
-            false => make(&secret.bytes).map(SecretValue::plaintext),
+        return if secret.is_placeholder {
+            Ok(value.clone())
+        } else {
+            make(&secret.bytes).map(SecretValue::plaintext)
         };
     }
     let made = match value.as_bytes() {

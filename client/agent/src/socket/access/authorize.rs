@@ -120,9 +120,10 @@ pub(super) fn reveal(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
 pub(super) fn secret_destroy(grants: &Grants, message: &Bytes) -> Result<(), Denial> {
     let request: v1::SecretDestroyRequest = decode(message)?;
     let secret = secret(&request.key);
-    match secret.is_within(&KeyRange::prefix(AppName::FOLDER)) {
-        true => Err(Denial::OperatorsOnly("the destruction of an app's files")),
-        false => grants.write(&secret),
+    if secret.is_within(&KeyRange::prefix(AppName::FOLDER)) {
+        Err(Denial::OperatorsOnly("the destruction of an app's files"))
+    } else {
+        grants.write(&secret)
     }
 }
 
@@ -208,12 +209,13 @@ fn may_define_app(range: &KeyRange) -> bool {
 }
 
 fn require(allowed: bool, kind: AccessKind, range: &KeyRange) -> Result<(), Denial> {
-    match allowed {
-        true => Ok(()),
-        false => Err(Denial::NotAllowed {
+    if allowed {
+        Ok(())
+    } else {
+        Err(Denial::NotAllowed {
             kind,
             range: range.clone(),
-        }),
+        })
     }
 }
 
@@ -229,9 +231,10 @@ fn no_lease(lease: u64) -> Result<(), Denial> {
 pub(in crate::socket) fn decode<M: Message + Default>(message: &Bytes) -> Result<M, Denial> {
     let read = M::decode(message.clone())
         .map_err(|_| Denial::Invalid("the request is malformed; nothing was done"))?;
-    match read.encode_to_vec() == *message {
-        true => Ok(read),
-        false => Err(Denial::UnknownFields),
+    if read.encode_to_vec() == *message {
+        Ok(read)
+    } else {
+        Err(Denial::UnknownFields)
     }
 }
 

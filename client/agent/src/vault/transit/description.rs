@@ -20,9 +20,10 @@ pub(super) async fn list(api: &Api, token: &Token) -> Result<Reply, Failure> {
                 .map(|_| name.as_str()),
         );
     }
-    match names.is_empty() {
-        true => Err(Failure::not_found()),
-        false => Ok(Reply::data(json!({ "keys": names }))),
+    if names.is_empty() {
+        Err(Failure::not_found())
+    } else {
+        Ok(Reply::data(json!({ "keys": names })))
     }
 }
 
@@ -34,9 +35,10 @@ pub(super) async fn read(key: &TransitKey) -> Result<Reply, Failure> {
 pub(super) async fn create(key: &TransitKey, body: &Map<String, Json>) -> Result<Reply, Failure> {
     let key = key.versions().await.map_err(failed)?;
     let reply = describe(&key).warn(format!("key {} already existed", key.name));
-    Ok(match warnings::has(body, "derived") && !key.is_derived {
-        true => reply.warn("derived has no effect: the key was not created with --derived"),
-        false => reply,
+    Ok(if warnings::has(body, "derived") && !key.is_derived {
+        reply.warn("derived has no effect: the key was not created with --derived")
+    } else {
+        reply
     })
 }
 

@@ -37,9 +37,10 @@ impl Can {
             .can(self.who.as_str(), self.capability, range)
             .await?;
         self.print(session, &decision)?;
-        Ok(match decision.allowed {
-            true => ExitCode::SUCCESS,
-            false => ExitCode::from(1),
+        Ok(if decision.allowed {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::from(1)
         })
     }
 
@@ -65,18 +66,20 @@ impl Can {
             Some(what) if what.ends_with('/') => format!("{capability} all of {what}"),
             Some(what) => format!("{capability} {what}"),
         };
-        let (answer, may) = match decision.allowed {
-            true => ("yes", "is allowed to"),
-            false => ("no", "is not allowed to"),
+        let (answer, may) = if decision.allowed {
+            ("yes", "is allowed to")
+        } else {
+            ("no", "is not allowed to")
         };
         let why = match &decision.by {
             _ if decision.revoked => "the identity is revoked".to_owned(),
             Some(by) => escape(&by.to_string()),
             None => "no rule allows it".to_owned(),
         };
-        let reason = match decision.reason_required {
-            true => ", if a reason is given",
-            false => "",
+        let reason = if decision.reason_required {
+            ", if a reason is given"
+        } else {
+            ""
         };
         session.output.line(format_args!(
             "{answer}: {} {may} {action}{reason}: {why}",

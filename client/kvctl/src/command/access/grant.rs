@@ -140,9 +140,10 @@ async fn apply(
     add: bool,
 ) -> Result<(), CommandError> {
     let named: Vec<&str> = change.roles.iter().map(String::as_str).collect();
-    let (add, remove) = match add {
-        true => (&named[..], &[][..]),
-        false => (&[][..], &named[..]),
+    let (add, remove) = if add {
+        (&named[..], &[][..])
+    } else {
+        (&[][..], &named[..])
     };
     let access = client.access();
     let identity = change.identity.as_str();

@@ -223,9 +223,10 @@ async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<
         rules.map(|(place, rule)| {
             let first = place == 0;
             let name = if first { role.name.as_str() } else { "" };
-            let from = match first && role.built_in {
-                true => "built in",
-                false => "",
+            let from = if first && role.built_in {
+                "built in"
+            } else {
+                ""
             };
             [name.to_owned(), rule.to_string(), from.to_owned()]
         })
@@ -256,8 +257,9 @@ pub(super) fn allow(text: &str) -> Result<Rule, RuleError> {
 /// A final `*` means the prefix before it. In `--allow` it does not, because existing scripts would then grant more.
 fn deny(text: &str) -> Result<Rule, RuleError> {
     let rule = Rule::parse(true, text)?;
-    match rule.prefix().ends_with(b"*") {
-        true => Rule::parse(true, text.trim_end_matches('*')),
-        false => Ok(rule),
+    if rule.prefix().ends_with(b"*") {
+        Rule::parse(true, text.trim_end_matches('*'))
+    } else {
+        Ok(rule)
     }
 }

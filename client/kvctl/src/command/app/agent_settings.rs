@@ -75,11 +75,12 @@ pub(super) fn output_of(command: &mut Command) -> Result<String, CommandError> {
         CommandError::failed(format!("could not run {program}: {error}; install it"))
     })?;
     let text = |bytes| String::from_utf8_lossy(bytes).trim().to_owned();
-    match output.status.success() {
-        true => Ok(text(&output.stdout)),
-        false => Err(CommandError::failed(
+    if output.status.success() {
+        Ok(text(&output.stdout))
+    } else {
+        Err(CommandError::failed(
             text(&output.stderr).trim_start_matches("error: "),
-        )),
+        ))
     }
 }
 

@@ -149,9 +149,10 @@ impl Setup {
         }
         self.node(name)?;
         self.machine.check_free(name, definition)?;
-        match self.machine.uses_units() {
-            true => units::check(name, definition),
-            false => Ok(()),
+        if self.machine.uses_units() {
+            units::check(name, definition)
+        } else {
+            Ok(())
         }
     }
 
@@ -203,9 +204,10 @@ impl Setup {
             fs::remove_file(&record).map_err(|error| file_error(&record, &error))?;
         }
         let began = app.client().fleet().list(name.prefix()).await?.now;
-        let written = match self.machine.uses_units() {
-            true => units::attach(&attachment, definition, &file),
-            false => write_settings(&attachment, definition, &file),
+        let written = if self.machine.uses_units() {
+            units::attach(&attachment, definition, &file)
+        } else {
+            write_settings(&attachment, definition, &file)
         };
         if written.is_err() && grants && !file.exists() {
             // Otherwise the app would count as attached here. The first error is the one to report.
@@ -301,9 +303,10 @@ pub(super) fn grantee(name: &AppName, node: &str) -> String {
 }
 
 pub(super) fn report(session: &Session, json: Json) -> Result<(), CommandError> {
-    match session.is_json() {
-        true => session.output.json(&json),
-        false => Ok(()),
+    if session.is_json() {
+        session.output.json(&json)
+    } else {
+        Ok(())
     }
 }
 
@@ -346,13 +349,14 @@ fn show_differences(
 async fn check_name_is_free(app: &App, node: &str) -> Result<(), CommandError> {
     let is_running =
         |it: &holdfast_app::Node| it.node.eq_ignore_ascii_case(node) && !it.is_silent();
-    match app.nodes().await?.iter().any(is_running) {
-        true => Err(CommandError::failed(format!(
+    if app.nodes().await?.iter().any(is_running) {
+        Err(CommandError::failed(format!(
             "another machine has attached {} as {node}; nothing was changed, choose another name with --node. If this machine \
              replaces it, repeat the command 90 seconds after its end",
             app.name()
-        ))),
-        false => Ok(()),
+        )))
+    } else {
+        Ok(())
     }
 }
 

@@ -55,9 +55,10 @@ pub(super) async fn plan(
     };
     let present = chain.iter().flat_map(|it| &it.info().names);
     names.extend(present.filter(|it| !is_own(it)).cloned());
-    Ok(match found.is_none() || has_other_names {
-        true => Plan::Issue(name, names),
-        false => Plan::Keep(name),
+    Ok(if found.is_none() || has_other_names {
+        Plan::Issue(name, names)
+    } else {
+        Plan::Keep(name)
     })
 }
 

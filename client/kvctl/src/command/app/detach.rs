@@ -153,14 +153,15 @@ impl Target {
         let keeps_service = is_known && !is_removed && !has_others;
         if self.machine.uses_units() {
             for unit in units::detach(name, keeps_service)? {
-                match keeps_service {
-                    true => session.output.warn(format_args!(
+                if keeps_service {
+                    session.output.warn(format_args!(
                         "{unit} runs here without failover; if it had a floating address, assign that yourself"
-                    )),
-                    false => session.output.info(format_args!(
+                    ))
+                } else {
+                    session.output.info(format_args!(
                         "{unit} stays stopped here, because another node may run it. To run it here nevertheless, {}",
                         units::how_to_start(&unit, name)
-                    )),
+                    ))
                 }
             }
         } else {

@@ -48,12 +48,11 @@ pub(super) fn texts(
 fn binding(unit: &str, main: &str) -> String {
     let text = format!("[Unit]\nBindsTo={GUARD}{main}\nAfter={GUARD}{main}\n");
     let stem = main.trim_end_matches(".service");
-    match is_socket(unit) {
+    if is_socket(unit) {
         // By default, a socket starts before all services, and so before its guard.
-        true => {
-            text + "DefaultDependencies=no\nConflicts=shutdown.target\nBefore=shutdown.target\n"
-        }
-        false => format!("{text}\n[Service]\nEnvironmentFile=-/run/kvagent/guards/{stem}.env\n"),
+        text + "DefaultDependencies=no\nConflicts=shutdown.target\nBefore=shutdown.target\n"
+    } else {
+        format!("{text}\n[Service]\nEnvironmentFile=-/run/kvagent/guards/{stem}.env\n")
     }
 }
 

@@ -72,9 +72,10 @@ impl Edit {
         run_editor(&file)?;
         let edited = fs::read(&file).map_err(|error| file_error(&file, &error))?;
         let publish = async {
-            let edited = match windows_path::is_registry_value(path) {
-                true => registry_value::normalized(&edited)?,
-                false => edited,
+            let edited = if windows_path::is_registry_value(path) {
+                registry_value::normalized(&edited)?
+            } else {
+                edited
             };
             if edited.len() > limits::VALUE_BYTES {
                 return Err(CommandError::failed(

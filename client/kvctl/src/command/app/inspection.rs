@@ -56,12 +56,13 @@ pub(super) fn inspect(
     }
     inspection.check_watchable()?;
     inspection.find_sockets()?;
-    match is_running {
-        true => inspection.find_user(),
-        false => session.output.warn(
+    if is_running {
+        inspection.find_user()
+    } else {
+        session.output.warn(
             "the service does not run here, so its ports and its user are unknown. To complete the app, run `kvctl app set` with \
              the same --unit where the service runs",
-        ),
+        )
     }
     if adds_check && inspection.definition.check.is_none() {
         inspection.find_check();
@@ -253,9 +254,12 @@ fn user_of(pid: &str) -> Option<String> {
 
 fn ports(listeners: &[Listener]) -> String {
     let ports = BTreeSet::from_iter(listeners.iter().map(|it| (it.address.port(), it.is_udp)));
-    let shown = ports.into_iter().map(|(port, is_udp)| match is_udp {
-        true => format!("{port}/udp"),
-        false => format!("{port}/tcp"),
+    let shown = ports.into_iter().map(|(port, is_udp)| {
+        if is_udp {
+            format!("{port}/udp")
+        } else {
+            format!("{port}/tcp")
+        }
     });
     Vec::from_iter(shown).join(", ")
 }

@@ -22,9 +22,10 @@ pub(super) fn real_path(_root: &Path, path: &Path) -> Result<String, CommandErro
     }
     let real = holdfast_os::real_path(path)
         .map_err(|error| refused(format!("cannot be read: {error}")))?;
-    match real.to_str().is_some_and(|it| !it.starts_with('\\')) {
-        true => Ok(windows_path::stored(&real)),
-        false => Err(refused("is not on a drive of this machine".to_owned())),
+    if real.to_str().is_some_and(|it| !it.starts_with('\\')) {
+        Ok(windows_path::stored(&real))
+    } else {
+        Err(refused("is not on a drive of this machine".to_owned()))
     }
 }
 

@@ -209,8 +209,9 @@ fn singles(definition: &Definition) -> [(&'static str, Option<&str>); 11] {
 }
 
 fn with_suffix(unit: &str) -> String {
-    match unit.ends_with(".service") || is_socket(unit) || cfg!(windows) {
-        true => unit.to_owned(),
-        false => format!("{unit}.service"),
+    if unit.ends_with(".service") || is_socket(unit) || cfg!(windows) {
+        unit.to_owned()
+    } else {
+        format!("{unit}.service")
     }
 }

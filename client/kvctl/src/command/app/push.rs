@@ -34,9 +34,10 @@ impl Push {
         let (attachment, scope) = self.machine.attached_scope(&self.app.name)?;
         let (app, name) = (self.app.connect(session).await?, &self.app.name);
         app.definition().await?;
-        let stored = match self.force {
-            true => app.files_to_replace().await?,
-            false => app.files().await?,
+        let stored = if self.force {
+            app.files_to_replace().await?
+        } else {
+            app.files().await?
         };
         let base = match attachment.installed() {
             _ if self.force => stored.manifest.within(&scope),
@@ -109,9 +110,10 @@ impl Push {
             .publish(&app, &stored, merged.manifest, &local.contents, note, &tell)
             .await;
         let is_as_pushed = |now: Scan| now.manifest.changes_to(&local.manifest).is_empty();
-        let origin = match result.is_ok() || scan(&scope, &base).is_ok_and(is_as_pushed) {
-            true => Origin::KeptFiles,
-            false => Origin::ReplacedFiles,
+        let origin = if result.is_ok() || scan(&scope, &base).is_ok_and(is_as_pushed) {
+            Origin::KeptFiles
+        } else {
+            Origin::ReplacedFiles
         };
         publication::finish(session, &app, result, origin).await
     }

@@ -56,9 +56,10 @@ impl<'a> Redefinition<'a> {
         check_addresses(app, definition).await?;
         role::check_is_free(app).await?;
         let files = app.files().await?;
-        let mut manifest = match self.keeps_files {
-            true => files.manifest.clone(),
-            false => Manifest::default(),
+        let mut manifest = if self.keeps_files {
+            files.manifest.clone()
+        } else {
+            Manifest::default()
         };
         let new = read_new_files(definition, earlier, &setup.machine.root()?, &manifest)?;
         let bytes = new.manifest.files().map(|(.., size)| size).sum();

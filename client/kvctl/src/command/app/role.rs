@@ -12,12 +12,13 @@ use crate::error::CommandError;
 pub(super) async fn check_is_free(app: &App) -> Result<(), CommandError> {
     let name = app.name();
     let is_for_app = |rules: Vec<Rule>| rules.iter().any(|it| *it.prefix() == name.prefix());
-    match rules(app).await?.is_none_or(is_for_app) {
-        true => Ok(()),
-        false => Err(CommandError::failed(format!(
+    if rules(app).await?.is_none_or(is_for_app) {
+        Ok(())
+    } else {
+        Err(CommandError::failed(format!(
             "the role {} has another purpose; nothing was changed, choose another name for the app",
             name.role()
-        ))),
+        )))
     }
 }
 

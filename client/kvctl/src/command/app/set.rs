@@ -85,9 +85,10 @@ impl Set {
         if self.setup.dry_run {
             return attach::report(session, result);
         }
-        session.output.info(match definition == earlier {
-            true => format!("{name} has this definition already"),
-            false => format!("{name} is changed; run `kvctl app attach {name}` on each other node"),
+        session.output.info(if definition == earlier {
+            format!("{name} has this definition already")
+        } else {
+            format!("{name} is changed; run `kvctl app attach {name}` on each other node")
         });
         match attachment.map(|it| it.app.definition) {
             Some(attached) if attached == definition.digest() => attach::report(session, result),

@@ -156,11 +156,12 @@ fn show_nodes(
     if unproven.is_empty() {
         return Ok(());
     }
-    let advice = match definition.can_restart() {
-        true => format!(
+    let advice = if definition.can_restart() {
+        format!(
             "`kvctl app push {name} --restart` starts it with them, which proves them after ten minutes"
-        ),
-        false => format!("`kvctl app set {name} --unit UNIT` lets it see the starts"),
+        )
+    } else {
+        format!("`kvctl app set {name} --unit UNIT` lets it see the starts")
     };
     output.line(format_args!(
         "notice: no files are proven on {unproven}, because the agent has not seen the service start with them; {advice}"
@@ -242,9 +243,10 @@ pub(crate) fn properties(definition: &Definition) -> Vec<(&'static str, String)>
         ),
         (
             "health",
-            match definition.listening.is_empty() {
-                true => text(&definition.health),
-                false => format!("a port of {}", definition.listening.join(" and of ")),
+            if definition.listening.is_empty() {
+                text(&definition.health)
+            } else {
+                format!("a port of {}", definition.listening.join(" and of "))
             },
         ),
         (

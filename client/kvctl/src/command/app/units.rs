@@ -229,12 +229,13 @@ fn is_wrapped(unit: &str) -> bool {
 
 /// For a unit that stays stopped: how to run it here.
 pub(super) fn how_to_start(unit: &str, name: &AppName) -> String {
-    match is_bound(unit, name) {
-        true => format!(
+    if is_bound(unit, name) {
+        format!(
             "delete {}, and run `systemctl daemon-reload && systemctl start {unit}`",
             drop_in::path(unit, name).display()
-        ),
-        false => format!("run `systemctl enable --now {unit}`"),
+        )
+    } else {
+        format!("run `systemctl enable --now {unit}`")
     }
 }
 

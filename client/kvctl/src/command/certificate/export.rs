@@ -59,9 +59,10 @@ pub(crate) struct Export {
 
 impl Export {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        let password = match self.pkcs12 {
-            true => Some(self.password()?),
-            false => None,
+        let password = if self.pkcs12 {
+            Some(self.password()?)
+        } else {
+            None
         };
         let client = session.connect().await?;
         let certificates = client.certificates();

@@ -29,9 +29,12 @@ impl Show {
             return session.output.json(&certificate_json(&found));
         }
         let output = &session.output;
-        let line = |what: &str, value: &str| match value.is_empty() {
-            true => Ok(()),
-            false => output.line(format_args!("{what:<12} {value}")),
+        let line = |what: &str, value: &str| {
+            if value.is_empty() {
+                Ok(())
+            } else {
+                output.line(format_args!("{what:<12} {value}"))
+            }
         };
         match &found.settings {
             Ok(settings) => {

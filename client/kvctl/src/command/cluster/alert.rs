@@ -149,9 +149,10 @@ async fn named_or_all(
 }
 
 fn done(session: &Session, name: &ReceiverName, result: &str) -> Result<(), CommandError> {
-    match session.is_json() {
-        true => session.output.json(&json!({ "name": name.to_string() })),
-        false => session.output.line(format_args!("{name} {result}")),
+    if session.is_json() {
+        session.output.json(&json!({ "name": name.to_string() }))
+    } else {
+        session.output.line(format_args!("{name} {result}"))
     }
 }
 

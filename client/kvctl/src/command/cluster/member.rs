@@ -220,9 +220,10 @@ async fn list(session: &Session, client: &Client, name: Option<&str>) -> Result<
         }));
     }
     let rows = members.members.iter().map(|member| {
-        let leader = match members.leader == Some(member.id) {
-            true => "leader",
-            false => "",
+        let leader = if members.leader == Some(member.id) {
+            "leader"
+        } else {
+            ""
         };
         [
             member.id.to_string(),

@@ -82,9 +82,10 @@ impl Status {
             session.renew_if_due(&client).await?;
             warn_if_secrets_are_refused(&session.output, &client).await;
         }
-        Ok(match commits {
-            true => ExitCode::SUCCESS,
-            false => Exit::Unreachable.into(),
+        Ok(if commits {
+            ExitCode::SUCCESS
+        } else {
+            Exit::Unreachable.into()
         })
     }
 }
@@ -194,9 +195,10 @@ impl Observed {
         let is_healthy = status.has_quorum() && problems.is_empty();
         problems.extend(outdated_endpoints(&status, &failed));
         let info = client.cluster().info().await.unwrap_or_default();
-        let name = match info.name.is_empty() {
-            true => status.cluster.clone(),
-            false => info.name,
+        let name = if info.name.is_empty() {
+            status.cluster.clone()
+        } else {
+            info.name
         };
         Ok(Self {
             name,
@@ -416,9 +418,12 @@ pub(crate) fn newest_backup(status: &sdk::Status) -> String {
 }
 
 pub(crate) fn member_row(status: &MemberStatus) -> [String; 8] {
-    let known = |number: u64| match status.reachable {
-        true => number.to_string(),
-        false => "-".to_owned(),
+    let known = |number: u64| {
+        if status.reachable {
+            number.to_string()
+        } else {
+            "-".to_owned()
+        }
     };
     let state = match (status.reachable, status.leader) {
         (false, _) => "down",

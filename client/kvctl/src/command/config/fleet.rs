@@ -98,9 +98,10 @@ impl List {
         show::show(session, prefix, &fleet)?;
         let is_current = |entry: &FleetEntry| entry.standing() == Standing::Applied;
         let all_current = !fleet.entries.is_empty() && fleet.entries.iter().all(is_current);
-        Ok(match self.check && !all_current {
-            true => ExitCode::FAILURE,
-            false => ExitCode::SUCCESS,
+        Ok(if self.check && !all_current {
+            ExitCode::FAILURE
+        } else {
+            ExitCode::SUCCESS
         })
     }
 }

@@ -83,12 +83,11 @@ impl<'a> OverrideView<'a> {
 
 /// Reads a file, or standard input if the path is `-`.
 fn read(path: &Path) -> Result<String, CommandError> {
-    let text = match path.as_os_str() == "-" {
-        true => {
-            let mut text = String::new();
-            io::stdin().lock().read_to_string(&mut text).map(|_| text)
-        }
-        false => guarded_fs::read_to_string(path),
+    let text = if path.as_os_str() == "-" {
+        let mut text = String::new();
+        io::stdin().lock().read_to_string(&mut text).map(|_| text)
+    } else {
+        guarded_fs::read_to_string(path)
     };
     text.map_err(|error| CommandError::usage(format!("could not read {}: {error}", path.display())))
 }

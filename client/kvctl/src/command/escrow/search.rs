@@ -23,12 +23,13 @@ pub(crate) struct Search {
 impl Search {
     /// A locked-out user cannot wait for a majority, so one node is enough.
     pub(crate) async fn run(client: &Client, text: &str, local: bool) -> Result<Self, ReadError> {
-        let current = match local {
-            true => None,
-            false => match client.escrow().find(text).await {
+        let current = if local {
+            None
+        } else {
+            match client.escrow().find(text).await {
                 Err(ReadError::Unreachable { .. }) => None,
                 found => Some(found?),
-            },
+            }
         };
         Ok(Self {
             text: text.trim().to_owned(),
@@ -67,12 +68,13 @@ impl Search {
     pub(super) fn in_use(&self) -> Result<Vec<&Deposit>, CommandError> {
         let mut meant = self.meant()?;
         meant.retain(|one| one.is_in_use());
-        match meant.is_empty() {
-            true => Err(CommandError::failed(format!(
+        if meant.is_empty() {
+            Err(CommandError::failed(format!(
                 "{} matches no key that is in use; nothing was changed, see `kvctl escrow find`",
                 self.text
-            ))),
-            false => Ok(meant),
+            )))
+        } else {
+            Ok(meant)
         }
     }
 
@@ -111,9 +113,10 @@ impl Search {
 
     /// The keys of a deposit's machine, as far as the caller may list them.
     pub(crate) async fn of_machine(&self, client: &Client, deposit: &Deposit) -> Vec<Deposit> {
-        let escrow = match self.is_local {
-            true => client.escrow().local(),
-            false => client.escrow(),
+        let escrow = if self.is_local {
+            client.escrow().local()
+        } else {
+            client.escrow()
         };
         let found = escrow.of_machine(&deposit.machine).await;
         found.map_or_else(|_| self.deposits.clone(), |(deposits, _)| deposits)

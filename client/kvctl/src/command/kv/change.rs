@@ -111,9 +111,10 @@ impl Change {
                     } = approve.pace;
                     start::instances(&client, &prefix).await?;
                     let revision = changes.roll_out(&found, &prefix, &steps, wait).await?;
-                    return match follow {
-                        true => pace::follow(session, &client, &prefix).await,
-                        false => done(session, &approve.name, "approved for a rollout", revision),
+                    return if follow {
+                        pace::follow(session, &client, &prefix).await
+                    } else {
+                        done(session, &approve.name, "approved for a rollout", revision)
                     };
                 }
                 let revision = match approve.emergency {

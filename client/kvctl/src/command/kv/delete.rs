@@ -168,11 +168,10 @@ async fn show_keys(
 /// Rejects the empty prefix, which would delete every key.
 fn parse_prefix(text: &str) -> Result<Prefix, String> {
     let prefix = Prefix::from(text);
-    match prefix.is_empty() {
-        true => {
-            Err("an empty prefix would delete every key; give the beginning of the keys".to_owned())
-        }
-        false => Ok(prefix),
+    if prefix.is_empty() {
+        Err("an empty prefix would delete every key; give the beginning of the keys".to_owned())
+    } else {
+        Ok(prefix)
     }
 }
 

@@ -97,13 +97,12 @@ impl Diff {
         };
         let output = &session.output;
         let prefix = Prefix::of_key(&self.key);
-        let mut diff = match self.prefix {
-            true => {
-                Selection::new(&client, output, &prefix)
-                    .diff(from, to)
-                    .await?
-            }
-            false => client.diff(KeyRange::single(&self.key), from, to).await?,
+        let mut diff = if self.prefix {
+            Selection::new(&client, output, &prefix)
+                .diff(from, to)
+                .await?
+        } else {
+            client.diff(KeyRange::single(&self.key), from, to).await?
         };
         for difference in &mut diff.differences {
             for entry in difference.before.iter_mut().chain(&mut difference.after) {
@@ -189,9 +188,12 @@ pub(crate) fn show(
         return Ok(());
     }
     let of_other_kind = before.map(Value::kind) != after.map(Value::kind);
-    let shown = |value: &Value| match of_other_kind && !matches!(value, Value::Sealed(_)) {
-        true => format!("{} ({})", output.fit(value::show(value)), value.kind()),
-        false => output.fit(value::show(value)),
+    let shown = |value: &Value| {
+        if of_other_kind && !matches!(value, Value::Sealed(_)) {
+            format!("{} ({})", output.fit(value::show(value)), value.kind())
+        } else {
+            output.fit(value::show(value))
+        }
     };
     if let Some(before) = before {
         output.line(format_args!("{BAD}  - {}{BAD:#}", shown(before)))?;

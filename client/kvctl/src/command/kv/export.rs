@@ -123,9 +123,10 @@ impl Export {
         let written = file.write(&entries).map_err(|error| {
             let mut plain = file.clone();
             plain.plain = true;
-            CommandError::from(error).context(match !self.plain && plain.write(&entries).is_ok() {
-                true => "nothing was exported, but --plain would convert the values",
-                false => "nothing was exported",
+            CommandError::from(error).context(if !self.plain && plain.write(&entries).is_ok() {
+                "nothing was exported, but --plain would convert the values"
+            } else {
+                "nothing was exported"
             })
         })?;
         match file_to_write(&self.file) {

@@ -71,12 +71,11 @@ impl Get {
             }
             Format::Table => {
                 let entry = &found.entry;
-                match output.is_terminal() {
-                    true => {
-                        let shown = output.fit(value::show(found.value()));
-                        output.line(format_args!("{STRONG}{shown}{STRONG:#}"))?;
-                    }
-                    false => output.bytes(&as_file(found.value()))?,
+                if output.is_terminal() {
+                    let shown = output.fit(value::show(found.value()));
+                    output.line(format_args!("{STRONG}{shown}{STRONG:#}"))?;
+                } else {
+                    output.bytes(&as_file(found.value()))?
                 }
                 output.info(format_args!(
                     "{} · revision {} · version {} · {} · {}{}",

@@ -70,9 +70,10 @@ impl History {
 
 fn row(version: &Version) -> [String; 6] {
     let entry = &version.entry;
-    let [kind, value] = match version.deleted {
-        true => ["deleted".to_owned(), String::new()],
-        false => entry::type_and_value(entry),
+    let [kind, value] = if version.deleted {
+        ["deleted".to_owned(), String::new()]
+    } else {
+        entry::type_and_value(entry)
     };
     [
         entry.modified.to_string(),

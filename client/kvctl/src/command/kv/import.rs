@@ -153,12 +153,13 @@ impl Import {
         let root = content.registry_root.as_deref();
         self.check_root(session, root.filter(|root| !origins.has_root(root)), &plan)?;
         warn(output, &client, &prefix, &plan).await;
-        let done = match self.dry_run {
-            true => None,
-            false => Some(
+        let done = if self.dry_run {
+            None
+        } else {
+            Some(
                 self.write(session, &client, &plan, &secret_keys, &note)
                     .await?,
-            ),
+            )
         };
         if self.dry_run {
             warn_about_refused(output, &client, &plan, &secret_keys).await;

@@ -85,9 +85,10 @@ impl List {
         }
         if entries.is_empty() {
             let prefix = self.prefix.keys();
-            let what = match prefix.is_empty() {
-                true => "there are no keys".to_owned(),
-                false => format!("no keys match {prefix}"),
+            let what = if prefix.is_empty() {
+                "there are no keys".to_owned()
+            } else {
+                format!("no keys match {prefix}")
             };
             output.info(format_args!("{what} at revision {}", page.revision));
             return Ok(());
@@ -116,9 +117,10 @@ impl List {
             ["KEY", "TYPE", "VALUE", "REVISION", "AUTHOR"],
             rows.collect(),
         )?;
-        let shown = match page.more {
-            true => format!("{} of {}", entries.len(), count(page.count, "key")),
-            false => count(page.count, "key"),
+        let shown = if page.more {
+            format!("{} of {}", entries.len(), count(page.count, "key"))
+        } else {
+            count(page.count, "key")
         };
         output.info(format_args!("{shown} at revision {}", page.revision));
         Ok(())

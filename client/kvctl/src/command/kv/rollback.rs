@@ -67,9 +67,10 @@ pub(crate) struct Rollback {
 impl Rollback {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let prefix = Prefix::of_key(&self.key);
-        let range = match self.prefix {
-            true => prefix.range(),
-            false => KeyRange::single(&self.key),
+        let range = if self.prefix {
+            prefix.range()
+        } else {
+            KeyRange::single(&self.key)
         };
         let to = self.to;
         let note = self
@@ -173,15 +174,16 @@ impl Rollback {
             "the rollback takes back these secrets",
             "each gets its older value, or is deleted if it had none",
         );
-        let (what, advice) = match self.replace_secret {
-            true => (
+        let (what, advice) = if self.replace_secret {
+            (
                 "these secrets become plaintext",
                 "`kvctl secret put` encrypts them again",
-            ),
-            false => (
+            )
+        } else {
+            (
                 "these were plaintext then, and stay encrypted",
                 "--replace-secret restores them as plaintext",
-            ),
+            )
         };
         name(&remarks.were_plain, what, advice);
         name(

@@ -66,9 +66,10 @@ impl Txn {
 
     fn read(&self) -> Result<String, CommandError> {
         let mut text = String::new();
-        let read = match self.file.as_os_str() == "-" {
-            true => std::io::stdin().read_to_string(&mut text).map(|_| text),
-            false => guarded_fs::read_to_string(&self.file),
+        let read = if self.file.as_os_str() == "-" {
+            std::io::stdin().read_to_string(&mut text).map(|_| text)
+        } else {
+            guarded_fs::read_to_string(&self.file)
         };
         read.map_err(|error| {
             CommandError::usage(format!("could not read {}: {error}", self.file.display()))

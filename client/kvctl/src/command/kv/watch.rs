@@ -82,9 +82,10 @@ impl Watch {
                     Err(error) => {
                         view.clear();
                         let is_denied = matches!(error, WatchError::Denied { .. });
-                        let parts = match std::mem::take(&mut may_split) && is_denied && view.revision == 0 {
-                            true => selection.readable_parts().await,
-                            false => Vec::new(),
+                        let parts = if std::mem::take(&mut may_split) && is_denied && view.revision == 0 {
+                            selection.readable_parts().await
+                        } else {
+                            Vec::new()
                         };
                         if parts.is_empty() {
                             return Err(error.into());
@@ -202,16 +203,18 @@ impl<'a> View<'a> {
         }
         self.clear();
         let elapsed = self.last_response.elapsed();
-        let warning = match elapsed >= SILENCE {
-            true => format!(
+        let warning = if elapsed >= SILENCE {
+            format!(
                 " · {BAD}no server has responded for {}{BAD:#}",
                 duration::show(elapsed)
-            ),
-            false => String::new(),
+            )
+        } else {
+            String::new()
         };
-        let prefix = match self.prefix.is_empty() {
-            true => "every key".to_owned(),
-            false => self.prefix.to_string(),
+        let prefix = if self.prefix.is_empty() {
+            "every key".to_owned()
+        } else {
+            self.prefix.to_string()
         };
         anstream::print!(
             "{FAINT}watching {prefix} · revision {} · {} · Ctrl-C to stop{FAINT:#}{warning}",

@@ -123,9 +123,10 @@ impl Destroy {
              logs, snapshots and histories can no longer be opened.\nBackups made earlier still contain \
              it, and people who have opened it still know it.\nDestroy?"
         );
-        match prompt.confirm(&question)? {
-            true => Ok(()),
-            false => Err(CommandError::failed("nothing was destroyed")),
+        if prompt.confirm(&question)? {
+            Ok(())
+        } else {
+            Err(CommandError::failed("nothing was destroyed"))
         }
     }
 }

@@ -71,9 +71,10 @@ impl Generate {
             ));
         }
         let options = SecretPutOptions {
-            expected: match self.replace {
-                true => None,
-                false => Some(self.if_revision.map_or(Expected::Absent, expected)),
+            expected: if self.replace {
+                None
+            } else {
+                Some(self.if_revision.map_or(Expected::Absent, expected))
             },
             note: self.note.clone(),
             ..SecretPutOptions::default()

@@ -56,9 +56,10 @@ impl List {
             }));
         }
         if secrets.is_empty() {
-            let what = match prefix.is_empty() {
-                true => "there are no secrets".to_owned(),
-                false => format!("no secrets match {prefix}"),
+            let what = if prefix.is_empty() {
+                "there are no secrets".to_owned()
+            } else {
+                format!("no secrets match {prefix}")
             };
             output.info(format_args!("{what} at revision {}", page.revision));
             return Ok(());

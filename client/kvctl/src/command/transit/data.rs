@@ -112,11 +112,12 @@ fn read(limit: usize) -> Result<Zeroizing<Vec<u8>>, CommandError> {
 }
 
 fn print(session: &Session, ciphertext: &str) -> Result<(), CommandError> {
-    match session.is_json() {
-        true => session.output.json_line(
+    if session.is_json() {
+        session.output.json_line(
             &json!({ "ciphertext": ciphertext, "version": TransitKey::version_of(ciphertext) }),
-        ),
-        false => session.output.line(ciphertext),
+        )
+    } else {
+        session.output.line(ciphertext)
     }
 }
 

@@ -46,14 +46,15 @@ pub(super) async fn check(console: &Console, request: &Request) -> Outcome {
     let capability = request.required("capability")?;
     let range = can::range(capability, request.optional::<String>("key")?.as_deref())?;
     let own = access.can("", Capability::AdminPolicy, None).await?;
-    let identities: Vec<String> = match own.allowed {
-        true => access
+    let identities: Vec<String> = if own.allowed {
+        access
             .grants()
             .await?
             .into_iter()
             .map(|grant| grant.identity)
-            .collect(),
-        false => vec![own.identity],
+            .collect()
+    } else {
+        vec![own.identity]
     };
     let mut decisions = Vec::new();
     for batch in identities.chunks(CONCURRENT_QUESTIONS) {

@@ -34,9 +34,10 @@ pub(super) async fn list(console: &Console) -> Outcome {
             .map(|it| (it.name.clone(), it.is_app));
         (Vec::from_iter(known), health.status.has_quorum())
     };
-    let names = match known.is_empty() && has_quorum && assessments.0.is_ok() {
-        true => unassessed(console).await?,
-        false => known,
+    let names = if known.is_empty() && has_quorum && assessments.0.is_ok() {
+        unassessed(console).await?
+    } else {
+        known
     };
     let rows = html! {
         @for (name, is_app) in &names {

@@ -164,13 +164,14 @@ pub(super) async fn reveal(console: &Console, request: &Request) -> Outcome {
 
 /// The answer to that form.
 pub(super) fn plaintext(bytes: &[u8]) -> Reply {
-    let text = Zeroizing::new(match is_printable(bytes) {
-        true => bytes.to_vec(),
-        false => [
+    let text = Zeroizing::new(if is_printable(bytes) {
+        bytes.to_vec()
+    } else {
+        [
             b"base64:",
             Zeroizing::new(BASE64_STANDARD.encode(bytes)).as_bytes(),
         ]
-        .concat(),
+        .concat()
     });
     Reply::Other(Bytes::from_owner(text).into_response())
 }

@@ -72,11 +72,12 @@ fn check_recipient(claims: Claims, client_id: &str, nonce: &str) -> Result<Claim
     if claims.get("azp").map_or(has_others, |to| to != client_id) {
         return Err(invalid(OTHER_AUDIENCE));
     }
-    match claims.get("nonce").is_some_and(|found| found == nonce) {
-        true => Ok(claims),
-        false => Err(invalid(
+    if claims.get("nonce").is_some_and(|found| found == nonce) {
+        Ok(claims)
+    } else {
+        Err(invalid(
             "Its nonce belongs to another sign-in. Sign in again.",
-        )),
+        ))
     }
 }
 

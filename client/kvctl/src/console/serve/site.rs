@@ -106,9 +106,10 @@ impl Site {
         } else if is_get && page.is_empty() {
             layout::entrance("Sign in", sign_in_button("")).into_response()
         } else {
-            let message = match id.is_empty() {
-                true => "Sign in to use the console.",
-                false => "Your session has ended, and nothing was done. Sign in again.",
+            let message = if id.is_empty() {
+                "Sign in to use the console."
+            } else {
+                "Your session has ended, and nothing was done. Sign in again."
             };
             let wanted = uri.path_and_query().filter(|_| is_get);
             let wanted = wanted.and_then(|wanted| wanted.as_str().strip_prefix('/'));

@@ -53,8 +53,9 @@ fn axis_top(peak: f64) -> f64 {
 }
 
 fn show(rate: f64) -> String {
-    match rate > 0.0 && rate < 1.0 {
-        true => format!("{rate:.1}"),
-        false => number(rate.round() as u64),
+    if rate > 0.0 && rate < 1.0 {
+        format!("{rate:.1}")
+    } else {
+        number(rate.round() as u64)
     }
 }

@@ -56,14 +56,13 @@ impl FromStr for ReceiverName {
 
     fn from_str(name: &str) -> Result<Self, AlertError> {
         let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-        match (1..=63).contains(&name.len())
-            && name.bytes().all(is_allowed)
-            && !name.starts_with('-')
+        if (1..=63).contains(&name.len()) && name.bytes().all(is_allowed) && !name.starts_with('-')
         {
-            true => Ok(Self(name.to_owned())),
-            false => Err(invalid(
+            Ok(Self(name.to_owned()))
+        } else {
+            Err(invalid(
                 "the name of a receiver has 1 to 63 of a-z, 0-9 and '-', such as on-call",
-            )),
+            ))
         }
     }
 }

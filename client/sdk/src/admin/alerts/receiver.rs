@@ -140,12 +140,13 @@ impl AlertReceiver {
             "the CA must be certificates in PEM format, without a private key",
         )?;
         let scheme = url.scheme_str().unwrap_or_default();
-        match is_email {
-            true => self.check_email(scheme),
-            false => require(
+        if is_email {
+            self.check_email(scheme)
+        } else {
+            require(
                 matches!(scheme, "http" | "https"),
                 "the URL must look like https://HOST/PATH or http://HOST/PATH",
-            ),
+            )
         }
     }
 

@@ -84,9 +84,10 @@ impl ReportQueue {
                     version: entry.version + 1,
                     not_before: entry.not_before,
                     // Further changes do not postpone a pending report.
-                    due: match entry.is_unsent {
-                        true => entry.due.min(soon),
-                        false => soon,
+                    due: if entry.is_unsent {
+                        entry.due.min(soon)
+                    } else {
+                        soon
                     },
                     ..QueuedReport::new(report, now)
                 };

@@ -162,9 +162,12 @@ impl Report {
         let name = |text: &str| cut(text, limits::FLEET_NAME_BYTES);
         let roles = self.roles.iter().take(limits::FLEET_ROLES);
         let items = self.items.iter().take(limits::FLEET_ITEMS);
-        let item = |(index, item): (usize, &ReportItem)| match index < DETAILED_ITEMS {
-            true => item.to_wire(limits::FLEET_DETAIL_BYTES),
-            false => item.to_wire(limits::FLEET_NAME_BYTES),
+        let item = |(index, item): (usize, &ReportItem)| {
+            if index < DETAILED_ITEMS {
+                item.to_wire(limits::FLEET_DETAIL_BYTES)
+            } else {
+                item.to_wire(limits::FLEET_NAME_BYTES)
+            }
         };
         v1::FleetReport {
             prefix: self.subject.prefix.clone(),

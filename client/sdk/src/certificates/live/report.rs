@@ -93,9 +93,10 @@ fn encrypts_item<T>(in_use: &Version<T>, kept: Option<&KeptMirror>) -> Option<Re
     let is_saved = kept.is_none_or(|it| it.cache_status().revision >= in_use.revision.get());
     Some(ReportItem {
         name: ENCRYPTS_ITEM.to_owned(),
-        digest: match is_saved {
-            true => bytes(&certificate.fingerprint),
-            false => Vec::new(),
+        digest: if is_saved {
+            bytes(&certificate.fingerprint)
+        } else {
+            Vec::new()
         },
         ..ReportItem::default()
     })

@@ -29,9 +29,10 @@ impl Client {
             .ok_or_else(|| NotForwarded::Unreachable("there is no server to ask".to_owned()))?;
         let asked = std::time::Instant::now();
         let limit: Duration = options.timeout;
-        let attempt = match options.is_isolated {
-            true => Attempt::isolated(&node, limit),
-            false => Attempt::new(&node, limit),
+        let attempt = if options.is_isolated {
+            Attempt::isolated(&node, limit)
+        } else {
+            Attempt::new(&node, limit)
         };
         let opening = async {
             let mut grpc = grpc_client(&attempt).await?;

@@ -367,9 +367,10 @@ fn read_record<M: Message + Default>(from: &mut impl Read) -> io::Result<M> {
 
 fn check_length(length: u32) -> io::Result<usize> {
     let length = usize::try_from(length).unwrap_or(usize::MAX);
-    match length <= RECORD_BYTES {
-        true => Ok(length),
-        false => Err(invalid_data("a record exceeds the maximum length")),
+    if length <= RECORD_BYTES {
+        Ok(length)
+    } else {
+        Err(invalid_data("a record exceeds the maximum length"))
     }
 }
 

@@ -168,9 +168,10 @@ fn a_flipped_bit_in_any_byte_is_detected() {
             let mut changed = bytes.clone();
             changed[position] ^= 1 << bit;
             let what = format!("bit {bit} of byte {position}, of the mark: {is_mark}");
-            match is_mark {
-                false => test.assert_damaged(&what, &changed, mark),
-                true => test.assert_damaged(&what, cache, &changed),
+            if is_mark {
+                test.assert_damaged(&what, cache, &changed)
+            } else {
+                test.assert_damaged(&what, &changed, mark)
             }
         }
     }

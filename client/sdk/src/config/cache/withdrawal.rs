@@ -48,12 +48,13 @@ impl SavedState {
                 secrets.remove(key);
             }
         }
-        match secrets.len() == self.secrets.len() {
-            true => Review::Unchanged,
-            false => Review::Reduced(Self {
+        if secrets.len() == self.secrets.len() {
+            Review::Unchanged
+        } else {
+            Review::Reduced(Self {
                 secrets: Arc::new(secrets),
                 ..self.clone()
-            }),
+            })
         }
     }
 }

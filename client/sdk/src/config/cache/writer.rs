@@ -107,9 +107,10 @@ impl CacheWriter {
                 (false, Some(written)) => self.mark(written).await,
                 (false, None) => Ok(()),
             };
-            let reviewed = match needs_review && !is_due {
-                true => self.review(written.as_ref()).await,
-                false => Ok(()),
+            let reviewed = if needs_review && !is_due {
+                self.review(written.as_ref()).await
+            } else {
+                Ok(())
             };
             is_due &= done.is_err();
             let problem = done

@@ -49,9 +49,10 @@ pub(super) async fn responsive_node(client: Client, prefix: Bytes) -> Option<Arc
 
 /// Permission for the prefix covers this range.
 fn first_key(prefix: Bytes) -> KeyRange {
-    let first = match prefix.is_empty() {
-        true => Bytes::from_static(b"\0"),
-        false => prefix,
+    let first = if prefix.is_empty() {
+        Bytes::from_static(b"\0")
+    } else {
+        prefix
     };
     let end = [&first[..], b"\0"].concat();
     KeyRange::between(first, Some(end.into()))

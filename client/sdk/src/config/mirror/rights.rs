@@ -88,9 +88,10 @@ async fn ask(client: &Client, shared: &Shared) -> Option<(Vec<KeyRange>, Vec<Key
         .ok()?;
     let parse = |ranges: Vec<v1::KeyRange>| ranges.into_iter().map(KeyRange::from).collect();
     // Earlier releases name no ranges.
-    let allowed = match answer.allowed && answer.ranges.is_empty() {
-        true => vec![KeyRange::all()],
-        false => parse(answer.ranges),
+    let allowed = if answer.allowed && answer.ranges.is_empty() {
+        vec![KeyRange::all()]
+    } else {
+        parse(answer.ranges)
     };
     Some((allowed, parse(answer.reason_ranges)))
 }

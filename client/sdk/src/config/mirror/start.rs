@@ -60,12 +60,13 @@ impl Client {
             Ok(current) => current?,
             Err(_) if mirror.has_state(min_revision) => {}
             Err(_) => {
-                let last = match mirror.has_state(0) {
-                    true => format!(
+                let last = if mirror.has_state(0) {
+                    format!(
                         "no majority; one node has revision {}, but this client has seen {min_revision}",
                         mirror.revision()
-                    ),
-                    false => "the mirror did not receive its first snapshot".to_owned(),
+                    )
+                } else {
+                    "the mirror did not receive its first snapshot".to_owned()
                 };
                 return Err(ReadError::Unreachable { waited: wait, last });
             }

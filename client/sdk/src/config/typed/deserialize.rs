@@ -279,9 +279,12 @@ impl<'de> Deserializer<'de> for Reader<'de> {
             }
             _ => visitor.visit_newtype_struct(self),
         };
-        read.map_err(|error| match self.in_secret {
-            true => error.without_secret(),
-            false => error,
+        read.map_err(|error| {
+            if self.in_secret {
+                error.without_secret()
+            } else {
+                error
+            }
         })
     }
 

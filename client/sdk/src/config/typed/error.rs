@@ -171,14 +171,15 @@ impl FieldError {
 
     /// Removes a message that may quote a secret.
     pub(super) fn without_secret(self) -> Self {
-        match self.is_custom {
-            true => Self {
+        if self.is_custom {
+            Self {
                 message: "the secret does not match the type of its field; the error is omitted because it may \
                          quote the secret"
                     .to_owned(),
                 ..self
-            },
-            false => self,
+            }
+        } else {
+            self
         }
     }
 
@@ -239,9 +240,10 @@ impl FieldError {
 
 impl fmt::Display for FieldError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.path.is_empty() {
-            true => f.write_str(&self.message),
-            false => write!(f, "{}: {}", self.field(), self.message),
+        if self.path.is_empty() {
+            f.write_str(&self.message)
+        } else {
+            write!(f, "{}: {}", self.field(), self.message)
         }
     }
 }

@@ -41,9 +41,10 @@ impl<T: DeserializeOwned + Send + Sync> Follower<T> {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let override_changed = tokio::select! {
-                goes_on = self.changes.changed() => match goes_on {
-                    true => false,
-                    false => return,
+                goes_on = self.changes.changed() => if goes_on {
+                    false
+                } else {
+                    return
                 },
                 () = changed(&mut self.override_watcher) => true,
                 _ = ticks.tick() => {

@@ -156,9 +156,10 @@ impl Keys {
             .values()
             .filter(|entry| entry.key.as_bytes().starts_with(prefix));
         let view = MirrorView::of(entries.cloned(), self.revision..=self.revision);
-        let secrets = match reveals {
-            true => self.secrets.clone(),
-            false => Secrets::default(),
+        let secrets = if reveals {
+            self.secrets.clone()
+        } else {
+            Secrets::default()
         };
         loader.build(&view, &SecretSnapshot::new(secrets), None)
     }

@@ -62,9 +62,10 @@ impl<'de> Deserializer<'de> for Probe<'_> {
         _: V,
     ) -> Result<V::Value, Outcome> {
         let name = self.0.split('/').next().unwrap_or_default();
-        match name.is_empty() || variants.is_empty() || variants.contains(&name) {
-            true => Err(Outcome::MayBeRead),
-            false => Err(Outcome::Ignored),
+        if name.is_empty() || variants.is_empty() || variants.contains(&name) {
+            Err(Outcome::MayBeRead)
+        } else {
+            Err(Outcome::Ignored)
         }
     }
 

@@ -166,9 +166,10 @@ pub(super) async fn join(
         check_version(context, request.commands_version)?;
     }
     tracing::info!(node = %name, id = admitted.id, address = %request.address, "a node joined");
-    let ca_key = match Role::from_wire(admitted.role()).is_some_and(Role::holds_authority) {
-        true => Bytes::copy_from_slice(&authority.key().to_der()),
-        false => Bytes::new(),
+    let ca_key = if Role::from_wire(admitted.role()).is_some_and(Role::holds_authority) {
+        Bytes::copy_from_slice(&authority.key().to_der())
+    } else {
+        Bytes::new()
     };
     Ok(v1::JoinResponse {
         header: context.header(reply.revision),

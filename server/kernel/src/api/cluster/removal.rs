@@ -71,9 +71,10 @@ pub(super) async fn remove(
         .await?;
         until_left_behind(context, id, deadline).await?;
     }
-    let rotation = match request.compromised {
-        true => Some(replace_ca(context, id, caller, deadline).await?),
-        false => None,
+    let rotation = if request.compromised {
+        Some(replace_ca(context, id, caller, deadline).await?)
+    } else {
+        None
     };
     Ok(v1::RemoveResponse {
         rotation,

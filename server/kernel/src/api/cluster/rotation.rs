@@ -37,9 +37,10 @@ pub(super) fn check_caller(
         let cause = state.next_authority().and_then(|next| next.cause.as_ref());
         cause.is_none_or(|cause| is_repeated(cause) && cause.public_key == *public_key)
     });
-    match is_his {
-        true => Ok(()),
-        false => Err(Reason::NotAllowed.status(ca_rotation::LEAVING)),
+    if is_his {
+        Ok(())
+    } else {
+        Err(Reason::NotAllowed.status(ca_rotation::LEAVING))
     }
 }
 
@@ -110,9 +111,10 @@ pub(super) async fn progress(
     let retired = context.read(|state| retired_before(state, authority.generation));
     v1::AuthorityRotation {
         generation: authority.generation,
-        ca_certificate: match authority.certificate.is_empty() {
-            true => String::new(),
-            false => to_pem(&authority.certificate.to_vec().into()),
+        ca_certificate: if authority.certificate.is_empty() {
+            String::new()
+        } else {
+            to_pem(&authority.certificate.to_vec().into())
         },
         client_certificate: String::new(),
         asked_by: cause.map_or_else(String::new, |cause| cause.author.to_string()),

@@ -94,9 +94,10 @@ fn compare(state: &State, range: &KeyRange, seen: &WatchSeen) -> History {
         });
         return same_if(digests.fold(0, u64::wrapping_add) == digest);
     }
-    match has_unseen_change(state, range, seen) {
-        true => History::Different,
-        false => compare_newest_version(state, seen),
+    if has_unseen_change(state, range, seen) {
+        History::Different
+    } else {
+        compare_newest_version(state, seen)
     }
 }
 
@@ -139,9 +140,10 @@ pub(super) fn time_of(state: &State, revision: u64) -> Option<u64> {
 }
 
 fn same_if(is_equal: bool) -> History {
-    match is_equal {
-        true => History::Same,
-        false => History::Different,
+    if is_equal {
+        History::Same
+    } else {
+        History::Different
     }
 }
 

@@ -249,10 +249,13 @@ impl Trust {
             // A node may have connected before this node learnt that it is a member.
             (true, _) if view.is_member(peer.0.as_ref()) => CertificateStatus::Valid,
             (true, _) => CertificateStatus::Retired,
-            (false, Some(old)) if old == pin => match view.is_member(peer.0.as_ref()) {
-                true => CertificateStatus::Valid,
-                false => CertificateStatus::FromOldCa,
-            },
+            (false, Some(old)) if old == pin => {
+                if view.is_member(peer.0.as_ref()) {
+                    CertificateStatus::Valid
+                } else {
+                    CertificateStatus::FromOldCa
+                }
+            }
             (false, Some(_)) => CertificateStatus::FromNextCa,
             (false, None) => CertificateStatus::Valid,
         }

@@ -66,9 +66,10 @@ impl Queues {
     }
 
     pub(super) fn choose(&mut self, renews_leases: &RenewsLeases) -> &mut Turns {
-        match renews_leases.0.load(Relaxed) {
-            true => &mut self.with_leases,
-            false => &mut self.others,
+        if renews_leases.0.load(Relaxed) {
+            &mut self.with_leases
+        } else {
+            &mut self.others
         }
     }
 }

@@ -25,9 +25,12 @@ impl Rotation {
         let certificate = newest.certificate.clone();
         // While this node was away, a CA whose key only it has may have been replaced by another of the same generation.
         self.context.ca.retain_next(&certificate);
-        self.on_disk(move |dir| match dir.has_next(&certificate) {
-            true => Ok(()),
-            false => dir.keep_next(&certificate),
+        self.on_disk(move |dir| {
+            if dir.has_next(&certificate) {
+                Ok(())
+            } else {
+                dir.keep_next(&certificate)
+            }
         })
         .await?;
         let needs_key = self.context.own_role().is_some_and(Role::holds_authority);

@@ -18,9 +18,10 @@ pub(super) fn choose(
     if first(&["no_proxy", "NO_PROXY"]).is_some_and(|(_, list)| is_listed(host(url), &list)) {
         return Ok(None);
     }
-    let specific = match is_https(url) {
-        true => first(&["https_proxy", "HTTPS_PROXY"]),
-        false => first(&["http_proxy"]),
+    let specific = if is_https(url) {
+        first(&["https_proxy", "HTTPS_PROXY"])
+    } else {
+        first(&["http_proxy"])
     };
     let Some((name, mut proxy)) = specific.or_else(|| first(&["all_proxy", "ALL_PROXY"])) else {
         return Ok(None);

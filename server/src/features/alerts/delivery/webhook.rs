@@ -67,9 +67,10 @@ pub(super) async fn post(
 /// For Alertmanager, its base URL is enough.
 fn url(receiver: &AlertReceiver) -> String {
     const API: &str = "/api/v2/alerts";
-    match receiver.kind == ReceiverKind::Alertmanager && !receiver.target.contains(API) {
-        true => format!("{}{API}", receiver.target.trim_end_matches('/')),
-        false => receiver.target.clone(),
+    if receiver.kind == ReceiverKind::Alertmanager && !receiver.target.contains(API) {
+        format!("{}{API}", receiver.target.trim_end_matches('/'))
+    } else {
+        receiver.target.clone()
     }
 }
 
@@ -80,9 +81,10 @@ async fn connect(url: &Uri, receiver: &AlertReceiver) -> Result<Box<dyn Stream>,
     connector.set_connect_timeout(Some(super::TIMEOUT));
     let stream = connector.oneshot(url.clone()).await.map_err(failed)?;
     let stream = Box::new(stream.into_inner());
-    match is_https(url) {
-        true => encrypt(stream, url, receiver).await,
-        false => Ok(stream),
+    if is_https(url) {
+        encrypt(stream, url, receiver).await
+    } else {
+        Ok(stream)
     }
 }
 

@@ -64,9 +64,10 @@ pub(super) async fn restore(
         caller: caller.clone(),
         in_batches: request.in_batches,
         request: None,
-        note: match request.note.is_empty() {
-            true => format!("restored from a backup of revision {backup_revision}"),
-            false => request.note,
+        note: if request.note.is_empty() {
+            format!("restored from a backup of revision {backup_revision}")
+        } else {
+            request.note
         },
         ignores_schemas: request.ignore_schemas,
     };
@@ -164,9 +165,10 @@ fn read(context: &NodeContext, path: &Path) -> Result<State, Status> {
         backup => backup.map_err(failed),
     };
     let backup = backup?.state;
-    match lineage(&backup) == lineage(&state) {
-        true => Ok(backup),
-        false => Err(foreign()),
+    if lineage(&backup) == lineage(&state) {
+        Ok(backup)
+    } else {
+        Err(foreign())
     }
 }
 

@@ -170,9 +170,10 @@ impl Planner<'_> {
             name.key(Part::Certificate),
             bundle([first, added.chain()].into_iter().chain(&earlier)),
         );
-        match *name == service_ca() {
-            true => self.add_list(change, added),
-            false => Ok(()),
+        if *name == service_ca() {
+            self.add_list(change, added)
+        } else {
+            Ok(())
         }
     }
 

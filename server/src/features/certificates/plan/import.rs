@@ -39,9 +39,10 @@ impl Planner<'_> {
                 .requested(name)?
                 .filter(|it| is_answer && it.settings.purpose == template.settings.purpose);
             template = requested.unwrap_or(template);
-            (template.settings.source, template.settings.names) = match is_answer {
-                true => (Source::Request, chain.info().names.clone()),
-                false => (Source::Import, Vec::new()),
+            (template.settings.source, template.settings.names) = if is_answer {
+                (Source::Request, chain.info().names.clone())
+            } else {
+                (Source::Import, Vec::new())
             };
             template.settings.issuer = None;
         }
@@ -179,13 +180,14 @@ impl Planner<'_> {
                 }
             }
         }
-        Err(match is_known {
-            true => invalid(format!(
+        Err(if is_known {
+            invalid(format!(
                 "this certificate belongs neither to a pending signing request of {name} nor to its present key: the \
                  request that it answers was cancelled or has been replaced; send the pending one to the CA (`kvctl \
                  certificate show {name}`), or import the certificate together with its key"
-            )),
-            false => invalid(CertificateError::NoKey),
+            ))
+        } else {
+            invalid(CertificateError::NoKey)
         })
     }
 

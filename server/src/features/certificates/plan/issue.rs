@@ -143,9 +143,10 @@ impl Planner<'_> {
 
     /// Like [`Self::renew`], for the leader. The cluster's own CA does not wait for the answer to a request.
     pub(crate) fn renew_in_time(&self, name: &CertificateName) -> Result<Change, Status> {
-        match renewal::is_own_ca(self.state, name) {
-            true => self.announce_next_ca(),
-            false => self.renew(name),
+        if renewal::is_own_ca(self.state, name) {
+            self.announce_next_ca()
+        } else {
+            self.renew(name)
         }
     }
 

@@ -97,15 +97,16 @@ async fn check_and_apply(
     }
     let (proposer, reason) = (entry.meta.author.clone(), request.emergency.trim());
     let is_alone = proposer == *caller.author();
-    let (decision, remark) = match is_alone {
-        true => (
+    let (decision, remark) = if is_alone {
+        (
             ChangeState::Emergency,
             format!("EMERGENCY, without approval: {reason}"),
-        ),
-        false => (
+        )
+    } else {
+        (
             ChangeState::Approved,
             format!("approved by {}", caller.author()),
-        ),
+        )
     };
     let note = with_remark(&change.note, &remark);
     let mut decided = change.decided(&proposer, decision, reason.to_owned());

@@ -91,9 +91,10 @@ impl Instances {
             }
             let silent_ms = now_ms.saturating_sub(stored.received_at.as_millis());
             let is_absent = is_answer_due && Some(stored.received_at) < began_at;
-            let instance = match silent_ms > SILENT_MS || is_absent {
-                true => Instance::Silent,
-                false => Instance::of(rollout, &stored.report, selected_at),
+            let instance = if silent_ms > SILENT_MS || is_absent {
+                Instance::Silent
+            } else {
+                Instance::of(rollout, &stored.report, selected_at)
             };
             awaits_report |= instance != Instance::Silent && Some(stored.received_at) < asked_at;
             let layers: Vec<String> = stored.report.layers().collect();
@@ -257,9 +258,10 @@ fn is_of_app(rollout: &Rollout) -> bool {
 
 /// What the instances try, for people.
 fn news(rollout: &Rollout) -> &'static str {
-    match is_of_app(rollout) {
-        true => "the new files",
-        false => "the new values",
+    if is_of_app(rollout) {
+        "the new files"
+    } else {
+        "the new values"
     }
 }
 

@@ -74,11 +74,12 @@ impl Published {
                 .iter()
                 .map(|name| schema.prefix.len() + name.len())
                 .sum();
-            match key_bytes > MAX_GUARDED_KEY_BYTES {
-                true => review.rely_on(KeyRange::prefix(schema.prefix.clone())),
-                false => names
+            if key_bytes > MAX_GUARDED_KEY_BYTES {
+                review.rely_on(KeyRange::prefix(schema.prefix.clone()))
+            } else {
+                names
                     .iter()
-                    .for_each(|name| rely_on_group(review, checker, name)),
+                    .for_each(|name| rely_on_group(review, checker, name))
             }
             found.extend(
                 caused(review, checker, &names)
@@ -168,9 +169,10 @@ fn caused(review: &Review<'_>, checker: &SchemaChecker, names: &[&str]) -> BTree
             )
         };
         let problems = check(review.after);
-        let before = match problems.is_empty() {
-            true => continue,
-            false => check(review.before),
+        let before = if problems.is_empty() {
+            continue;
+        } else {
+            check(review.before)
         };
         for mut problem in problems
             .into_iter()

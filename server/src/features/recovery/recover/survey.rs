@@ -105,9 +105,10 @@ impl Survey {
 
 impl Log {
     pub(crate) fn is_newer_than(self, (term, index): (u64, u64)) -> bool {
-        match self.last.0 == 0 || term == 0 {
-            true => self.last.1 > index,
-            false => self.last > (term, index),
+        if self.last.0 == 0 || term == 0 {
+            self.last.1 > index
+        } else {
+            self.last > (term, index)
         }
     }
 }

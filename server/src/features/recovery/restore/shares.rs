@@ -57,9 +57,10 @@ impl Holder {
     /// Like [`Holder::of_shares_file`]. Calls `warn` for each wrong share.
     pub(crate) fn of_good_shares(path: &Path, warn: impl Fn(String)) -> Result<Self, HolderError> {
         let mut text = Vec::new();
-        let read = match path == Path::new("-") {
-            true => std::io::stdin().lock().read_to_end(&mut text),
-            false => guarded_fs::open(path).and_then(|mut file| file.read_to_end(&mut text)),
+        let read = if path == Path::new("-") {
+            std::io::stdin().lock().read_to_end(&mut text)
+        } else {
+            guarded_fs::open(path).and_then(|mut file| file.read_to_end(&mut text))
         };
         // Zeroized on drop, also after an error.
         let text = SecretBytes::new(text);

@@ -70,9 +70,10 @@ impl Issue {
                 let is_administrator = policy.is_ok_and(|policy| policy.allowed);
                 self.print(session, &context, &issued, &roles)?;
                 if !session.is_json() && !is_renewed(self.renewal(), self.valid, is_administrator) {
-                    session.output.info(match self.temporary {
-                        true => "it is temporary, and ends then",
-                        false => "it ends then, because its validity is shorter than a year; --renew would renew it",
+                    session.output.info(if self.temporary {
+                        "it is temporary, and ends then"
+                    } else {
+                        "it ends then, because its validity is shorter than a year; --renew would renew it"
                     });
                 }
                 Ok(())

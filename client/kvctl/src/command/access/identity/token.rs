@@ -83,9 +83,10 @@ impl Token {
     }
 
     async fn create(self, session: &Session) -> Result<(), CommandError> {
-        let mut options = match self.sign_in {
-            true => TokenOptions::for_sign_in(Vec::new()),
-            false => TokenOptions::default(),
+        let mut options = if self.sign_in {
+            TokenOptions::for_sign_in(Vec::new())
+        } else {
+            TokenOptions::default()
         };
         (options.roles, options.uses, options.ttl) = (self.role, self.uses, self.ttl);
         options.validity = self.valid.unwrap_or(options.validity);
@@ -148,9 +149,10 @@ async fn list(session: &Session) -> Result<(), CommandError> {
         [
             format!("{:016x}", token.id),
             token.state.as_str().to_owned(),
-            match token.options.sign_in {
-                true => count(token.used.into(), "sign-in"),
-                false => format!("{} of {}", token.used, token.options.uses),
+            if token.options.sign_in {
+                count(token.used.into(), "sign-in")
+            } else {
+                format!("{} of {}", token.used, token.options.uses)
             },
             token.options.names
                 + if token.options.replace {

@@ -25,9 +25,10 @@ impl Selection {
         let access = session.connect().await?.access();
         let machine = self.select(access.waiting().await?)?;
         let (identity, key) = (&machine.identity, machine.key);
-        match admits {
-            true => access.admit(identity, key).await?,
-            false => access.reject(identity, key).await?,
+        if admits {
+            access.admit(identity, key).await?
+        } else {
+            access.reject(identity, key).await?
         }
         if session.is_json() {
             return session

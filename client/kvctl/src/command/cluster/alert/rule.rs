@@ -63,9 +63,10 @@ impl Rule {
             }
         };
         let output = &session.output;
-        match session.is_json() {
-            true => output.json(&json!({ "name": name, "rule": rule })),
-            false => output.line(format_args!("{name} {gets} findings {}", describe(&rule))),
+        if session.is_json() {
+            output.json(&json!({ "name": name, "rule": rule }))
+        } else {
+            output.line(format_args!("{name} {gets} findings {}", describe(&rule)))
         }
     }
 

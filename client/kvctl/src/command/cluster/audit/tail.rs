@@ -231,9 +231,10 @@ async fn next(mut tail: AuditTail) -> Result<Option<(Vec<AuditRecord>, AuditTail
 fn one_line(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for character in text.chars() {
-        match character.is_control() {
-            true => shown.extend(character.escape_default()),
-            false => shown.push(character),
+        if character.is_control() {
+            shown.extend(character.escape_default())
+        } else {
+            shown.push(character)
         }
     }
     shown

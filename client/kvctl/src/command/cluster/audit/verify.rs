@@ -45,9 +45,10 @@ impl Verify {
                 }
             }
         }
-        Ok(match whole {
-            true => ExitCode::SUCCESS,
-            false => ExitCode::FAILURE,
+        Ok(if whole {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
         })
     }
 }
@@ -58,9 +59,10 @@ pub(crate) fn lines(report: &AuditReport) -> Vec<String> {
         let why = &report.unchecked;
         return vec![format!("{name}  {WARNING}not checked{WARNING:#}: {why}")];
     }
-    let verdict = match report.is_whole() {
-        true => format!("{GOOD}intact{GOOD:#}"),
-        false => format!("{BAD}damaged{BAD:#}"),
+    let verdict = if report.is_whole() {
+        format!("{GOOD}intact{GOOD:#}")
+    } else {
+        format!("{BAD}damaged{BAD:#}")
     };
     let summary = match report.records {
         0 => "no records".to_owned(),

@@ -52,16 +52,18 @@ async fn check(session: &Session, name: Option<&str>, drill: bool) -> Result<(),
         .backups()
         .verify(backup.member, &backup.name, drill)
         .await?;
-    match session.is_json() {
-        true => session.output.json(&found_json(&found, drill)),
-        false => show(&session.output, &found, drill),
+    if session.is_json() {
+        session.output.json(&found_json(&found, drill))
+    } else {
+        show(&session.output, &found, drill)
     }
 }
 
 fn show(output: &Output, found: &VerifiedBackup, drill: bool) -> Result<(), CommandError> {
-    let result = match drill {
-        true => "valid and can be restored",
-        false => "valid",
+    let result = if drill {
+        "valid and can be restored"
+    } else {
+        "valid"
     };
     output.line(format_args!(
         "{} on {} is {GOOD}{result}{GOOD:#}: revision {}, {}, {}, state hash {} · {} ms",

@@ -120,9 +120,10 @@ async fn retire_old_ca(
 ) -> Result<Timestamp, CommandError> {
     let renewed = session.client_of(&session.own_context()?)?;
     let cluster = renewed.with_timeout(timeout(session)).cluster();
-    Ok(match cut_off_clients {
-        true => cluster.danger_cut_off_clients(generation).await?,
-        false => cluster.retire_authority(generation).await?,
+    Ok(if cut_off_clients {
+        cluster.danger_cut_off_clients(generation).await?
+    } else {
+        cluster.retire_authority(generation).await?
     })
 }
 

@@ -200,9 +200,10 @@ mod tests {
         let files = write_files(&shares, folder.path()).unwrap();
         let text = fs::read_to_string(&files[0]).unwrap();
         let mut groups: Vec<_> = text.trim().split('-').map(str::to_owned).collect();
-        groups[3] = match groups[3].starts_with('7') {
-            true => groups[3].replacen('7', "8", 1),
-            false => format!("7{}", &groups[3][1..]),
+        groups[3] = if groups[3].starts_with('7') {
+            groups[3].replacen('7', "8", 1)
+        } else {
+            format!("7{}", &groups[3][1..])
         };
         fs::write(&files[0], groups.join("-")).unwrap();
         let failure = format!("{:?}", combine_files(&files[..2], drop).unwrap_err());

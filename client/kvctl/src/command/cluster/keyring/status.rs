@@ -26,19 +26,21 @@ pub(crate) struct Status {
 impl Status {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
         let client = session.connect().await?;
-        let status = match self.watch {
-            true => match follow(session, &client, 0).await? {
+        let status = if self.watch {
+            match follow(session, &client, 0).await? {
                 Followed::Complete(status) => {
                     session.output.info(progress::complete(&status));
                     status
                 }
                 Followed::Interrupted => client.keyring().status().await?,
-            },
-            false => client.keyring().status().await?,
+            }
+        } else {
+            client.keyring().status().await?
         };
-        match session.is_json() {
-            true => session.output.json(&status_json(&status)),
-            false => show(&session.output, &status),
+        if session.is_json() {
+            session.output.json(&status_json(&status))
+        } else {
+            show(&session.output, &status)
         }
     }
 }

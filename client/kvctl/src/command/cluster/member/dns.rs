@@ -51,9 +51,10 @@ impl Dns {
         for Record { name, kind, data } in &records {
             output.line(format_args!("{add}{name} {ttl} IN {kind} {data}"))?;
         }
-        match self.nsupdate {
-            true => output.line("send"),
-            false => Ok(()),
+        if self.nsupdate {
+            output.line("send")
+        } else {
+            Ok(())
         }
     }
 }
@@ -92,9 +93,10 @@ fn domain(text: &str) -> Result<String, String> {
         (1..=63).contains(&label.len())
             && label.chars().all(|c| c.is_ascii_alphanumeric() || c == '-')
     };
-    match name.len() <= MAX_DOMAIN_BYTES && name.split('.').all(is_label) {
-        true => Ok(name.to_owned()),
-        false => Err("write a DNS name, like shop.example".to_owned()),
+    if name.len() <= MAX_DOMAIN_BYTES && name.split('.').all(is_label) {
+        Ok(name.to_owned())
+    } else {
+        Err("write a DNS name, like shop.example".to_owned())
     }
 }
 

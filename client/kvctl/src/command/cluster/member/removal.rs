@@ -100,9 +100,10 @@ fn secret_lines(removal: &Removal) -> Vec<String> {
         .iter()
         .filter(|it| app_of(&it.key).is_none());
     lines.extend(own.map(|secret| {
-        let advice = match secret.changed_since {
-            true => "changed since",
-            false => "not changed since: change it where it is used",
+        let advice = if secret.changed_since {
+            "changed since"
+        } else {
+            "not changed since: change it where it is used"
         };
         let versions = count(secret.revisions.len() as u64, "version");
         format!("  {}  {versions}, {advice}", secret.key)
@@ -125,8 +126,8 @@ fn secret_lines(removal: &Removal) -> Vec<String> {
             format!("  {}  {versions}", secret.key)
         }));
     }
-    lines.push(match epoch > held {
-        true => format!(
+    lines.push(if epoch > held {
+        format!(
             "Epoch {epoch} was started without it; {} of {} not re-encrypted yet{}.",
             removal.to_rewrap,
             count(removal.versions, "version"),
@@ -134,8 +135,9 @@ fn secret_lines(removal: &Removal) -> Vec<String> {
                 0 => "",
                 _ => " (`kvctl keyring rotate --wait` shows the progress)",
             }
-        ),
-        false => "No new epoch has been started yet: repeat the command.".into(),
+        )
+    } else {
+        "No new epoch has been started yet: repeat the command.".into()
     });
     lines
 }

@@ -72,9 +72,10 @@ impl ReturnKeys {
         if problems.is_empty() || !returned.is_empty() {
             print(session, &returned, "is back, for decryption only")?;
         }
-        match problems.is_empty() {
-            true => Ok(()),
-            false => Err(CommandError::failed(problems.join("\n"))),
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(CommandError::failed(problems.join("\n")))
         }
     }
 }

@@ -75,9 +75,10 @@ pub(crate) fn revision(entry: &FleetEntry) -> String {
         revision => revision.to_string(),
     };
     let expected = report.offered.max(entry.newest);
-    match report.revision < expected {
-        true => format!("{used}, not {expected}"),
-        false => used,
+    if report.revision < expected {
+        format!("{used}, not {expected}")
+    } else {
+        used
     }
 }
 

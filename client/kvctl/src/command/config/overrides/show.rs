@@ -35,9 +35,10 @@ impl Show {
             Ok(read) => read,
             Err(error) => {
                 let problem = error.to_string();
-                match session.is_json() {
-                    true => output.json(&json!({ "problem": problem }))?,
-                    false => output.line(format_args!("{BAD}invalid{BAD:#}: {problem}"))?,
+                if session.is_json() {
+                    output.json(&json!({ "problem": problem }))?
+                } else {
+                    output.line(format_args!("{BAD}invalid{BAD:#}: {problem}"))?
                 }
                 return Ok(ExitCode::FAILURE);
             }

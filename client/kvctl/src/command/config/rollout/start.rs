@@ -73,9 +73,10 @@ impl Start {
         let schemas = Schemas::read_if_allowed(client, &prefix).await;
         schemas.warn_about_unknown(&session.output, values.iter().map(|(key, _)| key));
         crate::similar_keys::warn(&session.output, client, values.iter().map(|(key, _)| key)).await;
-        let client = match self.force {
-            true => client.ignoring_schemas(),
-            false => client.clone(),
+        let client = if self.force {
+            client.ignoring_schemas()
+        } else {
+            client.clone()
         };
         let rollout = NewRollout {
             prefix: prefix.clone(),
@@ -97,9 +98,10 @@ impl Start {
             count(started.keys.len() as u64, "key"),
             reached.unwrap_or_default()
         ));
-        match self.pace.follow {
-            true => pace::follow(session, &client, &prefix).await,
-            false => Ok(()),
+        if self.pace.follow {
+            pace::follow(session, &client, &prefix).await
+        } else {
+            Ok(())
         }
     }
 }

@@ -108,9 +108,10 @@ impl Check {
                 count(problems.len() as u64, "problem")
             ));
         }
-        Ok(match problems.is_empty() {
-            true => ExitCode::SUCCESS,
-            false => ExitCode::FAILURE,
+        Ok(if problems.is_empty() {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
         })
     }
 }

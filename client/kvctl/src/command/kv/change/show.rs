@@ -133,9 +133,10 @@ pub(crate) fn authors(found: &StoredChange) -> String {
     } else {
         &change.proposer
     };
-    match decider == proposer {
-        true => proposer.clone(),
-        false => format!("{decider} (proposed by {proposer})"),
+    if decider == proposer {
+        proposer.clone()
+    } else {
+        format!("{decider} (proposed by {proposer})")
     }
 }
 

@@ -21,9 +21,10 @@ pub(crate) fn note(name: impl Display, prefix: &str, content: &FileContent) -> S
     let name = name.to_string();
     let name = &name[name.ceil_char_boundary(name.len().saturating_sub(MAX_NAME_BYTES))..];
     let note = format!("import of {name} ({prefix}: {origin})");
-    match origin.is_empty() || note.len() > holdfast_client::limits::NOTE_BYTES {
-        true => format!("import of {name}"),
-        false => note,
+    if origin.is_empty() || note.len() > holdfast_client::limits::NOTE_BYTES {
+        format!("import of {name}")
+    } else {
+        note
     }
 }
 
@@ -176,9 +177,10 @@ impl Origins {
     }
 
     fn insert(&mut self, revision: Revision, text: String) {
-        let known = match origin::is_root(&text) {
-            true => &mut self.root,
-            false => &mut self.dialect,
+        let known = if origin::is_root(&text) {
+            &mut self.root
+        } else {
+            &mut self.dialect
         };
         *known = known.take().max(Some((revision, text)));
     }

@@ -96,10 +96,10 @@ impl FileArguments {
                 file: None,
             });
         }
-        let bytes = match path.as_os_str() == "-" {
-            true => read_up_to(io::stdin(), formats::limits::FILE_BYTES),
-            false => guarded_fs::open(path)
-                .and_then(|file| read_up_to(file, formats::limits::FILE_BYTES)),
+        let bytes = if path.as_os_str() == "-" {
+            read_up_to(io::stdin(), formats::limits::FILE_BYTES)
+        } else {
+            guarded_fs::open(path).and_then(|file| read_up_to(file, formats::limits::FILE_BYTES))
         };
         let bytes = bytes.map_err(|error| unreadable(path, &error))?;
         let file = self.describe(path, &bytes, prefix, root)?;

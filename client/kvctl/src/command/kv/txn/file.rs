@@ -226,9 +226,10 @@ impl ConditionFields {
             if others.iter().any(Option::is_some) || value.is_some() {
                 return Err(FileError::NotOneTarget);
             }
-            let relation = match exists {
-                true => Relation::Greater,
-                false => Relation::Equal,
+            let relation = if exists {
+                Relation::Greater
+            } else {
+                Relation::Equal
             };
             return Ok(Condition::new(range, relation, Target::Version(0)));
         }

@@ -35,15 +35,16 @@ pub(in crate::console) async fn show(console: &Console, request: &Request) -> Ou
     };
     // Listing the files reveals their names, and the audit log would record each refresh.
     let is_refresh = !request.text("refresh").is_empty();
-    let (noun, parts) = match has_quorum {
-        false => ("App", Parts::default()),
-        true => match readable_app(console, &name).await? {
+    let (noun, parts) = if has_quorum {
+        match readable_app(console, &name).await? {
             Some(app) => (
                 "App",
                 Parts::of_app(console, &app, &assessment, is_refresh).await?,
             ),
             None => ("Service", Parts::of_service(console, &name).await?),
-        },
+        }
+    } else {
+        ("App", Parts::default())
     };
     let content = html! {
         div id="service" data-live { (summary(&assessment)) }
@@ -83,9 +84,10 @@ impl Parts {
             Some(service) => failover::form(console, service).await?,
             None => Markup::default(),
         };
-        let rest = match is_refresh {
-            true => Markup::default(),
-            false => files_and_settings(console, app, &definition).await?,
+        let rest = if is_refresh {
+            Markup::default()
+        } else {
+            files_and_settings(console, app, &definition).await?
         };
         Ok(Self {
             actions,
@@ -179,9 +181,10 @@ fn candidacy_badge(service: &Service, candidacy: Candidacy) -> Markup {
 
 /// Only the condition says that a service works.
 fn files_badge(node: &Node) -> Markup {
-    let tone = match node.problems.is_empty() {
-        true => Tone::Neutral,
-        false => Tone::Warning,
+    let tone = if node.problems.is_empty() {
+        Tone::Neutral
+    } else {
+        Tone::Warning
     };
     tone.badge(&format!("files: {}", node.state))
 }

@@ -131,11 +131,12 @@ async fn find(console: &Console, request: &Request) -> Result<StoredChange, Comm
 
 async fn find_shown(console: &Console, request: &Request) -> Result<StoredChange, CommandError> {
     let found = find(console, request).await?;
-    match found.revision.get() == request.required::<u64>("revision")? {
-        true => Ok(found),
-        false => Err(CommandError::failed(
+    if found.revision.get() == request.required::<u64>("revision")? {
+        Ok(found)
+    } else {
+        Err(CommandError::failed(
             "someone has decided this proposal meanwhile; nothing was changed, open it again",
-        )),
+        ))
     }
 }
 

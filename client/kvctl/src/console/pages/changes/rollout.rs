@@ -79,9 +79,10 @@ pub(in crate::console::pages) async fn show(console: &Console, request: &Request
     let may_read = console
         .may_below(Capability::Read, prefix.as_bytes())
         .await?;
-    let mut entries = match may_read {
-        true => client.fleet().list(prefix.clone()).await?.entries,
-        false => Vec::new(),
+    let mut entries = if may_read {
+        client.fleet().list(prefix.clone()).await?.entries
+    } else {
+        Vec::new()
     };
     entries.retain(|entry| entry.report.subject.prefix() == prefix.as_bytes());
     entries.sort_by_key(|entry| !rollout.instances.contains(&entry.instance));

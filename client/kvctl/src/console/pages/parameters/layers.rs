@@ -57,12 +57,13 @@ pub(super) async fn section(
     let layers = client.config_layers(&base, &place).await?;
     // It lists the reports for the first folder of the key, and a denial would be in the audit log.
     let folder = name.find('/').map_or("", |slash| &name[..=slash]);
-    let overridden = match console
+    let overridden = if console
         .may_below(Capability::List, folder.as_bytes())
         .await?
     {
-        true => explain::overridden(client, &base, node.as_deref()).await,
-        false => Vec::new(),
+        explain::overridden(client, &base, node.as_deref()).await
+    } else {
+        Vec::new()
     };
     let rows = html! {
         @for layer in layers.entries.iter().rev() {

@@ -89,9 +89,10 @@ async fn is_small(console: &Console, ranges: &[KeyRange]) -> Result<bool, ReadEr
 fn visit(entry: &Entry, prefix: &[u8], search: &str, is_flat: bool) -> Visit {
     let key = entry.key.as_bytes();
     if !search.is_empty() {
-        return match is_match(entry, search) {
-            true => Visit::Row(row(entry, key)),
-            false => Visit::Skip,
+        return if is_match(entry, search) {
+            Visit::Row(row(entry, key))
+        } else {
+            Visit::Skip
         };
     }
     let start = prefix

@@ -27,9 +27,10 @@ fn cms(
         .args(arguments)
         .output()
         .unwrap();
-    match run.status.success() {
-        true => Ok(fs::read(Path::join(folder.path(), "output")).unwrap()),
-        false => Err(String::from_utf8_lossy(&run.stderr).into_owned()),
+    if run.status.success() {
+        Ok(fs::read(Path::join(folder.path(), "output")).unwrap())
+    } else {
+        Err(String::from_utf8_lossy(&run.stderr).into_owned())
     }
 }
 
