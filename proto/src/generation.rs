@@ -14,7 +14,7 @@ pub const PROOF: &str = "holdfast-generation-bin";
 /// recovered.
 #[derive(Clone, Debug, Default)]
 pub struct SignedGeneration {
-    /// What it says.
+    /// The record that was signed.
     pub content: v1::Generation,
     /// The signature, which is not verified.
     pub signed: v1::SignedGeneration,

@@ -53,14 +53,14 @@ pub enum Event {
     Fail {
         /// Its number.
         operation: u64,
-        /// Why.
+        /// The reason for the failure.
         why: String,
     },
     /// A call may have been applied, or may still be.
     Unknown {
         /// Its number.
         operation: u64,
-        /// Why.
+        /// The reason why the outcome is unknown.
         why: String,
     },
     /// A watcher starts at revision `from`.
@@ -91,7 +91,7 @@ pub enum Event {
     },
     /// A fault was injected.
     Fault {
-        /// Description.
+        /// A description of the fault.
         what: String,
     },
 }
@@ -102,26 +102,26 @@ pub enum Event {
 pub enum Call {
     /// A linearizable read.
     Get {
-        /// Of this key.
+        /// The key to read.
         key: String,
     },
     /// An unconditional write.
     Put {
-        /// To this key.
+        /// The key to write.
         key: String,
-        /// Of this value.
+        /// The value to write.
         value: String,
     },
     /// One transaction that writes the same value to several keys.
     PutMany {
-        /// To these keys.
+        /// The keys to write.
         keys: Vec<String>,
-        /// Of this value.
+        /// The value to write.
         value: String,
     },
     /// A write on the condition that the key is unchanged.
     CompareAndSet {
-        /// To this key.
+        /// The key to write.
         key: String,
         /// The expected value; none if the key must not exist.
         expected: Option<String>,
@@ -130,7 +130,7 @@ pub enum Call {
     },
     /// A deletion.
     Delete {
-        /// Of this key.
+        /// The key to delete.
         key: String,
     },
     /// Waits for a lock.
@@ -178,7 +178,7 @@ impl Call {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "snake_case")]
 pub enum Answer {
-    /// Of a get.
+    /// The answer to a get.
     Read {
         /// The value; none if the key does not exist.
         value: Option<String>,
@@ -197,7 +197,7 @@ pub enum Answer {
         /// The revision found; 0 if the key does not exist.
         found: u64,
     },
-    /// Of a delete.
+    /// The answer to a delete.
     Deleted {
         /// Whether the key existed.
         existed: bool,
@@ -209,7 +209,7 @@ pub enum Answer {
         /// The fencing token.
         token: u64,
     },
-    /// Of a release.
+    /// The answer to a release.
     Released,
 }
 
@@ -311,7 +311,7 @@ impl History {
 pub struct Operation {
     /// Unique in the history.
     pub number: u64,
-    /// Which client.
+    /// The client that made the call.
     pub process: u64,
     /// What was asked.
     pub call: Call,

@@ -37,7 +37,7 @@ impl Operator {
         self.run(line).await.success()
     }
 
-    /// The same as JSON.
+    /// Runs a command with `-o json` and parses its output.
     pub async fn json(&self, line: &str) -> Json {
         self.run(&format!("{line} -o json")).await.json()
     }

@@ -55,7 +55,7 @@ pub struct AppSettings {
 /// Who besides root may read the private key of the certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyReader {
-    /// Nobody.
+    /// Only root may read the key.
     Nobody,
     /// This user, who owns the files.
     User(String),

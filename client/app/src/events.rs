@@ -13,9 +13,9 @@ use crate::{App, AppError, Node};
 /// Something that has happened to an app.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
-    /// When.
+    /// The time of the event.
     pub at: Timestamp,
-    /// Which kind.
+    /// The kind of event.
     pub kind: EventKind,
     /// The identity that has caused or recorded it.
     pub author: String,

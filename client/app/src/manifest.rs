@@ -29,13 +29,13 @@ pub struct Manifest {
 /// A file, folder or link. Two are equal if they are the same on a disk.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// What it is.
+    /// Whether the entry is a file, a folder or a link.
     pub kind: Kind,
     /// Its permissions.
     pub mode: u32,
     /// A name, or else a number.
     pub user: String,
-    /// The same.
+    /// The group's name, or else its number.
     pub group: String,
     /// The node that has published it by itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]

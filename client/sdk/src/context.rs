@@ -67,7 +67,7 @@ pub enum ContextError {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The error of the read.
         source: io::Error,
     },
     /// The context file is invalid.
@@ -90,7 +90,7 @@ pub enum ContextError {
         field: &'static str,
         /// The file.
         file: PathBuf,
-        /// Why.
+        /// The error of the write.
         source: io::Error,
     },
     /// A file that the context refers to cannot be read.
@@ -106,7 +106,7 @@ pub enum ContextError {
         field: &'static str,
         /// The file.
         file: PathBuf,
-        /// Why.
+        /// The error of the read.
         source: io::Error,
     },
 }

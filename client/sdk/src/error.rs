@@ -253,7 +253,7 @@ pub enum ConnectError {
     /// The context's certificate, key or CA is invalid.
     #[error("the context's {what} cannot be used: {why}; create a new context")]
     Credentials {
-        /// Which of them.
+        /// The invalid part of the context.
         what: &'static str,
         /// The cause.
         why: String,

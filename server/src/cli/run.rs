@@ -185,5 +185,5 @@ async fn serve(dir: NodeDir) -> Result<(), RunError> {
 
 /// How often readiness is checked while the node serves.
 const SERVING_INTERVAL: Duration = Duration::from_secs(1);
-/// The same while it does not.
+/// How often readiness is checked while the node does not serve.
 const WAITING_INTERVAL: Duration = Duration::from_millis(50);

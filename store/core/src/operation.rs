@@ -74,7 +74,7 @@ pub enum Operation {
 /// Reads a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeOperation {
-    /// Which keys.
+    /// The keys to read.
     pub range: KeyRange,
     /// Maximum number of entries. 0: no limit.
     pub limit: u64,

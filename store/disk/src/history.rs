@@ -42,7 +42,7 @@ pub enum HistoryError {
 /// Whether older versions can be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HistoryStatus {
-    /// All of them.
+    /// All retained versions can be read.
     Ready,
     /// Being rebuilt from snapshot and log; some values are missing until then.
     Rebuilding {

@@ -43,7 +43,7 @@ pub struct LostKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LossState {
-    /// Nothing yet.
+    /// No decision was made yet.
     Lost,
     /// The next holder that offers it returns it.
     Wanted,
@@ -98,7 +98,7 @@ impl KeyId {
         }
     }
 
-    /// Those keys.
+    /// The range of all keys that begin with [`Self::prefix`].
     pub fn range(&self) -> KeyRange {
         KeyRange::prefix(self.prefix())
     }

@@ -138,7 +138,7 @@ pub struct Move {
     pub from: Option<String>,
     /// The target.
     pub to: String,
-    /// For people.
+    /// The reason for the move, as text for an operator.
     pub reason: String,
     /// Whether the reason is no failure.
     pub is_planned: bool,

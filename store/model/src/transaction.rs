@@ -38,9 +38,9 @@ pub enum Relation {
     Equal,
     /// Not equal.
     NotEqual,
-    /// Greater.
+    /// The current state is greater than the target.
     Greater,
-    /// Less.
+    /// The current state is less than the target.
     Less,
 }
 

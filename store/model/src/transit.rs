@@ -62,7 +62,7 @@ struct Active {
 }
 
 impl TransitName {
-    /// As text.
+    /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

@@ -33,7 +33,7 @@ pub enum CertificateError {
     /// A part of the file is damaged.
     #[error("the {what} is damaged: {why}")]
     Damaged {
-        /// Which part.
+        /// The damaged part of the file.
         what: &'static str,
         /// What the parser says.
         why: String,

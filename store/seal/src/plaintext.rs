@@ -65,7 +65,7 @@ impl<T: Zeroize> Secret<T> {
 }
 
 impl Secret {
-    /// The same bytes with this type.
+    /// Sets the type and keeps the bytes.
     #[must_use]
     pub fn with_type(mut self, secret_type: SecretType) -> Self {
         self.1 = secret_type;

@@ -24,7 +24,7 @@ impl SecretBytes {
         Self(bytes, SecretType::Untyped)
     }
 
-    /// The same bytes with this type.
+    /// Sets the type and keeps the bytes.
     #[must_use]
     pub fn with_type(mut self, secret_type: SecretType) -> Self {
         self.1 = secret_type;

@@ -206,5 +206,5 @@ impl Comparison {
 
 /// The id of the first watch of each stream, which is never cancelled.
 const FIRST_ID: i64 = 1_000;
-/// Per side.
+/// The number of watch streams on each side of the comparison.
 const STREAMS: usize = 3;

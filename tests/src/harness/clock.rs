@@ -17,7 +17,7 @@ use super::{
 /// Stands still until it is advanced. Timers are not affected.
 pub struct Clock {
     file: File,
-    /// What it shows.
+    /// The time that the clock shows.
     pub now: SystemTime,
     /// Makes a process use it.
     pub environment: Vec<(&'static str, String)>,

@@ -25,7 +25,7 @@ pub struct Namespaces {
 }
 
 impl Namespaces {
-    /// Creates them.
+    /// Creates the namespaces for this number of nodes.
     pub fn create(nodes: usize) -> anyhow::Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let pid = std::process::id();

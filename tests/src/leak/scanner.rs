@@ -24,7 +24,7 @@ pub struct Scanner {
 /// A marker that was found.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Leak {
-    /// Where.
+    /// The place where the marker was found.
     pub place: String,
     /// The name of the marker.
     pub marker: String,

@@ -118,7 +118,7 @@ fn service(agent: &Agent) -> Client {
     Client::agent(socket(agent)).unwrap()
 }
 
-/// The same with a short timeout.
+/// A client that uses the agent, with a short timeout.
 fn hasty(agent: &Agent) -> Client {
     let options = ClientOptions {
         request_timeout: Duration::from_secs(2),

@@ -97,13 +97,13 @@ pub(crate) enum CertificateOutput {
     Leaf,
     /// The certificates that signed it, PEM.
     Chain,
-    /// Both.
+    /// The service's certificate and those that signed it, PEM.
     FullChain,
     /// The private key, PEM.
     Key,
     /// The private key and all certificates, PEM.
     Combined,
-    /// The same as PKCS#12.
+    /// The private key and all certificates, PKCS#12.
     Keystore,
     /// Certificates to trust, PEM.
     Trust,

@@ -17,7 +17,7 @@ use crate::service::FloatingAddress;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ServiceSettings {
-    /// The same on all its candidates.
+    /// All candidates of the service use this name.
     pub(crate) name: ServiceName,
     /// A service of systemd.
     pub(crate) unit: Option<String>,

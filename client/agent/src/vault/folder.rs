@@ -36,7 +36,7 @@ pub(super) struct Folder {
 /// The keys of one name.
 #[derive(Default)]
 pub(super) struct Field {
-    /// Of all layers.
+    /// The entries from all layers.
     pub(super) entries: Vec<v1::Entry>,
     /// The rank and the index of the one that applies on this node.
     chosen: Option<(usize, usize)>,

@@ -16,7 +16,7 @@ use proptest::{
 use self::readers::{Reader, Reading};
 use crate::{Dialect, FileFormat, FileWarning, Format, SettingsFile, WarningReason, plain_text};
 
-/// The same in every run.
+/// Generates the same values in every run.
 fn sample<T>(strategy: impl Strategy<Value = T>, count: usize) -> Vec<T> {
     let count = count * std::env::var_os("HOLDFAST_NIGHTLY").map_or(1, |_| 20);
     let mut runner = TestRunner::deterministic();

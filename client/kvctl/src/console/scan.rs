@@ -14,7 +14,7 @@ use maud::Markup;
 use super::view::PAGE_ROWS;
 
 pub(super) struct Scan<'a> {
-    /// In order.
+    /// The ranges to scan, in order.
     pub(super) ranges: Vec<KeyRange>,
     /// The first key to read; empty for the first page.
     pub(super) from: &'a [u8],

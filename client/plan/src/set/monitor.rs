@@ -19,7 +19,7 @@ pub struct Observation {
 pub enum Unit {
     /// It starts or stops, or has run for less than a second.
     Changing,
-    /// It runs.
+    /// The unit is running.
     Running {
         /// Names this start.
         run: u64,

@@ -13,7 +13,7 @@ use crate::{
 /// The result of building the newest files.
 #[derive(Clone, Debug)]
 pub enum Offer {
-    /// They are built.
+    /// The files were built.
     Files(Built),
     /// They cannot be built.
     Unavailable {

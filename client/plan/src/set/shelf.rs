@@ -14,7 +14,7 @@ const RECENT_STATES: usize = 5;
 /// The content of a slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stored {
-    /// Nothing.
+    /// The slot holds no files.
     #[default]
     Empty,
     /// Files that lack something which was destroyed, denied or revoked, or has left the history.

@@ -90,7 +90,7 @@ pub enum Purpose {
 /// Files that can be kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// The installed ones.
+    /// The files that are installed now.
     Installed,
     /// Those of a revision in the store's history, with the templates that have this digest.
     History(u64, Option<u64>),

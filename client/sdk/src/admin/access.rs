@@ -19,7 +19,7 @@ pub enum Renewal {
     ByValidity,
     /// Whatever its validity.
     Allowed,
-    /// Never.
+    /// The client may never renew the certificate.
     Temporary,
 }
 

@@ -84,7 +84,7 @@ pub enum EnrolmentError {
     File {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The error from the operating system.
         source: io::Error,
     },
 }

@@ -52,7 +52,7 @@ pub struct TokenInfo {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TokenState {
-    /// It can.
+    /// The token can be used.
     Valid,
     /// It has no uses left.
     Used,

@@ -21,7 +21,7 @@ struct Attempts {
 
 #[derive(Clone, Copy)]
 enum Cause {
-    /// For good.
+    /// The refusal is permanent.
     Ended,
     Expired,
     Unknown,

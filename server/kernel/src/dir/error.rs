@@ -72,7 +72,7 @@ pub enum DirError {
     Unfinished {
         /// The folder.
         path: PathBuf,
-        /// Which command.
+        /// The command that did not finish.
         maker: Maker,
     },
     /// `node.toml` is damaged or was written by another version.
@@ -80,7 +80,7 @@ pub enum DirError {
     Configuration {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The problem with the file.
         #[source]
         source: ConfigurationError,
     },
@@ -124,7 +124,7 @@ restore the folder of this node"
     Authority {
         /// The folder of keys.
         path: PathBuf,
-        /// Why.
+        /// The problem with the key or certificate.
         #[source]
         source: AuthorityError,
     },
@@ -136,7 +136,7 @@ restore the folder of this node"
     Tls {
         /// The folder of keys.
         path: PathBuf,
-        /// Why.
+        /// The error from the TLS setup.
         #[source]
         source: TlsError,
     },

@@ -41,7 +41,7 @@ pub enum NodeKeyFileError {
     Key {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The reason why the key cannot be opened.
         source: NodeKeyError,
     },
     /// The passphrase or credential is missing.
@@ -70,7 +70,7 @@ pub enum NodeKeyFileError {
     Source {
         /// The source.
         what: String,
-        /// Why.
+        /// The error of the read.
         source: io::Error,
     },
 }

@@ -17,7 +17,7 @@ use crate::context::{
 pub struct Expiring {
     /// Milliseconds since 1970.
     pub at: u64,
-    /// Whose it is.
+    /// Names the certificate in messages.
     pub what: String,
     /// How it is renewed.
     pub command: String,

@@ -100,7 +100,7 @@ pub enum TlsError {
     /// A certificate that cannot be read.
     #[error("{file} is not a certificate in PEM: {problem}")]
     Unreadable {
-        /// Which file.
+        /// The name of the unreadable file.
         file: &'static str,
         /// What is wrong with it.
         problem: String,
@@ -114,7 +114,7 @@ pub enum TlsError {
     /// The certificate of another node.
     #[error("node.crt is for {found}, not for {expected}; restore the certificate of this node")]
     Stranger {
-        /// Whom it names.
+        /// The node that the certificate names.
         found: String,
         /// Whom it should name.
         expected: String,

@@ -31,7 +31,7 @@ impl Summary {
         self.lines().iter().all(|line| line.passed)
     }
 
-    /// Prints it.
+    /// Prints the summary.
     pub(super) fn print(&self) {
         let bold = Style::new().bold();
         anstream::println!("\n{bold}Results{bold:#}\n");

@@ -39,7 +39,7 @@ pub enum ClusterError {
         "port {port} is in use, perhaps by another cluster; choose other ports with --base-port"
     )]
     Port {
-        /// Which one.
+        /// The port that is in use.
         port: u16,
         /// What the system said.
         #[source]
@@ -63,16 +63,16 @@ pub enum ClusterError {
     /// A process could not be started.
     #[error("node {name} could not be started")]
     Spawn {
-        /// Which one.
+        /// The node's name.
         name: String,
-        /// Why.
+        /// The error from the operating system.
         #[source]
         source: io::Error,
     },
     /// A node exited during its start.
     #[error("node {name} did not start ({how}); its log ends: {last_words}")]
     Ended {
-        /// Which one.
+        /// The node's name.
         name: String,
         /// The exit status.
         how: String,

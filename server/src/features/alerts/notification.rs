@@ -144,7 +144,7 @@ impl From<&Finding> for Alert {
     }
 }
 
-/// To the second.
+/// Formats a time in whole seconds.
 pub(super) fn rfc3339(at_ms: u64) -> String {
     let at = jiff::Timestamp::from_second((at_ms / 1_000) as i64);
     at.unwrap_or_default().to_string()

@@ -85,7 +85,7 @@ pub enum IdentityChange {
     Wait(v1::WaitingMachine),
     /// Admits the machine that waits for this identity with this key.
     Admit(Arc<str>, u64),
-    /// Rejects it.
+    /// Rejects the machine that waits for this identity with this key.
     Reject(Arc<str>, u64),
 }
 

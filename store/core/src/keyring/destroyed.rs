@@ -14,7 +14,7 @@ impl State {
         self.destroyed_secrets_in(&KeyRange::all())
     }
 
-    /// The same for a range.
+    /// Like [`Self::destroyed_secrets`], but only for the keys in `range`.
     pub fn destroyed_secrets_in(&self, range: &KeyRange) -> Vec<VersionId> {
         let is_open = |key: &[u8], revision: Revision| self.wrap(key, revision).is_some();
         let older = self.keys.older_range(range);

@@ -70,7 +70,7 @@ impl AppName {
         prefix.strip_prefix(Self::FOLDER)?.parse().ok()
     }
 
-    /// As text.
+    /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

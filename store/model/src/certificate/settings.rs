@@ -116,7 +116,7 @@ pub struct Template {
     /// The fields of the first format.
     #[serde(flatten)]
     pub settings: CertificateSettings,
-    /// The later ones.
+    /// The fields that were added after the first format.
     #[serde(flatten)]
     pub profile: CertificateProfile,
 }

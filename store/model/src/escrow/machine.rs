@@ -38,7 +38,7 @@ pub struct Listed<'a> {
 /// What the cluster knows about a machine besides its keys. By default, nothing.
 #[derive(Clone, Debug, Default)]
 pub struct Facts {
-    /// The present.
+    /// The current point in the cluster's history.
     pub now: Heard,
     /// What was heard before this point may be outdated, because history was lost.
     pub lost: Heard,

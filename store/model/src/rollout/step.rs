@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 #[serde(into = "String", try_from = "String")]
 #[non_exhaustive]
 pub enum RolloutStep {
-    /// This many.
+    /// A fixed number of instances.
     Instances(u32),
     /// This share, in percent.
     Percent(u8),

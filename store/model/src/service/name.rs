@@ -27,7 +27,7 @@ pub enum Part<'a> {
 }
 
 impl ServiceName {
-    /// As text.
+    /// Returns the name as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }

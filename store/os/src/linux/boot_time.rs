@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub struct BootTime(u64);
 
 impl BootTime {
-    /// The present.
+    /// Reads the clock.
     pub fn now() -> Self {
         let now = clock_gettime(ClockId::Boottime);
         Self(now.tv_sec.unsigned_abs() * 1_000 + now.tv_nsec.unsigned_abs() / 1_000_000)
@@ -29,7 +29,7 @@ impl BootTime {
         self <= Self::now()
     }
 
-    /// Waits until then.
+    /// Waits until this time has passed.
     pub async fn reached(self) {
         while !self.has_passed() {
             tokio::time::sleep(self.remaining().min(MAX_SLEEP)).await;

@@ -69,7 +69,7 @@ pub fn unbuffered_stdin() -> io::Result<Box<dyn Read>> {
     })
 }
 
-/// The same for standard output.
+/// Standard output without the buffer of the standard library, unless it is a console.
 pub fn unbuffered_stdout() -> io::Result<Box<dyn Write>> {
     Ok(if io::stdout().is_terminal() {
         Box::new(io::stdout())

@@ -50,7 +50,7 @@ impl StopSignals {
         })
     }
 
-    /// The same.
+    /// Equals [`Self::listen`] on Windows.
     pub fn listen_in_terminal() -> io::Result<Self> {
         Self::listen()
     }
@@ -91,13 +91,13 @@ impl ForwardedSignals {
         Signal::TERM
     }
 
-    /// The same.
+    /// Equals [`Self::next`], because every signal on Windows is a request to stop.
     pub async fn next_stop(&mut self) -> Signal {
         self.next().await
     }
 }
 
-/// All are.
+/// Every signal on Windows is a request to stop.
 pub fn is_stop_request(_: Signal) -> bool {
     true
 }

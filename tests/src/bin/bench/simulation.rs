@@ -15,7 +15,7 @@ use tokio::sync::Mutex;
 
 struct Machine {
     name: String,
-    /// Of its secret.
+    /// The id of the machine's secret.
     id: String,
     client: Client,
     reporter: Reporter,

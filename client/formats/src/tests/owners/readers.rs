@@ -19,7 +19,7 @@ pub(super) enum Reader {
     Php,
     Mysql,
     Samba,
-    /// With the format.
+    /// Holds the name of the format to read.
     Python(&'static str),
     Java,
     /// With the folder in which it was built.

@@ -152,7 +152,7 @@ pub(crate) enum Candidacy {
 }
 
 impl Candidacy {
-    /// Also says why.
+    /// Returns the node's candidacy and the reason for it.
     pub(crate) fn of(service: &Service, node: &str) -> (Self, String) {
         let (readiness, failure) = (service.readiness(node), service.state.failed.get(node));
         match (service.obstacle(node), failure) {

@@ -34,7 +34,7 @@ pub(super) struct Fallback {
 
 /// Which state the service should get.
 pub(super) enum Switch {
-    /// With the reason.
+    /// The last good state, and the error that caused the fallback.
     ToLastGood(MirrorSnapshot, ConfigError),
     ToNewest,
 }

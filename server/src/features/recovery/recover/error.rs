@@ -56,7 +56,7 @@ pub enum RecoverError {
          that cluster with a new token or with `Embedded::cluster`"
     )]
     AlreadyRecovered {
-        /// Where.
+        /// The node on which the cluster was recovered.
         node: String,
         /// When, for people.
         at: String,

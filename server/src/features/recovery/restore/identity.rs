@@ -23,7 +23,7 @@ pub(crate) struct KeepIdentity {
     pub(crate) lock_delay: Option<Duration>,
 }
 
-/// The same after its checks.
+/// A [`KeepIdentity`] that has passed its checks.
 pub(super) struct Kept {
     earlier: v1::Generation,
     /// Clients may already have certificates of this CA.
