@@ -16,6 +16,7 @@ impl Release {
         let folders = entries.flatten().filter(|entry| entry.path().is_dir());
         let all: Vec<_> = folders
             .map(|entry| Self(entry.file_name().to_string_lossy().into_owned()))
+            .filter(|release| release.0 != PRERELEASE)
             .collect();
         assert!(!all.is_empty(), "tests/releases has no release");
         all
@@ -43,3 +44,10 @@ impl Release {
 pub fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("releases")
 }
+
+/// The folder with the data of versions before the first release. Their programs are never built.
+pub fn prerelease_folder() -> PathBuf {
+    folder().join(PRERELEASE)
+}
+
+const PRERELEASE: &str = "prerelease";

@@ -1,19 +1,20 @@
 //! Data folders of earlier versions can be opened.
 //!
-//! `tests/golden/VERSION` contains the log and the snapshot of a node of that version after a clean stop, and the
-//! expected content in `expected.json`. The version history is rebuilt from them. It is older than the first release;
-//! the data of releases is in `tests/releases`.
+//! The data is in `tests/releases/prerelease`; `tests/releases/README.md` describes its files.
 
 use std::{
     collections::BTreeMap,
     fs,
-    path::{Path, PathBuf},
+    path::Path,
     process::Command,
     time::{Duration, SystemTime},
 };
 
 use holdfast_client::{Client, Context, HistoryOptions, KeyRange, RangeOptions, Revision, Value};
-use holdfast_tests::harness::{Folder, Process, binaries, cluster::succeed, ports, wait};
+use holdfast_tests::{
+    harness::{Folder, Process, binaries, cluster::succeed, ports, wait},
+    releases,
+};
 use serde::Deserialize;
 
 /// The content of the node.
@@ -32,10 +33,6 @@ const WRITTEN_AT: &str = "written_at";
 
 fn now_seconds() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() as i64
-}
-
-fn golden() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden")
 }
 
 async fn look(client: &Client) -> Expected {
@@ -89,12 +86,12 @@ async fn look(client: &Client) -> Expected {
 )]
 async fn data_of_earlier_versions_loads_with_values_and_history() {
     let mut count = 0;
-    for version in fs::read_dir(golden()).unwrap() {
+    for version in fs::read_dir(releases::prerelease_folder()).unwrap() {
         let version = version.unwrap().path();
         loads(&version).await;
         count += 1;
     }
-    assert!(count > 0, "there is no golden folder");
+    assert!(count > 0, "there is no prerelease folder");
 }
 
 /// Opens the data with new certificates, because the old ones have expired.

@@ -1,14 +1,13 @@
 //! Backups of earlier versions can be restored.
 //!
-//! Each folder of `tests/golden_backups` has a backup, enough shares and the CA certificate. It is older than the
-//! first release; the backups of releases are in `tests/releases`.
+//! The data is in `tests/releases/prerelease`; `tests/releases/README.md` describes its files.
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
+use std::fs;
+
+use holdfast_tests::{
+    harness::{Cluster, ClusterOptions, program::kvctl, wait},
+    releases,
 };
-
-use holdfast_tests::harness::{Cluster, ClusterOptions, program::kvctl, wait};
 
 use super::{TIMEOUT, kvctl_json, text};
 
@@ -17,10 +16,6 @@ const SHARES: &str = "shares.txt";
 const AUTHORITY: &str = "ca.crt";
 /// What `etcdctl snapshot save` received from versions without backups for it.
 const ETCD_SNAPSHOT: &str = "etcd.snapshot";
-
-fn golden() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("golden_backups")
-}
 
 async fn of_one() -> Cluster {
     let options = ClusterOptions {
@@ -34,7 +29,7 @@ async fn of_one() -> Cluster {
 async fn backups_of_earlier_versions_are_restored_with_history_and_secrets() {
     let mut cluster = of_one().await;
     let mut count = 0;
-    for version in fs::read_dir(golden()).unwrap() {
+    for version in fs::read_dir(releases::prerelease_folder()).unwrap() {
         let version = version.unwrap().path();
         let file = |name| text(&version.join(name)).to_owned();
         let (from, shares, authority) = (file(FILE), file(SHARES), file(AUTHORITY));
@@ -66,5 +61,5 @@ async fn backups_of_earlier_versions_are_restored_with_history_and_secrets() {
         }
         count += 1;
     }
-    assert!(count > 0, "there is no golden backup");
+    assert!(count > 0, "there is no prerelease backup");
 }
