@@ -1,6 +1,6 @@
 """Opens what store/seal writes, from docs/internals/formats/seal.md alone.
 
-Reads one JSON object on standard input (bytes as hex), writes one to standard output; see tests/openers.rs
+Reads one JSON object on standard input (bytes as hex), writes one to standard output; see sealed_format.rs
 for what is in them. Anything that does not open ends it with a message and status 1. Needs `cryptography` and
 PyNaCl (`nacl`).
 """
