@@ -1,4 +1,5 @@
-//! Reads the rejection from the record of an earlier release. Its kept files need no migration, and none counts as proven.
+//! Reads the rejection and the edits that are set aside from the record of an earlier release. Its kept files need no migration,
+//! and none counts as proven.
 
 use holdfast_plan::set::{Case, Digest, Search, Symptom};
 use serde::Deserialize;
@@ -15,8 +16,16 @@ struct Released {
 }
 
 #[derive(Default, Deserialize)]
+#[serde(default)]
 struct Memory {
     rejection: Option<Rejection>,
+    edits: Edits,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Edits {
+    are_aside: bool,
 }
 
 #[derive(Deserialize)]
@@ -32,6 +41,9 @@ struct Rejection {
 /// `record` was read from `text`. If the agent had not gone back yet, the next failure begins a search.
 pub(super) fn migrate(mut record: Record, text: &[u8]) -> Record {
     let released: Released = serde_json::from_slice(text).unwrap_or_default();
+    if released.memory.edits.are_aside {
+        record.memory.edits.returning = record.aside.keys().cloned().collect();
+    }
     let installed = record
         .installed
         .as_ref()
@@ -59,6 +71,18 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn edits_that_are_set_aside_still_return() {
+        for are_aside in [true, false] {
+            let memory = json!({ "edits": { "are_aside": are_aside } });
+            let text =
+                json!({ "format": 1, "serial": 3, "aside": { "/etc/a": null }, "memory": memory })
+                    .to_string();
+            let memory = migrate(serde_json::from_str(&text).unwrap(), text.as_bytes()).memory;
+            assert_eq!(memory.edits.returning.contains("/etc/a"), are_aside);
+        }
+    }
 
     #[test]
     fn rejected_files_stay_rejected() {
