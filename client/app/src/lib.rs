@@ -36,7 +36,10 @@ mod trial;
 pub mod unit;
 pub mod windows_path;
 
-pub use holdfast_model::app::{AppName, Definition, digest, is_socket};
+pub use holdfast_model::{
+    app::{AppName, Definition, digest, is_socket},
+    condition::SEARCH_ITEM,
+};
 
 pub use self::{
     attachment::{AppSettings, Attachment, IS_ACTIVE, KeyReader, Launch, RELOAD_OR_RESTART},
@@ -47,7 +50,7 @@ pub use self::{
     nodes::Node,
     publication::{Listener, Outcome, Progress, Publication, Published},
     report::{
-        CONFLICT_ITEM, LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, SEARCH_ITEM, UNPROVEN_ITEM,
+        CONFLICT_ITEM, LOADED_ITEM, Loaded, NOTE_ITEM, SAVING_ITEM, UNPROVEN_ITEM,
         other_definition_note,
     },
     scan::{Contents, Scan, scan},

@@ -10,8 +10,6 @@ pub const LOADED_ITEM: &str = "loaded";
 pub const UNPROVEN_ITEM: &str = "unproven";
 /// The service has saved a change that is not published yet.
 pub const SAVING_ITEM: &str = "saving";
-/// The report says "rejected", but a search has yet to decide that. The nodes read this, too.
-pub const SEARCH_ITEM: &str = "search";
 /// Its result is when the newest unresolved conflict arose, in milliseconds since the Unix epoch.
 pub const CONFLICT_ITEM: &str = "conflict";
 

@@ -11,6 +11,7 @@ use holdfast_kernel::{
 use holdfast_model::{
     app::AppName,
     certificate::{self, CertificateName},
+    condition::SEARCH_ITEM,
     escrow,
     finding::Severity::{Critical, Warning},
 };
@@ -161,7 +162,7 @@ fn is_searching(report: &v1::FleetReport) -> bool {
     report
         .items
         .iter()
-        .any(|item| item.name == "search" && !item.result.is_empty())
+        .any(|item| item.name == SEARCH_ITEM && !item.result.is_empty())
 }
 
 /// The ids and descriptions of what is wrong with one instance.

@@ -10,6 +10,8 @@ use crate::{
 
 /// The name of the item in the last report of an agent that stops. With failover, the end of its lease says that.
 pub const STOPPED_ITEM: &str = "stopped";
+/// The name of the item in a report that says "rejected" while a search has yet to decide that.
+pub const SEARCH_ITEM: &str = "search";
 
 /// A node that has attached an app.
 #[derive(Clone, Debug, PartialEq, Eq)]
