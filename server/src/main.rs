@@ -10,5 +10,5 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     holdfast_model::version::set_commit(option_env!("HOLDFAST_COMMIT"));
-    Arguments::parse().execute()
+    holdfast_os::run_main(|| Arguments::parse().execute())
 }

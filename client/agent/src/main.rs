@@ -9,7 +9,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     holdfast_model::version::set_commit(option_env!("HOLDFAST_COMMIT"));
-    holdfast_os::with_main_stack(run)
+    holdfast_os::run_main(run)
 }
 
 fn run() -> ExitCode {

@@ -8,7 +8,8 @@
 //! | [`FolderWatcher`] | learn of changes in folders, and which files are still being written |
 //! | [`Owner`], [`Access`], [`modes`] | look up users, and set owners and modes |
 //! | [`ProcessGroup`] | run a program with a time limit, and end its children with it |
-//! | [`WrappedCommand`], [`ForwardedSignals`], [`OrphanReaper`] | run a command that gets the terminal and the signals of this process |
+//! | [`WrappedCommand`], [`ForwardedSignals`] | run a command that gets the terminal and the signals of this process |
+//! | [`run_main`] | reap orphans as the first process of a container |
 //! | [`Process`] | send a signal to a process that is not a child |
 //! | [`Family`] | find and end all descendants of a process |
 //! | [`StopSignals`], [`ReloadSignal`] | learn that this process is asked to stop, or to reload |

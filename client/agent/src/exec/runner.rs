@@ -11,7 +11,7 @@
 use std::{ffi::OsString, pin::pin, process::ExitStatus, sync::Arc, time::Duration};
 
 use holdfast_client::last_good::Trial;
-use holdfast_os::{ForwardedSignals, OrphanReaper, Signal, WrappedCommand, is_stop_request};
+use holdfast_os::{ForwardedSignals, Signal, WrappedCommand, is_stop_request};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::{Instant, sleep_until},
@@ -61,7 +61,6 @@ impl CommandRunner {
         mut signals: ForwardedSignals,
         running_environment: watch::Sender<RunningEnvironment>,
     ) -> Result<u8, CommandError> {
-        let mut reaper = OrphanReaper::listen();
         loop {
             let environment = Arc::clone(&state.borrow_and_update().environment);
             let running = child::start(&self.command, &environment)?;
@@ -77,7 +76,7 @@ impl CommandRunner {
                 on_trial_since: Some(Instant::now()),
             };
             match run
-                .wait(&mut state, &mut signals, &mut reaper, &running_environment)
+                .wait(&mut state, &mut signals, &running_environment)
                 .await?
             {
                 Some(code) => return Ok(code),
@@ -117,15 +116,12 @@ impl CommandRun<'_> {
         mut self,
         state: &mut watch::Receiver<EnvironmentState>,
         signals: &mut ForwardedSignals,
-        reaper: &mut OrphanReaper,
         running_environment: &watch::Sender<RunningEnvironment>,
     ) -> Result<Option<u8>, CommandError> {
         let status = loop {
-            let own = self.running.pid();
             tokio::select! {
                 status = self.running.wait() => break status,
-                () = reaper.reap(own) => {}
-                signal = signals.next() => self.forward(signal),
+                (signal, is_from_terminal) = signals.next() => self.forward(signal, is_from_terminal),
                 () = until(self.kill_at) => {
                     tracing::warn!("the command did not exit in time; killing it");
                     self.running.kill_all();
@@ -190,8 +186,10 @@ impl CommandRun<'_> {
             && answered.await == Ok(true)
     }
 
-    fn forward(&mut self, signal: Signal) {
-        self.running.forward(signal);
+    fn forward(&mut self, signal: Signal, is_from_terminal: bool) {
+        if !is_from_terminal {
+            self.running.forward(signal);
+        }
         if !is_stop_request(signal) {
             return;
         }
@@ -274,12 +272,13 @@ impl CommandRun<'_> {
     ) -> Option<u8> {
         let mut children = pin!(self.running.wait_for_children(self.deadline()));
         tokio::select! {
-            () = &mut children => None,
+            biased;
             _ = signals.next_stop() => {
                 // The child processes still have their grace period.
                 children.await;
                 Some(exit_code(status))
             }
+            () = &mut children => None,
         }
     }
 }

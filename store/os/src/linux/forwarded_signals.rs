@@ -1,45 +1,46 @@
 //! The signals that are forwarded to a [wrapped command](super::WrappedCommand).
 
-use std::{future::poll_fn, io, task::Poll};
+use std::{io, thread};
 
+use nix::libc::SI_KERNEL;
 use rustix::process::Signal;
-use tokio::signal::unix::{self, SignalKind};
+use signal_hook::iterator::{SignalsInfo, exfiltrator::WithRawSiginfo};
+use tokio::sync::mpsc;
 
 /// Receives the forwarded signals.
-pub struct ForwardedSignals(Vec<(Signal, unix::Signal)>);
+pub struct ForwardedSignals(mpsc::UnboundedReceiver<(Signal, bool)>);
 
 impl ForwardedSignals {
     /// Installs the handlers, so that the signals no longer end this process. Signals that were ignored at the
     /// start, as under `nohup`, stay ignored, also by the command.
     pub fn listen() -> io::Result<Self> {
         let ignored = ignored();
-        let handled = FORWARDED
-            .into_iter()
-            .filter(|signal| ignored & (1 << (signal.as_raw() - 1)) == 0)
-            .map(|signal| {
-                let stream = unix::signal(SignalKind::from_raw(signal.as_raw()))?;
-                Ok((signal, stream))
-            });
-        Ok(Self(handled.collect::<io::Result<_>>()?))
+        let numbers = FORWARDED.into_iter().map(Signal::as_raw);
+        let handled = numbers.filter(|number| ignored & (1 << (number - 1)) == 0);
+        let mut arrivals = SignalsInfo::<WithRawSiginfo>::new(handled)?;
+        let (sender, receiver) = mpsc::unbounded_channel();
+        thread::Builder::new().spawn(move || {
+            for arrival in arrivals.forever() {
+                let signal =
+                    Signal::from_named_raw(arrival.si_signo).expect("it is a forwarded one");
+                // After a hangup, the kernel signals only the leader of the session.
+                let is_from_terminal = arrival.si_code == SI_KERNEL && signal != Signal::HUP;
+                // Fails only while this process ends.
+                let _ = sender.send((signal, is_from_terminal));
+            }
+        })?;
+        Ok(Self(receiver))
     }
 
-    /// Waits for the next signal.
-    pub async fn next(&mut self) -> Signal {
-        poll_fn(|context| {
-            for (signal, stream) in &mut self.0 {
-                if stream.poll_recv(context).is_ready() {
-                    return Poll::Ready(*signal);
-                }
-            }
-            Poll::Pending
-        })
-        .await
+    /// Waits for the next signal. Also returns whether the terminal has sent it, and so the command has it already.
+    pub async fn next(&mut self) -> (Signal, bool) {
+        self.0.recv().await.expect("the thread never ends")
     }
 
     /// Waits for the next signal that asks to stop.
     pub async fn next_stop(&mut self) -> Signal {
         loop {
-            let signal = self.next().await;
+            let (signal, _) = self.next().await;
             if is_stop_request(signal) {
                 return signal;
             }

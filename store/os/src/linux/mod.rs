@@ -35,7 +35,7 @@ pub use self::{
     forwarded_signals::{ForwardedSignals, is_stop_request},
     owner::{AccountId, is_administrator, is_private_to, is_trusted_user},
     process::{Process, Stat},
-    reaper::OrphanReaper,
+    reaper::run_main,
     signals::{ReloadSignal, StopSignals},
     wrapped_command::WrappedCommand,
 };
@@ -92,11 +92,6 @@ pub fn command(program: &str, arguments: &[String]) -> Command {
     let mut command = Command::new(program);
     command.args(arguments);
     command
-}
-
-/// Runs the `main` function of a program. Its stack has the size that the user has set.
-pub fn with_main_stack<T>(main: fn() -> T) -> T {
-    main()
 }
 
 /// The number of the signal that ended a program.

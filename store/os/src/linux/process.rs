@@ -23,7 +23,6 @@ pub struct Stat {
     /// The id of its process group.
     pub group: i32,
     pub(super) has_terminal: bool,
-    foreground_group: i32,
     threads: u32,
     pub(super) started: u64,
 }
@@ -76,7 +75,6 @@ impl Stat {
             parent: fields.get(1)?.parse().ok()?,
             group: fields.get(2)?.parse().ok()?,
             has_terminal: *fields.get(4)? != "0",
-            foreground_group: fields.get(5)?.parse().ok()?,
             threads: fields.get(17)?.parse().ok()?,
             started: fields.get(19)?.parse().ok()?,
         })
@@ -85,10 +83,5 @@ impl Stat {
     /// A process whose first thread has ended looks like a zombie.
     pub(super) fn is_alive(&self) -> bool {
         !self.is_zombie || self.threads > 1
-    }
-
-    /// Whether keyboard input and signals go to its group.
-    pub(super) fn is_in_foreground(&self) -> bool {
-        self.has_terminal && self.group == self.foreground_group
     }
 }

@@ -1,38 +1,38 @@
 //! Reaps orphaned processes.
 //!
-//! Orphans in a container become children of its first process. If that is this one, it must wait for them, or
-//! they remain as zombies.
+//! Orphans in a container become children of the first thread of its first process, and remain as zombies until that waits for
+//! them. So the program runs in another thread, and the first one cannot take the exit code of a child that the program awaits.
 
-use rustix::process::{Pid, WaitOptions, getpid, waitpid};
-use tokio::signal::unix::{self, SignalKind};
+use std::{panic, thread};
 
-use super::family::children;
+use rustix::process::{WaitOptions, getpid, wait};
+use signal_hook::{consts::SIGCHLD, iterator::Signals};
 
-/// Reaps orphans if this is the first process; otherwise does nothing.
-pub struct OrphanReaper(Option<unix::Signal>);
-
-impl OrphanReaper {
-    /// Starts to notice children that end.
-    pub fn listen() -> Self {
-        let is_first = getpid().is_init();
-        let ended = is_first.then(|| unix::signal(SignalKind::child()).ok());
-        Self(ended.flatten())
+/// Runs the `main` function of a program. As process 1, it reaps orphans meanwhile.
+pub fn run_main<T: Send + 'static>(main: fn() -> T) -> T {
+    if !getpid().is_init() {
+        return main();
     }
-
-    /// Reaps orphans as they exit. `own` is excluded, because the caller waits for it.
-    pub async fn reap(&mut self, own: Option<Pid>) {
-        let Some(ended) = &mut self.0 else {
-            return std::future::pending().await;
-        };
-        while ended.recv().await.is_some() {
-            let all = children(getpid().as_raw_pid()).into_iter();
-            for child in all
-                .filter_map(Pid::from_raw)
-                .filter(|child| Some(*child) != own)
-            {
-                // Returns at once if the process is still running.
-                let _ = waitpid(Some(child), WaitOptions::NOHANG);
-            }
-        }
+    let mut ended = Signals::new([SIGCHLD]).expect("a new process can open a pipe");
+    let handle = ended.handle();
+    let program = thread::Builder::new()
+        .stack_size(STACK_BYTES)
+        .spawn(move || {
+            let result = panic::catch_unwind(main);
+            handle.close();
+            result
+        });
+    let program = program.expect("a new process can start a thread");
+    for _ in ended.forever() {
+        while let Ok(Some(_)) = wait(WaitOptions::NOHANG | OF_THIS_THREAD) {}
+    }
+    match program.join() {
+        Ok(Ok(result)) => result,
+        Ok(Err(payload)) | Err(payload) => panic::resume_unwind(payload),
     }
 }
+
+/// `__WNOTHREAD` of `wait(2)`.
+const OF_THIS_THREAD: WaitOptions = WaitOptions::from_bits_retain(0x2000_0000);
+/// What the first thread usually has.
+const STACK_BYTES: usize = 8 << 20;

@@ -44,7 +44,7 @@ pub use self::{
     marker::Marker,
     owner::{AccountId, ForeignOwner, is_administrator, is_private_to, is_trusted_user},
     signals::{ForwardedSignals, ReloadSignal, Signal, StopSignals, is_stop_request},
-    wrapped_command::{OrphanReaper, WrappedCommand},
+    wrapped_command::WrappedCommand,
 };
 
 /// The name of this machine. In a failover cluster, `COMPUTERNAME` may be that of a role instead.
@@ -117,7 +117,7 @@ pub fn command(program: &str, arguments: &[String]) -> Command {
 }
 
 /// Runs the `main` function of a program with a stack as large as on Linux. The first thread has only 1 or 2 MiB.
-pub fn with_main_stack<T: Send>(main: impl FnOnce() -> T + Send) -> T {
+pub fn run_main<T: Send>(main: impl FnOnce() -> T + Send) -> T {
     std::thread::scope(|scope| {
         let builder = std::thread::Builder::new().stack_size(8 << 20);
         let thread = builder.spawn_scoped(scope, main);

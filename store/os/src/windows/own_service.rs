@@ -42,7 +42,7 @@ extern "system" fn serve(_count: u32, _arguments: *mut *mut u16) {
     };
     STATUS.get_or_init(|| status);
     report(ServiceState::Running, 0);
-    report(ServiceState::Stopped, super::with_main_stack(main));
+    report(ServiceState::Stopped, super::run_main(main));
 }
 
 fn handle(control: ServiceControl) -> ServiceControlHandlerResult {

@@ -85,15 +85,15 @@ impl ForwardedSignals {
         StopSignals::listen().map(Self)
     }
 
-    /// Waits for the next request to stop.
-    pub async fn next(&mut self) -> Signal {
-        self.0.received().await;
-        Signal::TERM
+    /// Waits for the next request to stop. The command has a group of its own, so the console has never sent it there.
+    pub async fn next(&mut self) -> (Signal, bool) {
+        (self.next_stop().await, false)
     }
 
-    /// Equals [`Self::next`], because every signal on Windows is a request to stop.
+    /// Waits for the next request to stop.
     pub async fn next_stop(&mut self) -> Signal {
-        self.next().await
+        self.0.received().await;
+        Signal::TERM
     }
 }
 

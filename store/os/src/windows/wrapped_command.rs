@@ -15,18 +15,10 @@ pub struct WrappedCommand {
     group: Group,
 }
 
-/// Has nothing to do: Windows has no zombies.
-pub struct OrphanReaper;
-
 impl WrappedCommand {
     /// Starts the command.
     pub fn spawn(command: &mut Command) -> io::Result<Self> {
         Group::spawn(command).map(|(child, group)| Self { child, group })
-    }
-
-    /// The process id; `None` after the command has ended.
-    pub fn pid(&self) -> Option<u32> {
-        self.child.id()
     }
 
     /// Waits for the command to exit.
@@ -57,18 +49,6 @@ impl WrappedCommand {
             sleep(POLL_INTERVAL).await;
         }
         self.kill_all();
-    }
-}
-
-impl OrphanReaper {
-    /// Does nothing.
-    pub fn listen() -> Self {
-        Self
-    }
-
-    /// Never returns.
-    pub async fn reap(&mut self, _own: Option<u32>) {
-        std::future::pending().await
     }
 }
 
