@@ -98,8 +98,8 @@ impl Embedded {
         self
     }
 
-    /// Where the replica listens for the others and for clients, `HOST:PORT`. Default: `127.0.0.1:7101`, which only others
-    /// on this machine reach.
+    /// Where the replica listens for the others and for clients, `HOST:PORT`. Default: all interfaces with the port of
+    /// [`Embedded::advertise`], or else `127.0.0.1:7101`, which only others on this machine reach.
     pub fn listen(mut self, address: impl Into<String>) -> Self {
         self.listen = Some(address.into());
         self
@@ -216,12 +216,13 @@ impl Embedded {
         }
     }
 
-    fn listen_address(&self) -> &str {
-        self.listen.as_deref().unwrap_or("127.0.0.1:7101")
+    fn listen_address(&self) -> String {
+        crate::listen::chosen(self.listen.as_deref(), self.advertise.as_deref())
     }
 
     fn own_address(&self) -> &str {
-        self.advertise.as_deref().unwrap_or(self.listen_address())
+        let given = self.advertise.as_deref().or(self.listen.as_deref());
+        given.unwrap_or(crate::listen::DEFAULT)
     }
 
     fn list(&self) -> Result<Option<ReplicaList>, BootstrapError> {
@@ -274,7 +275,7 @@ impl Embedded {
             dir: self.dir.clone(),
             name: self.node_name()?,
             cluster_name: cluster.to_owned(),
-            listen: self.listen_address().to_owned(),
+            listen: self.listen_address(),
             advertise: self.advertise.clone(),
             http: None,
             etcd: self.etcd.clone(),
@@ -290,7 +291,7 @@ impl Embedded {
         Ok(JoinOptions {
             dir: self.dir.clone(),
             name: self.node_name()?,
-            listen: self.listen_address().to_owned(),
+            listen: self.listen_address(),
             advertise: self.advertise.clone(),
             http: None,
             etcd: self.etcd.clone(),

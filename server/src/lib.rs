@@ -36,6 +36,7 @@ mod api;
 #[cfg(feature = "programs")]
 mod cli;
 mod features;
+mod listen;
 mod setup;
 
 #[cfg(feature = "programs")]

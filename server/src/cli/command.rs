@@ -196,7 +196,8 @@ struct NewDir {
 
 #[derive(Debug, Args)]
 struct Addresses {
-    /// Address for clients and peers, if it differs from the one to listen on
+    /// Address for clients and peers, if it differs from the one to listen on. Without --listen, the node then listens on all
+    /// interfaces, with this port
     #[arg(long, value_name = "HOST:PORT", value_parser = reachable)]
     advertise: Option<String>,
     /// Serve /metrics, /healthz and /readyz here, over plain HTTP
@@ -209,6 +210,13 @@ struct Addresses {
     /// or systemd (a credential named holdfast-node-key)
     #[arg(long, value_name = "HOW", default_value = "file", value_parser = protector)]
     key_protector: Protector,
+}
+
+impl Addresses {
+    /// The address to listen on, if `--listen` has this value.
+    fn listen(&self, given: Option<&str>) -> String {
+        crate::listen::chosen(given, self.advertise.as_deref())
+    }
 }
 
 impl Arguments {

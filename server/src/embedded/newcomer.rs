@@ -49,7 +49,7 @@ pub(super) async fn arrive(
     stage: Stage,
 ) -> Result<Arrived, EmbeddedError> {
     replica.node_name()?;
-    let (listener, _) = bind(replica.listen_address()).await?;
+    let (listener, _) = bind(&replica.listen_address()).await?;
     let (stage, current) = watch::channel(stage);
     let greeter = Greeter {
         list: list.clone(),

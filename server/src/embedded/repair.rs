@@ -50,7 +50,7 @@ impl Embedded {
             from: backup.into(),
             dir: self.dir.clone(),
             name: self.node_name()?,
-            listen: self.listen_address().to_owned(),
+            listen: self.listen_address(),
             advertise: self.advertise.clone(),
             http: None,
             etcd: self.etcd.clone(),

@@ -122,7 +122,7 @@ fn follow_address(replica: &Embedded, dir: &mut NodeDir) -> Result<(), EmbeddedE
     }
     tracing::warn!("this replica moves from {} to {address}", stored.advertise);
     let moved = BTreeMap::from([(stored.name, address)]);
-    Ok(dir.move_to(&moved, Some(replica.listen_address()))?)
+    Ok(dir.move_to(&moved, Some(&replica.listen_address()))?)
 }
 
 async fn sees_other_cluster(list: &ReplicaList, dir: &NodeDir) -> bool {

@@ -52,9 +52,9 @@ pub(super) struct RestoreArguments {
     name: NodeName,
     #[command(flatten)]
     key: BackupKey,
-    /// Address to listen on for clients and peers
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:7101", value_parser = address)]
-    listen: String,
+    /// Address to listen on for clients and peers [default: 127.0.0.1:7101]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    listen: Option<String>,
     #[command(flatten)]
     addresses: Addresses,
     /// Keep the cluster's id and CA, so that clients continue with their files. Its other nodes stop for good when
@@ -100,7 +100,7 @@ impl RestoreArguments {
             from: self.from,
             dir: self.dir.path,
             name: self.name,
-            listen: self.listen,
+            listen: self.addresses.listen(self.listen.as_deref()),
             advertise: self.addresses.advertise,
             http: self.addresses.http,
             etcd: self.addresses.etcd_listen,

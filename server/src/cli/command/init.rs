@@ -56,7 +56,7 @@ impl InitArguments {
             return self.init_and_start();
         }
         let name = self.name.clone().map_or_else(|| "n1".parse(), Ok)?;
-        let listen = self.listen.as_deref().unwrap_or("127.0.0.1:7101");
+        let listen = &self.addresses.listen(self.listen.as_deref());
         let owner = AsOwner::of_new(&self.dir.path)?;
         let dir = self.init(&owner, &name, listen, self.addresses.advertise.as_ref())?;
         anstream::println!();

@@ -31,7 +31,7 @@ pub(super) struct JoinArguments {
     token: JoinToken,
     /// Address to listen on for clients and peers [default with --start: the address from which this machine
     /// reaches the cluster, with the cluster's port]
-    #[arg(long, value_name = "HOST:PORT", value_parser = address, required_unless_present = "start")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address, required_unless_present_any = ["start", "advertise"])]
     listen: Option<String>,
     #[command(flatten)]
     addresses: Addresses,
@@ -41,9 +41,10 @@ pub(super) struct JoinArguments {
 
 impl JoinArguments {
     pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
-        let (Some(name), Some(listen), false) = (&self.name, &self.listen, self.start.start) else {
+        let (Some(name), false) = (&self.name, self.start.start) else {
             return self.join_and_start();
         };
+        let listen = &self.addresses.listen(self.listen.as_deref());
         let owner = AsOwner::of_new(&self.dir.path)?;
         let dir = self.join(&owner, name, listen, self.addresses.advertise.as_ref())?;
         anstream::println!();

@@ -2,8 +2,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 
-use holdfast_kernel::identity::{JoinToken, authority::host_of};
+use holdfast_kernel::identity::JoinToken;
 use holdfast_proto::NodeName;
+
+use crate::listen::{chosen, to_bind};
 
 /// The host name without its domain.
 pub(crate) fn name() -> Result<NodeName, String> {
@@ -21,10 +23,8 @@ pub(crate) fn addresses(
     token: Option<&JoinToken>,
 ) -> Result<(String, String), String> {
     let (listen, advertise) = match (listen, advertise) {
-        (Some(listen), Some(advertise)) => (listen.to_owned(), advertise),
-        (Some(listen), None) if is_alias_of_loopback(listen) => (everywhere(listen), listen),
+        (_, Some(advertise)) => (chosen(listen, Some(advertise)), advertise),
         (Some(listen), None) => (listen.to_owned(), listen),
-        (None, Some(advertise)) => (everywhere(advertise), advertise),
         (None, None) => {
             let own = match token {
                 Some(token) => token.endpoints().iter().find_map(|to| source_towards(to)),
@@ -42,7 +42,7 @@ pub(crate) fn addresses(
             return Ok((own.to_string(), own.to_string()));
         }
     };
-    Ok((listen, advertise.to_owned()))
+    Ok((to_bind(&listen), advertise.to_owned()))
 }
 
 /// The own address on the route to `address`, with the same port. Sends no packet.
@@ -52,23 +52,6 @@ fn source_towards(address: &str) -> Option<SocketAddr> {
         socket.connect(peer).ok()?;
         Some(SocketAddr::new(socket.local_addr().ok()?.ip(), peer.port()))
     })
-}
-
-/// Debian resolves the machine's own name to 127.0.1.1, where other machines would not reach the node.
-fn is_alias_of_loopback(address: &str) -> bool {
-    let is_name = |host: &str| host != "localhost" && host.parse::<IpAddr>().is_err();
-    let first = || address.to_socket_addrs().ok()?.next();
-    host_of(address).is_some_and(is_name) && first().is_some_and(|one| one.ip().is_loopback())
-}
-
-/// All interfaces, with the port of `address`.
-fn everywhere(address: &str) -> String {
-    let port = address.rsplit(':').next().unwrap_or_default();
-    if address.starts_with('[') {
-        format!("[::]:{port}")
-    } else {
-        format!("0.0.0.0:{port}")
-    }
 }
 
 fn unspecified(is_ipv6: bool) -> IpAddr {

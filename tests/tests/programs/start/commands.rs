@@ -147,4 +147,11 @@ async fn the_first_node_gets_an_address_that_other_machines_reach() {
         named.contains("listens on 0.0.0.0:7101 and is reached at n1:7101"),
         "{named}"
     );
+
+    let without_start =
+        "ip link set lo up; ip address add 192.0.2.7/24 dev lo; mount --bind hosts /etc/hosts
+        kvd init --dir plain --listen n1:7101; kvd run --dir plain &
+        until (: </dev/tcp/192.0.2.7/7101); do sleep 0.1; done";
+    let mut shell = machine.command("unshare --net --pid --mount-proc --kill-child bash -ec");
+    program::run(shell.arg(without_start)).await.success();
 }
