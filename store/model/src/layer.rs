@@ -55,7 +55,12 @@ impl Selector {
             Layer::Role(name) if name == IMPORT_ROLE => None,
             Layer::Role(name) if is_canary && name == rollout::ROLE => Some(2),
             Layer::Role(name) => Some(3 + self.roles.iter().position(|role| role == name)?),
-            Layer::Node(name) => (self.node.as_ref() == Some(name)).then_some(usize::MAX - 1),
+            Layer::Node(name) => {
+                let place = names_of(self.node.as_ref()?)
+                    .iter()
+                    .position(|it| it == name)?;
+                Some(usize::MAX - 1 - place)
+            }
             Layer::Override => Some(usize::MAX),
         }
     }
@@ -97,6 +102,40 @@ pub fn describes_import(key: &[u8]) -> bool {
 /// The role of the keys that describe an imported file. No service has it, so they are in no configuration.
 pub const IMPORT_ROLE: &str = "_import";
 
+/// The names that mean a host, the most exact first. The last is the one that `kvd init --start` gives to its node.
+fn names_of(host: &str) -> [String; 5] {
+    let short = host.split('.').next().unwrap_or(host);
+    [
+        host.to_owned(),
+        host.to_lowercase(),
+        short.to_owned(),
+        short.to_lowercase(),
+        short.to_lowercase().replace('_', "-"),
+    ]
+}
+
 fn is_name(text: &str) -> bool {
     !text.is_empty() && !text.contains(['@', '/', ':'])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_gets_the_values_of_its_short_name_unless_it_has_its_own() {
+        let rank = |host: &str, name: &str| {
+            let selector = Selector {
+                roles: Vec::new(),
+                node: Some(host.to_owned()),
+            };
+            selector.rank(&Layer::Node(name.to_owned()), false)
+        };
+        for host in ["WEB01", "web01.corp.example", "Web01.Corp"] {
+            assert!(rank(host, "web01").is_some());
+            assert!(rank(host, host) > rank(host, "web01"));
+            assert_eq!(rank(host, "web01.other.example"), None);
+            assert_eq!(rank(host, "web0"), None);
+        }
+    }
 }
