@@ -145,6 +145,33 @@ async fn a_new_key_that_is_another_spelling_gets_a_warning() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_pass_through_pipes() {
+    let (cluster, admin) = start().await;
+    admin.ok("put shop/mode live").await;
+    let script = r#"
+        kvctl() { "$KVCTL" --context "$CONTEXT" "$@"; }
+        key=(--node-dir "$(dirname "$(find . -name node.toml)")")
+        kvctl backup create --out - | "$KVD" verify-backup - "${key[@]}"
+        "$KVD" verify-backup - --shares-file - 2>refusal || grep both refusal
+        "$KVD" restore --from <(kvctl backup fetch --out -) "${key[@]}" --dir restored
+        kvctl delete shop/mode
+        kvctl backup fetch --out /dev/fd/3 3>&1 >/dev/null | kvctl backup restore - --prefix shop
+        kvctl get shop/mode | grep live
+        if kvctl backup fetch --out - >/dev/full; then exit 1; fi
+    "#;
+    let mut shell = tokio::process::Command::new("bash");
+    shell
+        .args(["-exo", "pipefail", "-c", script])
+        .current_dir(cluster.folder());
+    shell
+        .env("KVCTL", binaries::kvctl())
+        .env("KVD", binaries::kvd());
+    program::run(shell.env("CONTEXT", cluster.context_file()))
+        .await
+        .success();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_copy_command_of_backups_runs_on_demand() {
     let (cluster, admin) = start().await;
     admin

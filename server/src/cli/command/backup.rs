@@ -2,7 +2,9 @@
 
 use std::{
     error::Error,
-    io::IsTerminal as _,
+    fs::File,
+    io::{self, IsTerminal as _},
+    os::{fd::AsRawFd as _, unix::fs::FileTypeExt as _},
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
 };
@@ -42,7 +44,7 @@ struct BackupKey {
 
 #[derive(Debug, Args)]
 pub(super) struct RestoreArguments {
-    /// The backup
+    /// The backup; - for standard input
     #[arg(long, value_name = "FILE")]
     from: PathBuf,
     #[command(flatten)]
@@ -72,7 +74,7 @@ pub(super) struct RestoreArguments {
 
 #[derive(Debug, Args)]
 pub(super) struct VerifyArguments {
-    /// The backup
+    /// The backup; - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
@@ -83,8 +85,9 @@ pub(super) struct VerifyArguments {
 }
 
 impl RestoreArguments {
-    pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
+    pub(super) fn execute(mut self) -> Result<(), Box<dyn Error>> {
         forbid_core_dumps()?;
+        let _copy = self.key.copy_if_piped(&mut self.from)?;
         let protector = self.addresses.key_protector;
         let trust = self.key.trust()?;
         let (holder, authorities) = self.key.holder(&self.from)?;
@@ -185,8 +188,9 @@ fn print_consequences(restored: &Restored) -> Result<(), Box<dyn Error>> {
 }
 
 impl VerifyArguments {
-    pub(super) fn execute(self) -> Result<(), Box<dyn Error>> {
+    pub(super) fn execute(mut self) -> Result<(), Box<dyn Error>> {
         forbid_core_dumps()?;
+        let _copy = self.key.copy_if_piped(&mut self.file)?;
         let trust = self.key.trust()?;
         let (holder, _) = self.key.holder(&self.file)?;
         let lock = || match &holder {
@@ -231,6 +235,34 @@ impl VerifyArguments {
 }
 
 impl BackupKey {
+    /// A backup is read several times. So a pipe is copied to a file that ends with the process, and `backup` becomes its path.
+    fn copy_if_piped(&self, backup: &mut PathBuf) -> Result<Option<File>, Box<dyn Error>> {
+        let is_input = |path: &Path| path == "-" || path == "/dev/stdin";
+        let mut pipe: Box<dyn io::Read> = if is_input(backup) {
+            if self.shares_file.as_deref().is_some_and(is_input) {
+                return Err("standard input cannot carry both the backup and the shares; name a file for one of them".into());
+            }
+            Box::new(io::stdin())
+        } else if backup.metadata().is_ok_and(|it| it.file_type().is_fifo()) {
+            Box::new(guarded_fs::open(&*backup)?)
+        } else {
+            return Ok(None);
+        };
+        let failed = |error| {
+            format!(
+                "could not copy the backup to a temporary file: {error}; TMPDIR selects its folder"
+            )
+        };
+        let mut copy = tempfile::tempfile().map_err(failed)?;
+        let bytes = io::copy(&mut pipe, &mut copy).map_err(failed)?;
+        *backup = format!("/proc/self/fd/{}", copy.as_raw_fd()).into();
+        anstream::eprintln!(
+            "Read {bytes} bytes from the pipe into the temporary file {}.",
+            backup.display()
+        );
+        Ok(Some(copy))
+    }
+
     /// Whose backups are accepted.
     fn trust(&self) -> Result<Trust, Box<dyn Error>> {
         let Some(path) = &self.authority else {
@@ -261,7 +293,7 @@ impl BackupKey {
         let warn = |warning| anstream::eprintln!("warning: {warning}");
         let holder = match &self.shares_file {
             Some(path) => Some(Holder::of_good_shares(path, warn)?),
-            None if BackupReader::open(backup)?.is_sealed() && std::io::stdin().is_terminal() => {
+            None if BackupReader::open(backup)?.is_sealed() && io::stdin().is_terminal() => {
                 Some(Holder::of_typed_shares()?)
             }
             None => None,

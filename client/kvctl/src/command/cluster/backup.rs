@@ -1,6 +1,7 @@
 //! `backup`: creates, lists, verifies and downloads backups, and restores a prefix. `kvd restore` restores a cluster.
 
 mod create;
+mod destination;
 mod fetch;
 mod list;
 mod restore;

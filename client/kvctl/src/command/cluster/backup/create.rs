@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use holdfast_client::Client;
 use serde_json::json;
 
-use super::{BackupView, fetch};
+use super::{BackupView, destination::Destination};
 use crate::{
     command::cluster::find_member::resolve,
     convert::{
@@ -27,7 +27,7 @@ pub(crate) struct Create {
     #[arg(long, value_name = "MEMBER")]
     node: Option<String>,
 
-    /// Also save a copy in this new file on this machine, in case the nodes are lost
+    /// Also save a copy in this new file or pipe on this machine, in case the nodes are lost; - for standard output
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 
@@ -38,6 +38,11 @@ pub(crate) struct Create {
 
 impl Create {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
+        let destination = self
+            .out
+            .as_deref()
+            .map(|out| Destination::of(out, session))
+            .transpose()?;
         let client = session.connect().await?;
         let node = match (&self.node, self.copy) {
             (None, true) => Some(node_to_copy(session, &client).await?),
@@ -59,10 +64,13 @@ impl Create {
                 backup.name, backup.member_name
             )));
         }
-        if let Some(out) = &self.out {
-            fetch::save(&client, backup, out).await.map_err(|failure| {
+        if let Some(destination) = destination {
+            destination.save(&client, backup).await.map_err(|failure| {
                 failure.context(format_args!("the backup {} was created", backup.name))
             })?;
+        }
+        if destination == Some(Destination::StandardOutput) {
+            return Ok(());
         }
         if session.is_json() {
             let took_ms = u64::try_from(created.took.as_millis()).unwrap_or(u64::MAX);

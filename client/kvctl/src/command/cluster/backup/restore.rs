@@ -1,6 +1,9 @@
 //! `backup restore`: brings one prefix back into the running cluster.
 
-use std::path::PathBuf;
+use std::{
+    io::{self, Read as _},
+    path::{Path, PathBuf},
+};
 
 use holdfast_client::{RestoreOptions, RestoredKey, Revision, guarded_fs};
 use serde_json::json;
@@ -22,7 +25,7 @@ use crate::{
 /// `kvctl backup fetch` saves a backup of a node as a file. `kvctl rollback` undoes the change.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Restore {
-    /// A backup of this cluster
+    /// A backup of this cluster; - for standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
 
@@ -53,7 +56,7 @@ pub(crate) struct Restore {
 
 impl Restore {
     pub(crate) async fn run(self, session: &Session) -> Result<(), CommandError> {
-        let file = guarded_fs::read(&self.file).map_err(|error| {
+        let file = read(&self.file).map_err(|error| {
             CommandError::failed(format!("could not read {}: {error}", self.file.display()))
         })?;
         let mut options = RestoreOptions::default();
@@ -120,6 +123,15 @@ impl Restore {
         });
         Ok(())
     }
+}
+
+fn read(file: &Path) -> io::Result<Vec<u8>> {
+    if file != "-" {
+        return guarded_fs::read(file);
+    }
+    let mut bytes = Vec::new();
+    io::stdin().read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 fn change(key: &RestoredKey) -> &'static str {
