@@ -17,7 +17,9 @@ pub use dialect::{EnvDialect, UnknownDialect};
 use dialect::{is_plain, quote};
 pub(super) use value::{parse_unquoted, unquoted_form};
 
-use super::{Format, FormatError, RenderError, WarningReason, findings::Findings, name};
+use super::{
+    FileWarning, Format, FormatError, RenderError, WarningReason, findings::Findings, name,
+};
 
 pub(super) fn read(text: &str, found: &mut Findings) {
     let mut lines = Lines {
@@ -216,10 +218,17 @@ fn key(name: &str) -> Option<String> {
     is_valid.then_some(key)
 }
 
-pub(super) fn write(entries: &[(String, Value)]) -> Result<String, RenderError> {
+pub(super) fn write(
+    entries: &[(String, Value)],
+    warnings: &mut Vec<FileWarning>,
+) -> Result<String, RenderError> {
     let mut out = String::new();
     for (key, value) in entries {
-        out.push_str(&variable(&name::split(key)?));
+        let variable = variable(&name::split(key)?);
+        if variable.contains(['.', '-', '%']) || variable.starts_with(char::is_numeric) {
+            warnings.push(FileWarning::new(key, WarningReason::VariableName));
+        }
+        out.push_str(&variable);
         out.push('=');
         out.push_str(&match value {
             Value::Text(text) => write_text(text),

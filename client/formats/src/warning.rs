@@ -54,6 +54,8 @@ pub enum WarningReason {
     Retyped,
     /// The written file exceeds the [limits](crate::limits) of an import.
     TooLarge,
+    /// A shell refuses the name that this key has in an `env` file.
+    VariableName,
 }
 
 impl FileWarning {
@@ -122,6 +124,7 @@ impl fmt::Display for WarningReason {
             }
             Self::Retyped => "an import of this file gives these another type",
             Self::TooLarge => "the file exceeds a limit of imports",
+            Self::VariableName => "a shell or systemd cannot read these, because a variable has only letters, digits and _, and no digit first",
         })
     }
 }

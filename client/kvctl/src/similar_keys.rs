@@ -1,4 +1,4 @@
-//! Keys that differ only in separators or letter case, such as `app/server.port` and `app/server/port`.
+//! Keys that differ only in separators, letter case or what a person cannot see, such as `app/server.port` and `app/server/port`.
 //!
 //! An import splits the names of a file, so someone who later types such a name writes a key that no service reads.
 
@@ -37,6 +37,11 @@ pub(crate) async fn warn<'a>(
         (*key != other.key && !is_old(key)).then_some((key, &other.key))
     });
     for (key, other) in pairs.take(MAX_WARNINGS) {
+        let (mut key, mut other) = (key.to_string(), other.to_string());
+        if visible(&key) == visible(&other) {
+            key = format!("\"{}\"", key.escape_default());
+            other = format!("\"{}\"", other.escape_default());
+        }
         output.warn(format_args!(
             "{key} is another spelling of {other}; a service that reads {other} ignores it"
         ));
@@ -46,10 +51,7 @@ pub(crate) async fn warn<'a>(
 /// The same for all spellings. Separators between digits stay, so that `10.1.11` differs from `10.11.1`.
 pub(crate) fn simplified(key: &[u8]) -> String {
     let mut simple = String::new();
-    for word in String::from_utf8_lossy(key)
-        .to_lowercase()
-        .split(SEPARATORS)
-    {
+    for word in visible(&String::from_utf8_lossy(key).to_lowercase()).split(SEPARATORS) {
         if simple.ends_with(char::is_numeric) && word.starts_with(char::is_numeric) {
             simple.push('/');
         }
@@ -58,11 +60,37 @@ pub(crate) fn simplified(key: &[u8]) -> String {
     simple
 }
 
+/// Without invisible characters, and with one form for those that look alike (Unicode Technical Standard 39).
+fn visible(text: &str) -> String {
+    let mut shown = String::new();
+    for character in text.chars().filter(|it| !is_invisible(*it)) {
+        if character.is_ascii() {
+            shown.push(character);
+        } else {
+            shown.extend(unicode_security::skeleton(&character.to_string()));
+        }
+    }
+    shown
+}
+
+fn is_invisible(character: char) -> bool {
+    let only_formats = matches!(character, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}');
+    only_formats || character.is_whitespace()
+}
+
+/// What a person would type for a key, if that is ASCII. Otherwise the key itself.
+fn as_typed(key: &Key) -> Vec<u8> {
+    let unusual = key.as_str().filter(|it| !it.is_ascii() || it.trim() != *it);
+    let typed = unusual.map(visible).filter(|it| it.is_ascii());
+    typed.map_or_else(|| key.as_bytes().to_vec(), String::into_bytes)
+}
+
 /// Keys with the same first name, among them all spellings of the `wanted` [letters], as far as the caller may list them.
 ///
 /// It reads small pages, and skips what lies between them and cannot be such a spelling. Advice never fails a command.
 async fn neighbours(client: &Client, key: &Key, wanted: &[Vec<u8>]) -> Vec<Entry> {
-    let first = key.as_bytes().split(|byte| is_separator(*byte)).next();
+    let typed = as_typed(key);
+    let first = typed.split(|byte| is_separator(*byte)).next();
     let range = KeyRange::prefix(first.unwrap_or_default().to_vec());
     let options = RangeOptions {
         keys_only: true,
@@ -98,7 +126,7 @@ async fn neighbours(client: &Client, key: &Key, wanted: &[Vec<u8>]) -> Vec<Entry
 
 /// A key without its separators.
 fn letters(key: &Key) -> Vec<u8> {
-    let bytes = key.as_bytes().iter().copied();
+    let bytes = as_typed(key).into_iter();
     bytes.filter(|byte| !is_separator(*byte)).collect()
 }
 
@@ -108,7 +136,7 @@ fn next_candidate(key: &[u8], letters: &[u8]) -> Option<Vec<u8>> {
     for (place, &byte) in key.iter().enumerate() {
         let letter = rest.first().into_iter();
         let cases = letter.flat_map(|it| [it.to_ascii_lowercase(), it.to_ascii_uppercase()]);
-        let allowed = cases.chain(SEPARATORS.map(|it| it as u8));
+        let allowed = cases.chain(SEPARATORS.map(|it| it as u8)).chain(UNUSUAL);
         // The later a candidate leaves the key, the smaller it is.
         if let Some(higher) = allowed.filter(|other| *other > byte).min() {
             candidate = Some([&key[..place], &[higher]].concat());
@@ -127,6 +155,8 @@ fn is_separator(byte: u8) -> bool {
 }
 
 const SEPARATORS: [char; 5] = ['/', '.', '_', '-', ':'];
+/// Where white space begins, and what is not ASCII.
+const UNUSUAL: [u8; 2] = [b'\t', 0x80];
 /// For each written key.
 const PAGE_KEYS: u64 = 32;
 const MAX_PAGE_KEYS: u64 = 10_000;
@@ -147,6 +177,8 @@ mod tests {
             "app/k-5000x",
             "app/k5000/x",
             "appk5000x",
+            "app/k5000\u{200b}x",
+            "app/k 5000x",
         ];
         let others = (0..100_000).map(|number| format!("app/k{number}"));
         let all = others.chain(spellings.map(str::to_owned));
@@ -159,7 +191,7 @@ mod tests {
             next = page.last().and_then(|last| next_candidate(last, &wanted));
             seen.extend(page);
         }
-        assert!(seen.len() as u64 <= 6 * PAGE_KEYS, "{}", seen.len());
+        assert!(seen.len() as u64 <= 8 * PAGE_KEYS, "{}", seen.len());
         for spelling in spellings {
             assert!(
                 seen.iter().any(|it| *it == spelling.as_bytes()),

@@ -130,7 +130,7 @@ async fn the_history_of_a_prefix_includes_deleted_keys() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_key_that_is_another_spelling_gets_a_warning() {
-    let (_cluster, admin) = start().await;
+    let (cluster, admin) = start().await;
     admin.ok("put app/server/port 80").await;
     admin.ok("put app/hosts/10.1.11 a").await;
     for (key, warns) in [
@@ -138,10 +138,31 @@ async fn a_new_key_that_is_another_spelling_gets_a_warning() {
         ("app/server.port", false),
         ("app/ServerPort", true),
         ("app/hosts/10.11.1", false),
+        ("\u{feff}app/server/port", true),
+        ("app/caf\u{e9}", false),
+        ("app/cafe\u{301}", true),
+        ("app/m\u{43e}de", false),
+        ("app/mode", true),
     ] {
         let said = admin.run(&format!("put {key} 1")).await.stderr;
         assert_eq!(said.contains("another spelling of"), warns, "{key}: {said}");
     }
+
+    let file = cluster.folder().join("app.env");
+    fs::write(&file, "MODE=hidden").unwrap();
+    let import = format!(
+        "import {} --prefix app --secret mode --dry-run",
+        file.display()
+    );
+    let said = admin.run(&import).await.stderr;
+    assert!(said.contains("app/MODE is another spelling"), "{said}");
+
+    let said = admin.run("export app --format env").await.stderr;
+    let warning = said.lines().find(|it| it.contains("a shell")).unwrap();
+    assert!(
+        warning.contains("server.port") && !warning.contains("server/port"),
+        "{said}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

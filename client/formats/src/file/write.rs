@@ -176,7 +176,7 @@ impl SettingsFile {
             FileFormat::Typed(Format::Json) => json::write(&nest(Format::Json)?),
             FileFormat::Typed(Format::Yaml) => yaml::write(&nest(Format::Yaml)?, self.plain),
             FileFormat::Typed(Format::Toml) => toml::write(&nest(Format::Toml)?)?,
-            FileFormat::Typed(Format::Env) => env::write(entries)?,
+            FileFormat::Typed(Format::Env) => env::write(entries, warnings)?,
             FileFormat::Properties => properties::write(entries)?,
             FileFormat::Ini => ini::write(entries, self.dialect, &self.ruled_out, warnings)?,
             FileFormat::Dotnet => dotnet::write(entries, &self.prefix)?,

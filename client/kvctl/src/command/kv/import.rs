@@ -152,7 +152,7 @@ impl Import {
         }
         let root = content.registry_root.as_deref();
         self.check_root(session, root.filter(|root| !origins.has_root(root)), &plan)?;
-        warn(output, &client, &prefix, &plan).await;
+        warn(output, &client, &prefix, &plan, &secret_keys).await;
         let done = if self.dry_run {
             None
         } else {
@@ -282,7 +282,13 @@ impl Import {
 }
 
 /// Warns about everything in an import that is probably a mistake.
-pub(crate) async fn warn(output: &Output, client: &Client, prefix: &str, plan: &ImportPlan) {
+pub(crate) async fn warn(
+    output: &Output,
+    client: &Client,
+    prefix: &str,
+    plan: &ImportPlan,
+    secrets: &[Key],
+) {
     if let batches @ 2.. = plan.revisions() {
         output.warn(format_args!(
             "this is too large for one revision, so it takes {batches} batches, and services may see the states between \
@@ -307,7 +313,7 @@ pub(crate) async fn warn(output: &Output, client: &Client, prefix: &str, plan: &
     similar_keys::warn(
         output,
         client,
-        Vec::from_iter(added.map(|change| &change.key)),
+        Vec::from_iter(added.map(|change| &change.key).chain(secrets)),
     )
     .await;
 }

@@ -74,7 +74,7 @@ pub(in crate::console::pages) async fn dry_run(console: &Console, request: &Requ
     plan.set_origin(origin::change(client, &prefix, &content).await?);
     let secrets = taken.keys.clone();
     plan.set_secrets(taken.into_pairs());
-    import::warn(&output, client, &prefix, &plan).await;
+    import::warn(&output, client, &prefix, &plan, &secrets).await;
     import::warn_about_refused(&output, client, &plan, &secrets).await;
     let note = origin::note(request.text("name"), &prefix, &content);
     let has_changes = !plan.changes().is_empty() || !secrets.is_empty();
