@@ -81,7 +81,10 @@ impl Usage {
                 Self::Client,
                 authenticates && extended().all(|one| one.any || one.client_auth),
             ),
-            (Self::Encryption, encrypts),
+            (
+                Self::Encryption,
+                encrypts || key.is_some_and(|key| key.data_encipherment()),
+            ),
             (Self::Signing, signs),
         ]
         .into_iter()

@@ -193,6 +193,44 @@ async fn backups_pass_through_pipes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "ci: needs openssl"]
+async fn a_certificate_that_only_encrypts_keeps_its_keys_without_a_purpose() {
+    let (cluster, admin) = start().await;
+    accept_secrets(&cluster).await;
+    let import = async |name: &str, extension: &str| {
+        let options = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=data -keyout - -addext keyUsage=keyAgreement";
+        let mut openssl = tokio::process::Command::new("openssl");
+        openssl
+            .args(options.split(' '))
+            .args(["-addext", extension]);
+        let file = cluster.folder().join("data.pem");
+        fs::write(&file, program::run(&mut openssl).await.success()).unwrap();
+        admin
+            .run(&format!(
+                "certificate import {name} --file {}",
+                file.display()
+            ))
+            .await
+    };
+    for _ in 0..2 {
+        import("data", "extendedKeyUsage=emailProtection")
+            .await
+            .success();
+    }
+    assert!(
+        admin
+            .ok("list certificates/data/")
+            .await
+            .contains("previous")
+    );
+    let unclear = import("other", "extendedKeyUsage=serverAuth").await;
+    assert!(
+        unclear.stderr.contains("--purpose encryption"),
+        "{unclear:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_copy_command_of_backups_runs_on_demand() {
     let (cluster, admin) = start().await;
     admin

@@ -47,12 +47,24 @@ impl Planner<'_> {
             template.settings.issuer = None;
         }
         let settings = &mut template.settings;
+        let present = stored::chain(self.state, name);
+        let may_be_for_data = purpose.is_none()
+            && settings.purpose == Purpose::Tls
+            && present.iter().chain([&chain]).all(suits_data_better);
+        if may_be_for_data && present.iter().chain([&chain]).all(only_encrypts) {
+            settings.purpose = Purpose::Encryption;
+        }
         (settings.purpose, settings.valid_seconds) = (purpose.unwrap_or(settings.purpose), 0);
         if settings.purpose == Purpose::Encryption && chain.info().not_after <= self.now {
             let expired = KeyedCertificate::new(chain, key).map_err(invalid)?;
             return self.import_expired(name, &expired, &template, was_encryption);
         }
-        let (chain, warnings) = self.examine(name, chain, settings)?;
+        let (chain, mut warnings) = self.examine(name, chain, settings)?;
+        if may_be_for_data && settings.purpose == Purpose::Tls {
+            warnings.push(
+                "this certificate is stored for TLS, so a replacement drops its key; if it encrypts data, import each version with --purpose encryption".to_owned(),
+            );
+        }
         let mut change = self.replace(
             name,
             &KeyedCertificate::new(chain, key).map_err(invalid)?,
@@ -254,14 +266,9 @@ impl Planner<'_> {
         chain
             .check_names(settings.names.iter().map(String::as_str))
             .map_err(invalid)?;
-        let is_usable = |chain: &CertificateChain| {
-            Usage::of(chain)
-                .iter()
-                .any(|usage| wanted(Purpose::Tls).contains(usage))
-        };
         if settings.purpose == Purpose::Tls
-            && present.as_ref().is_some_and(is_usable)
-            && !is_usable(&chain)
+            && present.as_ref().is_some_and(allows_tls)
+            && !allows_tls(&chain)
         {
             return Err(invalid(
                 "the key usages of this certificate do not allow TLS; request another one, or give its --purpose",
@@ -304,6 +311,23 @@ pub(super) fn losses(
         ));
     }
     warnings
+}
+
+fn allows_tls(chain: &CertificateChain) -> bool {
+    Usage::of(chain)
+        .iter()
+        .any(|usage| wanted(Purpose::Tls).contains(usage))
+}
+
+fn only_encrypts(chain: &CertificateChain) -> bool {
+    Usage::of(chain).into_iter().eq([Usage::Encryption])
+}
+
+/// Whether it encrypts, and lacks something that TLS needs today.
+fn suits_data_better(chain: &CertificateChain) -> bool {
+    let usages = Usage::of(chain);
+    let suits_tls = allows_tls(chain) && usages.contains(&Usage::Signing);
+    usages.contains(&Usage::Encryption) && !suits_tls
 }
 
 /// The usages of a purpose, the most important first.
