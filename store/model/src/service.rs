@@ -19,7 +19,10 @@ mod maintenance;
 mod name;
 mod rules;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+};
 
 use holdfast_proto::{LeaseId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -192,6 +195,9 @@ pub struct Readiness {
     /// Whether it keeps the service running while it cannot renew its lease.
     #[serde(default)]
     pub continues_without_quorum: bool,
+    /// The floating addresses that it would give to the service.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub addresses: Vec<IpAddr>,
 }
 
 impl Service {

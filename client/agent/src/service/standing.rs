@@ -83,6 +83,7 @@ impl Session<'_> {
                     can_stop: true,
                     can_disarm: !activity.has_old_guard,
                     continues_without_quorum: settings.without_quorum == WithoutQuorum::Continue,
+                    addresses: settings.addresses.iter().map(|it| it.ip).collect(),
                 };
                 match view.service.nodes.get(node).and_then(Option::as_ref) {
                     Some(agent) if agent.lease == self.lease => {

@@ -49,7 +49,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "ADDRESS")]
     address: Vec<String>,
 
-    /// Accept an address that another app has, because the two run in separate networks
+    /// Accept an address that another service has, because the two run in separate networks
     #[arg(long, requires = "address")]
     pub(super) reuse_address: bool,
 

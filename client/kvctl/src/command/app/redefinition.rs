@@ -105,7 +105,7 @@ impl<'a> Redefinition<'a> {
         role::update(app).await
     }
 
-    /// Two apps with one address would put it on two machines. An address that this app has already may stay.
+    /// Two services with one address would put it on two machines. An address that this app has already may stay.
     pub(super) async fn check_addresses_are_free(
         &self,
         definition: &Definition,
@@ -123,6 +123,22 @@ impl<'a> Redefinition<'a> {
                 return Err(CommandError::usage(format!(
                     "{ip} is the address of the app {other}; nothing was stored. Choose another, or add the unit to {other} so \
                      that both move together. For separate networks, add --reuse-address"
+                )));
+            }
+        }
+        // Agents also tell of services that are no apps, and of definitions that are still attached.
+        let services = client.services().list().await?;
+        for other in services
+            .iter()
+            .filter(|it| it.name.as_str() != self.app.name().as_str())
+        {
+            let agents = other.nodes.values().flatten();
+            let mut theirs = agents.flat_map(|it| &it.readiness.addresses);
+            if let Some(ip) = theirs.find(|ip| new.contains(ip)) {
+                return Err(CommandError::usage(format!(
+                    "{ip} is the address of the service {}; nothing was stored. Choose another, or for separate networks, add \
+                     --reuse-address",
+                    other.name
                 )));
             }
         }
