@@ -29,12 +29,15 @@ impl Properties {
     /// `names` are separated by commas.
     pub(crate) async fn of(unit: &str, names: &str) -> Result<Self, SystemctlError> {
         let text = systemctl(&["show", "--property", names, "--", unit]).await?;
-        let pairs = text.lines().filter_map(|line| line.split_once('='));
-        Ok(Self(
-            pairs
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .collect(),
-        ))
+        let mut properties = HashMap::<String, String>::new();
+        for (name, value) in text.lines().filter_map(|line| line.split_once('=')) {
+            // Each of several commands has a line of its own.
+            properties
+                .entry(name.to_owned())
+                .or_default()
+                .push_str(value);
+        }
+        Ok(Self(properties))
     }
 
     /// The properties in [`STATE`], for callers that ask all the time.

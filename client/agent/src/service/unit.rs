@@ -20,7 +20,7 @@ impl Unit {
 
     /// Why it could not run under `guard`.
     pub(super) async fn problem(&self, guard: &Self) -> Option<String> {
-        let (unit, properties) = match self.show("Id,LoadState,BindsTo,After").await {
+        let (unit, properties) = match self.show("Id,LoadState,BindsTo,After,ExecStartPre").await {
             Ok(properties) => (&self.0, properties),
             Err(error) => return Some(error.to_string()),
         };
@@ -32,6 +32,8 @@ impl Unit {
                 .split([' ', '"'])
                 .any(|other| other == guard.0)
         };
+        // An early unit cannot be ordered after its guard, and asks for it instead.
+        let starts_later = has_guard("After") || has_guard("ExecStartPre");
         match (properties.get("LoadState"), properties.get("Id")) {
             ("not-found", _) => Some(format!(
                 "systemd knows no unit {unit}; install it, or correct the name"
@@ -39,7 +41,7 @@ impl Unit {
             ("loaded", id) if id != unit => {
                 Some(format!("{unit} is another name of {id}; use that one"))
             }
-            ("loaded", _) if has_guard("BindsTo") && has_guard("After") => None,
+            ("loaded", _) if has_guard("BindsTo") && starts_later => None,
             ("loaded", _) => Some(format!(
                 "{unit} could start without its guard; copy share/holdfast/failover.conf to /etc/systemd/system/{unit}.d/, and \
                  run `systemctl daemon-reload`. For an app, repeat `kvctl app attach` instead"

@@ -18,9 +18,15 @@ pub(super) fn texts(
 ) -> Result<Vec<(String, String)>, CommandError> {
     let mut texts = vec![(agent_unit(name), sandbox(definition)?)];
     let main = definition.unit.as_deref().filter(|_| definition.failover);
+    let mut is_early = false;
+    if let Some(main) = main {
+        for service in definition.units().filter(|it| !is_socket(it)) {
+            is_early |= waits_for(&format!("{GUARD}{main}"), service)?;
+        }
+    }
     for unit in definition.units() {
         let text = match main {
-            Some(main) => binding(unit, main),
+            Some(main) => binding(unit, main, is_early),
             // It would have to start both before and after the early units of a boot.
             None if is_socket(unit) => continue,
             // Such a unit starts with the files of the last run.
@@ -44,16 +50,23 @@ pub(super) fn texts(
     Ok(texts)
 }
 
-/// As in `failover.conf` of the package.
-fn binding(unit: &str, main: &str) -> String {
-    let text = format!("[Unit]\nBindsTo={GUARD}{main}\nAfter={GUARD}{main}\n");
-    let stem = main.trim_end_matches(".service");
+/// As in `failover.conf` of the package. An early unit cannot wait for its guard, so it fails to start unless that runs.
+fn binding(unit: &str, main: &str, is_early: bool) -> String {
+    let mut text = format!("[Unit]\nBindsTo={GUARD}{main}\n");
+    if !is_early {
+        text += &format!("After={GUARD}{main}\n");
+    }
     if is_socket(unit) {
         // By default, a socket starts before all services, and so before its guard.
-        text + "DefaultDependencies=no\nConflicts=shutdown.target\nBefore=shutdown.target\n"
+        text += "DefaultDependencies=no\nConflicts=shutdown.target\nBefore=shutdown.target\n\n[Socket]\n";
     } else {
-        format!("{text}\n[Service]\nEnvironmentFile=-/run/kvagent/guards/{stem}.env\n")
+        let stem = main.trim_end_matches(".service");
+        text += &format!("\n[Service]\nEnvironmentFile=-/run/kvagent/guards/{stem}.env\n");
     }
+    if is_early {
+        text += &format!("ExecStartPre=+/bin/systemctl is-active --quiet {GUARD}{main}\n");
+    }
+    text
 }
 
 /// Lets the agent write the folders that contain the paths of the app, because a path itself may be replaced or lost.
