@@ -4,6 +4,8 @@ mod add;
 mod agent_settings;
 mod attach;
 mod certificate;
+#[cfg(unix)]
+mod confinement;
 mod detach;
 pub(crate) mod diff;
 mod discard;

@@ -43,6 +43,10 @@ const ADD: &str = r"
     kvctl app add clock /etc/clock --unit clock
     kvctl app add mail /etc/mail --unit mail --dns mail.example --address 192.0.2.50/24
     setpriv --reuid mail grep -q KEY /var/lib/kvagent/apps/mail/certificate/current/key.pem
+    fails kvctl app set mail --key-user unknown
+    kvctl app set mail --key-user news
+    kvctl app set mail --unit mail 2>&1 | grep -e '--key-user mail'
+    eventually setpriv --reuid news grep -q KEY /var/lib/kvagent/apps/mail/certificate/current/key.pem
     eventually curl -sfm 2 http://192.0.2.50:8080/value
 ";
 
@@ -62,6 +66,10 @@ const A_SPARE_KEEPS_NO_PROCESS: &str = r"
     systemctl daemon-reload
     eventually kvctl service move mail --to n2
     fails test -e /proc/$left
+
+    kvctl app set mail --address 192.0.2.51/24 --yes --config unattached.toml
+    fails kvctl app set clock --address 192.0.2.50/24 2>&1 | grep 'address of the service mail'
+    kvctl app set mail --address 192.0.2.50/24 --yes
 ";
 
 const ALL_START_AT_A_BOOT: &str = r"

@@ -87,6 +87,7 @@ impl Add {
             ..Definition::default()
         };
         self.options.apply(&mut definition);
+        self.options.check_key_user(&definition)?;
         options::check(&definition).map(|()| definition)
     }
 
@@ -107,7 +108,7 @@ impl Add {
                 return Ok(earlier.clone());
             }
             // The service may run on another node.
-            if definition.unit == earlier.unit {
+            if definition.unit == earlier.unit && typed.user.is_none() {
                 definition.user.clone_from(&earlier.user);
             }
             definition.listening.clone_from(&earlier.listening);
@@ -128,7 +129,7 @@ impl Add {
     /// Whether the definitions differ only in what an earlier `add` has found out.
     fn repeats(&self, typed: &Definition, earlier: &Definition) -> bool {
         let mut same = Definition {
-            user: earlier.user.clone(),
+            user: typed.user.clone().or_else(|| earlier.user.clone()),
             listening: earlier.listening.clone(),
             ..typed.clone()
         };

@@ -171,6 +171,11 @@ impl Setup {
         attachment.app.account = units::account(definition);
         let earlier = self.machine.attachment(name)?;
         describe(session, name, definition);
+        if self.machine.uses_units() {
+            for advice in units::missing_permissions(&attachment, definition) {
+                session.output.warn(advice);
+            }
+        }
         let stored = app.files().await?.manifest.within(&attachment.app.scope()?);
         // The agent of an attached app may follow the store already.
         let installed = earlier.as_ref().and_then(Attachment::installed);

@@ -153,15 +153,27 @@ impl Inspection<'_> {
             return;
         }
         let main = &self.services[0];
-        let of_unit = Some(main.get("User").to_owned()).filter(|it| !it.is_empty());
-        let of_process = serving_user(main).filter(|_| of_unit.is_none());
-        let reader = match of_unit.as_ref().or(of_process.as_ref()) {
-            _ if main.is_dynamic() => "the dynamic user of the service".to_owned(),
-            Some(user) => format!("the user {user}"),
-            None => "only root".to_owned(),
+        if main.is_dynamic() {
+            return self
+                .info("the dynamic user of the service may read the private key".to_owned());
+        }
+        if !main.get("User").is_empty() {
+            return self.info(format!(
+                "the user {} may read the private key",
+                main.get("User")
+            ));
+        }
+        let found = serving_user(main);
+        let Some(user) = self.definition.user.clone().or(found.clone()) else {
+            return self.info("only root may read the private key; if another user opens it, name that user with --key-user".to_owned());
         };
-        self.definition.user = of_process;
-        self.info(format!("{reader} may read the private key"));
+        self.info(format!("the user {user} may read the private key"));
+        if let Some(other) = found.filter(|it| *it != user) {
+            self.warn(format!(
+                "the service runs as {other}; if that user opens the key, add --key-user {other}"
+            ));
+        }
+        self.definition.user = Some(user);
     }
 
     fn find_check(&mut self) {

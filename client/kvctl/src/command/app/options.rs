@@ -45,6 +45,10 @@ pub(super) struct Options {
     #[arg(long, value_name = "NAME", conflicts_with = "dns")]
     certificate: Option<CertificateName>,
 
+    /// On Linux: user who reads the private key, unless the unit has User= [default: that of the running service]
+    #[arg(long, value_name = "USER")]
+    pub(super) key_user: Option<String>,
+
     /// Address that moves with the service, such as 192.0.2.50/24; implies --failover. May be repeated
     #[arg(long, value_name = "ADDRESS")]
     address: Vec<String>,
@@ -104,6 +108,7 @@ impl Options {
             (&self.reload, &mut definition.reload),
             (&self.health, &mut definition.health),
             (&certificate, &mut definition.certificate),
+            (&self.key_user, &mut definition.user),
             (&self.lease, &mut definition.lease),
             (&self.start_timeout, &mut definition.start_timeout),
             (&self.grace, &mut definition.grace),
@@ -127,10 +132,24 @@ impl Options {
         definition.capture |= self.capture;
     }
 
+    /// Fails if `--key-user` would have no effect.
+    pub(super) fn check_key_user(&self, definition: &Definition) -> Result<(), CommandError> {
+        let has_use = definition.unit.is_some()
+            && definition.has_certificate()
+            && !definition.is_for_windows();
+        if self.key_user.is_some() && !has_use {
+            return Err(CommandError::usage(
+                "--key-user needs a --unit of systemd, and --dns or --certificate; nothing was stored",
+            ));
+        }
+        Ok(())
+    }
+
     /// Whether they name something for which Holdfast looks at the service.
     pub(super) fn concern_the_service(&self) -> bool {
         let lists = [&self.unit, &self.dns, &self.address];
-        self.certificate.is_some() || lists.iter().any(|it| !it.is_empty())
+        let concern_the_key = self.certificate.is_some() || self.key_user.is_some();
+        concern_the_key || lists.iter().any(|it| !it.is_empty())
     }
 }
 

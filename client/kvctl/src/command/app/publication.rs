@@ -66,6 +66,9 @@ pub(super) async fn finish(
         Ok(published) => published,
         Err(AppError::Reverted(revert)) => {
             let definition = app.definition().await?;
+            for denial in revert::denials(app.name(), &definition, &revert).await {
+                session.output.warn(denial);
+            }
             let cause = revert::local_cause(app.name(), &definition, &revert).await;
             let message = revert::explain(app.name(), &definition, &revert, &cause, origin);
             return Err(CommandError::failed(message));

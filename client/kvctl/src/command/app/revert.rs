@@ -11,6 +11,8 @@ use holdfast_app::{AppName, Attachment, Definition, Revert, windows_path::shown}
 use holdfast_model::advice::quoted;
 use tokio::{process::Command, time::timeout};
 
+use super::units;
+
 /// Where a change has come from.
 #[derive(Clone, Copy)]
 pub(crate) enum Origin {
@@ -80,17 +82,49 @@ pub(super) async fn local_cause(
     }
     let agent = format!("kvagent@{name}.service");
     let units = definition.units().chain([agent.as_str()]);
+    // Unlike --unit, this leaves out what systemd says about them.
+    own_lines(&journal(revert, units.map(|unit| format!("_SYSTEMD_UNIT={unit}"))).await)
+}
+
+/// What AppArmor or SELinux has denied on this machine during the trial, and what is still to be allowed here.
+pub(super) async fn denials(
+    name: &AppName,
+    definition: &Definition,
+    revert: &Revert,
+) -> Vec<String> {
+    let Ok(Some(attachment)) = Attachment::read(&Attachment::file(name, Path::new("/"))) else {
+        return Vec::new();
+    };
+    let mut lines = units::missing_permissions(&attachment, definition);
+    if revert.node == Some(attachment.node) {
+        let of_kernel = journal(
+            revert,
+            ["_TRANSPORT=kernel", "_TRANSPORT=audit"].map(str::to_owned),
+        )
+        .await;
+        let is_denial =
+            |line: &&str| line.contains(r#"apparmor="DENIED""#) || line.contains("avc:  denied");
+        let denials = of_kernel.lines().filter(is_denial).take(MAX_DENIALS);
+        lines.splice(
+            ..0,
+            denials.map(|line| format!("the kernel has denied this meanwhile: {line}")),
+        );
+    }
+    lines
+}
+
+/// The matching messages from the time of the trial. Empty if the journal cannot be read.
+async fn journal(revert: &Revert, matches: impl IntoIterator<Item = String>) -> String {
     let mut journal = Command::new("journalctl");
     journal
         .args(["--quiet", "--no-pager", "--output=cat"])
         .arg(format!("--since={}", journal_time(revert.began)))
         .arg(format!("--until={}", journal_time(revert.ended)))
-        // Unlike --unit, this leaves out what systemd says about them.
-        .args(units.map(|unit| format!("_SYSTEMD_UNIT={unit}")))
+        .args(matches)
         .kill_on_drop(true);
     match timeout(JOURNAL_TIMEOUT, journal.output()).await {
-        Ok(Ok(output)) => own_lines(&String::from_utf8_lossy(&output.stdout)),
-        _ => Vec::new(),
+        Ok(Ok(output)) => String::from_utf8_lossy(&output.stdout).into_owned(),
+        _ => String::new(),
     }
 }
 
@@ -122,6 +156,7 @@ fn journal_time(time: SystemTime) -> String {
     format!("@{}.{:06}", time.as_secs(), time.subsec_micros())
 }
 
+const MAX_DENIALS: usize = 4;
 const MAX_LINES: usize = 20;
 const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 

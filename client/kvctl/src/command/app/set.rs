@@ -118,12 +118,13 @@ impl Set {
         }
         let earlier_unit = definition.unit.clone();
         self.options.apply(&mut definition);
+        self.options.check_key_user(&definition)?;
         let needs_a_look =
             self.options.concern_the_service() || self.unset.contains(&OptionName::Health);
         if needs_a_look && self.setup.machine.uses_units() {
             units::resolve_aliases(session, &mut definition)?;
             if definition.unit != earlier_unit {
-                definition.user = None;
+                definition.user.clone_from(&self.options.key_user);
             }
             units::inspect(session, &mut definition, false)?;
         }

@@ -11,6 +11,7 @@ use holdfast_client::guarded_fs;
 pub(super) use super::inspection::{inspect, resolve_aliases};
 use super::{
     agent_settings::{SETTINGS_MODE, check_settings, output_of, restore_file, write_file},
+    confinement::Confinement,
     drop_in::{self, GUARD, agent_unit, is_bound},
     systemd::{self, Unit, systemctl},
 };
@@ -39,7 +40,25 @@ pub(super) fn check(name: &AppName, definition: &Definition) -> Result<(), Comma
         }
         check_unit_is_free(unit, name, definition.failover)?;
     }
+    if let Some(user) = &definition.user
+        && holdfast_os::Owner::resolve(Some(user), None).is_err()
+    {
+        return Err(CommandError::failed(format!(
+            "this machine has no user {user}, who is to read the private key; nothing was changed, create that user or correct --key-user"
+        )));
+    }
     Ok(())
+}
+
+/// What root must still allow on this machine, so that the service can read its certificate.
+pub(super) fn missing_permissions(attachment: &Attachment, definition: &Definition) -> Vec<String> {
+    let services = definition
+        .units()
+        .filter(|it| definition.has_certificate() && !is_socket(it));
+    let confinements = services.filter_map(|it| Confinement::of(&Unit::show(it).ok()?));
+    confinements
+        .filter_map(|it| it.advice(&attachment.certificate_folder()))
+        .collect()
 }
 
 /// Only an app on Windows has one.
@@ -128,7 +147,9 @@ fn key_reader(name: &AppName, definition: &Definition) -> Result<KeyReader, Comm
         output_of(Command::new("systemd-sysusers").args(["--inline", &format!("g {group}")]))?;
         return Ok(KeyReader::Group(group));
     }
-    let reads_all = unit.get("CapabilityBoundingSet").contains("cap_dac_");
+    // A profile may deny that capability, as Unbound's does.
+    let has_profile = matches!(Confinement::of(&unit), Some(Confinement::AppArmor(_)));
+    let reads_all = unit.get("CapabilityBoundingSet").contains("cap_dac_") && !has_profile;
     Ok(match (unit.get("User"), definition.user.clone()) {
         ("", None) => KeyReader::Nobody,
         // PostgreSQL refuses a key that its group may read.

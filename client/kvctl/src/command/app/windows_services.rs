@@ -75,3 +75,8 @@ pub(super) fn how_to_start(_: &str, _: &AppName) -> String {
 pub(super) fn detach(name: &AppName, _keeps_service: bool) -> Result<Vec<String>, CommandError> {
     output_of(kvagent().args(["uninstall", "--app", name.as_str()])).map(|_| Vec::new())
 }
+
+/// Only AppArmor and SELinux need any.
+pub(super) fn missing_permissions(_: &Attachment, _: &Definition) -> Vec<String> {
+    Vec::new()
+}
