@@ -18,5 +18,5 @@ exec "$@" unshare --cgroup --pid --kill-child --mount-proc sh -euc '
     mount -t tmpfs tmpfs /run
     mount -t tmpfs tmpfs /sys/fs/cgroup
     mount -t cgroup2 cgroup2 /sys/fs/cgroup
-    exec systemd-nspawn --directory "$1" --boot "$2" --register=no --keep-unit --link-journal=no
+    exec systemd-nspawn --directory "$1" --boot "$2" --drop-capability=CAP_SYS_TIME --register=no --keep-unit --link-journal=no
 ' boot "$root" $network
