@@ -10,7 +10,7 @@
 //! |---|---|
 //! | the crate `holdfast-kernel` | what every node does, and the invariants of a node. It knows no feature. [`dir`], [`identity`] and [`status`] come from there |
 //! | the crate `holdfast-etcd` | the etcd v3 API, as a translation for the kernel |
-//! | `features` | one folder for each of certificates, changes, backup, recovery, alerts, fleet, escrow, services, transit and syslog, and one list of them |
+//! | `features` | one folder for each of certificates, changes, backup, recovery, lost keys, alerts, fleet, escrow, services, apps, conditions, transit and syslog, and one list of them |
 //!
 //! Each of its modules uses only those below it:
 //!

@@ -1,6 +1,6 @@
 //! A service with typed settings, encrypted data and TLS, which also starts while all servers are down.
 //!
-//! `docs/guides/sdk-service.md` has the commands that prepare the cluster for it.
+//! `docs/guides/sdk-certificates.md` has the commands that prepare the cluster for it.
 
 use std::{env, process::ExitCode, sync::Arc, time::Duration};
 

@@ -211,10 +211,10 @@ pub use kv::{
     Transaction, ValueKind, Version, WatchError, WatchEvent, WatchOptions, limits,
 };
 
-/// Compiles the examples of the page for services.
+/// Compiles the examples of the reference.
 #[cfg(all(doctest, feature = "blocking", feature = "formats"))]
-#[doc = include_str!("../../../docs/reference/services.md")]
-struct ServicesPage;
+#[doc = include_str!("../../../docs/reference/rust-sdk.md")]
+struct Reference;
 
 /// Compiles the example of the guide.
 #[cfg(doctest)]
@@ -233,5 +233,5 @@ struct CrateReadme;
 
 /// Compiles the examples of the page for safe changes.
 #[cfg(all(doctest, feature = "schemas"))]
-#[doc = include_str!("../../../docs/reference/changes.md")]
+#[doc = include_str!("../../../docs/reference/safe-changes.md")]
 struct ChangesPage;

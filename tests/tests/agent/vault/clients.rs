@@ -22,7 +22,7 @@ async fn example(language: &str, file: &str, build: &str, script: &str) {
     let (cluster, operator) = prepared(1).await;
     let served = Served::on(&cluster, "n1").await;
     let page = fs::read_to_string(
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/languages.md"),
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guides/other-languages.md"),
     )
     .unwrap();
     let code = page

@@ -112,7 +112,7 @@ fn every_setting_of_a_node_is_in_the_reference() {
 #[test]
 fn every_feature_of_the_sdk_is_in_its_table() {
     let manifest: toml::Table = Page::read("client/sdk/Cargo.toml").text.parse().unwrap();
-    let page = Page::read("docs/reference/services.md");
+    let page = Page::read("docs/reference/rust-sdk.md");
     for feature in manifest["features"].as_table().unwrap().keys() {
         let is_listed = page.text.contains(&format!("\n| `{feature}` |"));
         assert!(is_listed || feature == "default", "it lacks {feature}");

@@ -46,11 +46,13 @@ pub(crate) fn all() -> Vec<Page> {
     paths.iter().map(Page::read).collect()
 }
 
-/// The pages in `docs/guides` that use our programs, by name. `new_project` runs the guide about embedding.
+/// The pages in `docs/guides` that `package::guides` runs, by name.
 pub(crate) fn guides() -> Vec<Page> {
     let mut guides = all();
     guides.retain(|page| page.path.starts_with("docs/guides"));
-    guides.retain(|page| !page.path.ends_with("embedding.md"));
+    // `new_project` and `package::apps` run these.
+    let others = ["embedding.md", "app-add.md"];
+    guides.retain(|page| !others.iter().any(|other| page.path.ends_with(other)));
     guides.sort_by(|one, other| one.path.cmp(&other.path));
     guides
 }

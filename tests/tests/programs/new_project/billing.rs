@@ -227,4 +227,4 @@ impl Pair {
     }
 }
 
-const GUIDE: &str = "docs/guides/sdk-service.md";
+const GUIDE: &str = "docs/guides/sdk-certificates.md";

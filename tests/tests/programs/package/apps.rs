@@ -26,7 +26,7 @@ async fn six_commands_put_a_service_on_three_nodes() {
     }
     machines[0].run(THE_SETTINGS).await;
 
-    let page = Page::read("docs/tutorial.md");
+    let page = Page::read("docs/guides/app-add.md");
     let first_output = machines[0].home().join("output");
     let mut steps = Vec::from(THE_CLUSTER);
     for block in blocks(page.section("Add the app")) {

@@ -21,7 +21,7 @@ use crate::{
 
 /// Propose a change, and approve or reject those of others
 ///
-/// For prefixes that nobody may change alone: see `Approval` in docs/reference/changes.md.
+/// For prefixes that nobody may change alone: see `Approval` in docs/reference/safe-changes.md.
 #[derive(Debug, clap::Args)]
 #[command(arg_required_else_help = true)]
 pub(crate) struct Change {
