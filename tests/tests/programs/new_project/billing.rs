@@ -35,7 +35,7 @@ async fn two_instances_of_the_example_exchange_data_at_every_stage() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "nightly: builds a project with the newest dependencies"]
 async fn two_instances_of_a_new_project_exchange_data_at_every_stage() {
-    exchange_data_at_every_stage(&build_example("sdk-service").await).await;
+    exchange_data_at_every_stage(&build_example("sdk-certificates").await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
