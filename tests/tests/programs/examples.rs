@@ -1,8 +1,8 @@
-//! Each example works as its first line describes.
+//! Each example works as its first line describes. The test of the tutorial runs `config`.
 
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 
-use holdfast_client::{Client, LockOptions, Value};
+use holdfast_client::{Client, LockOptions};
 use holdfast_tests::harness::{Cluster, ClusterOptions, Process, binaries, program::run, wait};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -59,30 +59,6 @@ impl Running {
         let heard = wait::until_true(format!("{line:?}"), TIMEOUT, heard).await;
         heard.unwrap_or_else(|error| panic!("{error}; it said: {}", said()));
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "ci: slow"]
-async fn config_accepts_valid_changes_and_restarts_without_a_server() {
-    let mut bench = Bench::set_up().await;
-    bench.client.put("shop/greeting", "hello").await.unwrap();
-    let seconds = Value::Integer(1);
-    bench.client.put("shop/seconds", seconds).await.unwrap();
-    let cache = bench.cluster.folder().join("cache");
-    let cache = cache.to_str().unwrap();
-    let running = bench.start("config", &[cache]);
-    running.says("hello (revision 2, Cache)").await;
-    bench.client.put("shop/greeting", "good day").await.unwrap();
-    running.says("good day (revision 3, Cache)").await;
-    let never = Value::Integer(0);
-    bench.client.put("shop/seconds", never).await.unwrap();
-    running
-        .says("rejected: revision 4: the validator rejected it")
-        .await;
-    drop(running);
-    bench.cluster.kill_all();
-    let again = bench.start("config", &[cache]);
-    again.says("good day (revision 3, Disk)").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,4 +1,4 @@
-//! The README's tour is run as written, and prints what the page shows.
+//! The README's tour and the tutorial are run as written, without root, and print what the pages show.
 
 use std::{
     fs,
@@ -9,75 +9,50 @@ use std::{
 
 use holdfast_tests::harness::{Folder, Process, binaries};
 
-use super::page::{Page, blocks, root};
-
-/// One command of the tour, and what the page shows below it.
-struct Step {
-    command: String,
-    shown: Vec<String>,
-}
+use super::{
+    page::Page,
+    transcript::{Action, Step, Transcript, shows},
+};
 
 #[test]
 fn the_tour_runs_as_written() {
-    let folder = Folder::new().unwrap();
-    let steps = steps(&folder);
-    let is_start = |step: &&Step| step.command.starts_with("kvd dev ");
-    let start = steps
-        .iter()
-        .find(is_start)
-        .expect("the tour starts a cluster");
-    let _cluster = start_cluster(&folder, &start.command);
-
-    let rest: Vec<&Step> = steps.iter().filter(|step| !is_start(step)).collect();
-    let mut script = String::from("exec 2>&1\n");
-    for Step { command, .. } in &rest {
-        let command = match command.as_str() {
-            // On a busy machine no node may answer in time.
-            "kvctl status" => "until kvctl status; do sleep 0.5; done",
-            command => command,
-        };
-        script.push_str(&format!("{command}\nprintf '\\n{END}\\n'\n"));
-    }
-    let mut shell = Command::new("bash");
-    shell
-        .args(["-c", &script])
-        .current_dir(root())
-        .stdin(Stdio::null());
-    let output = String::from_utf8(shell.output().unwrap().stdout).unwrap();
-    let outputs: Vec<&str> = output.split(&format!("\n{END}\n")).collect();
-    assert_eq!(outputs.len(), rest.len() + 1, "{output}");
-    for (step, output) in rest.iter().zip(outputs) {
-        let printed: Vec<&str> = output.lines().collect();
-        let shown: Vec<&str> = step.shown.iter().map(String::as_str).collect();
-        assert!(
-            matches(&shown, &printed),
-            "`{}` prints:\n{output}\nand not:\n{}",
-            step.command,
-            shown.join("\n")
-        );
-    }
+    follow("README.md");
 }
 
-/// The commands of the tour, in the test's own folder and with the programs of this build.
-fn steps(folder: &Folder) -> Vec<Step> {
+#[test]
+#[ignore = "ci: slow"]
+fn the_tutorial_runs_as_written() {
+    assert!(binaries::example("config").exists());
+    follow("docs/tutorial.md");
+}
+
+/// Runs a page in the test's own folder, with the programs of this build. Its first command starts the cluster.
+fn follow(path: &str) {
+    let folder = Folder::new().unwrap();
     let programs = binaries::kvd().parent().unwrap().display().to_string();
-    let page = Page::read("README.md");
-    let mut steps: Vec<Step> = Vec::new();
-    for block in blocks(page.section("Tour")) {
-        for line in block.lines {
-            match line.strip_prefix("$ ") {
-                Some(command) => steps.push(Step {
-                    command: command.replace("$PWD/target/release", &programs).replace(
-                        "/tmp/holdfast",
-                        &folder.join("cluster").display().to_string(),
-                    ),
-                    shown: Vec::new(),
-                }),
-                None => steps.last_mut().unwrap().shown.push(line.to_owned()),
-            }
+    let data = folder.join("holdfast").display().to_string();
+    let mut page = Page::read(path);
+    page.text = page
+        .text
+        .replace("/tmp/holdfast", &data)
+        .replace("$PWD/target/debug", &programs);
+    let transcript = Transcript::of(&page);
+    let (start, steps) = transcript.steps.split_first().unwrap();
+    let _cluster = start_cluster(&folder, &start.text);
+
+    let output = run_in_one_shell(&folder, steps);
+    let outputs: Vec<&str> = output.split(&format!("\n{END}\n")).collect();
+    assert_eq!(outputs.len(), steps.len() + 1, "{output}");
+    for (step, printed) in steps.iter().zip(outputs) {
+        if let Action::Type(shown) = &step.action {
+            assert!(
+                shows(shown, printed),
+                "`{}` prints:\n{printed}\nand not:\n{}",
+                step.text,
+                shown.join("\n")
+            );
         }
     }
-    steps
 }
 
 fn start_cluster(folder: &Folder, command: &str) -> Process {
@@ -98,26 +73,37 @@ fn start_cluster(folder: &Folder, command: &str) -> Process {
     }
 }
 
-/// Whether a command printed what the page shows. Words with digits (times, hashes, ports) may differ,
-/// and `…` stands for any lines.
-fn matches(shown: &[&str], printed: &[&str]) -> bool {
-    let Some((first, shown_rest)) = shown.split_first() else {
-        return printed.iter().all(|line| line.is_empty());
-    };
-    if *first == "…" {
-        return (0..=printed.len()).any(|skipped| matches(shown_rest, &printed[skipped..]));
+/// Returns the output, with the line `END` after each step. Stops at the first step that fails.
+fn run_in_one_shell(folder: &Folder, steps: &[Step]) -> String {
+    let mut script = PRELUDE.to_owned();
+    for step in steps {
+        let command = match step.text.as_str() {
+            // On a busy machine no node may answer in time.
+            "kvctl status" => "eventually kvctl status",
+            command => command,
+        };
+        script.push_str(&format!("{command}\nprintf '\\n{END}\\n'\n"));
     }
-    let Some((line, printed_rest)) = printed.split_first() else {
-        return false;
-    };
-    let words = |line: &str| -> Vec<String> {
-        let words = line.split_whitespace().map(str::to_owned);
-        words
-            .filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
-            .collect()
-    };
-    words(first) == words(line) && matches(shown_rest, printed_rest)
+    let mut shell = Command::new("bash");
+    shell
+        .args(["-c", &script])
+        .current_dir(folder.path())
+        .stdin(Stdio::null());
+    String::from_utf8(shell.output().unwrap().stdout).unwrap()
 }
 
+const PRELUDE: &str = r#"
+    exec 2>&1
+    set -e
+    trap 'echo "last command: $BASH_COMMAND"; jobs -p | xargs -r kill -9' EXIT
+    eventually() {
+        local output deadline=$((SECONDS + 60))
+        until output=$("$@" 2>&1); do
+            ((SECONDS < deadline)) || { echo "$*: $output"; return 1; }
+            sleep 0.1
+        done
+        echo "$output"
+    }
+"#;
 const END: &str = "-- end of the output --";
 const START: Duration = Duration::from_secs(60);

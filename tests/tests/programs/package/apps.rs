@@ -1,4 +1,4 @@
-//! The commands of the tutorial are run as written, on three new systems with the package.
+//! The commands of the first guide about apps are run as written, on three new systems with the package.
 
 use std::fs;
 
@@ -66,7 +66,7 @@ async fn six_commands_put_a_service_on_three_nodes() {
     first.run(A_PURGE_LEAVES_THE_SERVICES_ALONE).await;
 }
 
-/// As in the guide for the installation, after which the tutorial begins.
+/// As in the guide for the installation, after which the guide about apps begins.
 const THE_CLUSTER: [(&str, &str); 2] = [
     ("n1", "kvd init --listen n1:7101 --start"),
     ("n2 and n3", "kvd join --token TOKEN --start"),

@@ -1,4 +1,4 @@
-//! Three new systems with the package, which form a cluster as in the tutorial.
+//! Three new systems with the package, which form a cluster as in the guide for the installation.
 
 use std::{env, fs, path::PathBuf};
 
