@@ -57,7 +57,7 @@ impl Transcript {
                     .trim_end_matches("-->")
                     .split_once(':')
                     .expect("a comment has a colon");
-                let text = text.trim().to_owned();
+                let text = resolve(page, text.trim());
                 match head.split(' ').collect::<Vec<_>>()[..] {
                     ["nodes"] => nodes = text.parse().unwrap(),
                     ["run", on] => steps.push(Step::new(index(on), Action::Prepare, text)),
@@ -121,6 +121,16 @@ pub(crate) fn shows(shown: &[String], printed: &str) -> bool {
     };
     shown.iter().all(is_printed)
         && printed.lines().any(is_error) == shown.iter().any(|line| is_error(line))
+}
+
+/// The text of a comment. `@NAME` stands for the section `## NAME` of the page's file in `scripts`.
+fn resolve(page: &Page, text: &str) -> String {
+    let Some(name) = text.strip_prefix('@') else {
+        return text.to_owned();
+    };
+    let stem = page.path.file_stem().unwrap().to_str().unwrap();
+    let scripts = Page::read(format!("tests/tests/programs/docs/scripts/{stem}.sh"));
+    scripts.section(name).trim().to_owned()
 }
 
 fn add_commands(block: &[&str], steps: &mut Vec<Step>) {
