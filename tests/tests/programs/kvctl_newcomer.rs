@@ -183,7 +183,7 @@ async fn backups_pass_through_pipes() {
     let mut shell = tokio::process::Command::new("bash");
     shell
         .args(["-exo", "pipefail", "-c", script])
-        .current_dir(cluster.folder());
+        .current_dir(cluster.folder().path());
     shell
         .env("KVCTL", binaries::kvctl())
         .env("KVD", binaries::kvd());

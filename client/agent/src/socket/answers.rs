@@ -79,7 +79,7 @@ fn is_ahead(
     answer: &Snapshot,
 ) -> bool {
     let range = KeyRange::prefix(prefix.clone());
-    let mirror = if reveals {
+    let mirror = if *reveals {
         mirrors.revealing(&range)
     } else {
         mirrors.covering(&range)

@@ -197,7 +197,7 @@ impl Journal {
             }
             self.write(own, at_ms)?;
             if first == sound.segment {
-                drop(SegmentFile::open(&path)?.cut(sound.length)?)
+                SegmentFile::open(&path)?.cut(sound.length)?;
             } else {
                 fs::remove_file(path)?
             }

@@ -19,7 +19,7 @@ const SCRIPT: &str = r#"
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_ends_all_workers_and_keys_and_signals_arrive_once() {
     let (cluster, client) = one_node().await;
-    let folder = cluster.folder();
+    let folder = cluster.folder().path();
     fs::write(folder.join("start"), SCRIPT).unwrap();
     let read = |name: &str| fs::read_to_string(folder.join(name)).unwrap_or_default();
     let pid = |name: &str| read(name).trim().parse::<u32>();
