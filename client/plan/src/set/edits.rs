@@ -277,6 +277,11 @@ impl Edits {
         can
     }
 
+    /// Whether the steps of a search have replaced all edits.
+    pub(super) fn are_replaced(&self) -> bool {
+        !self.exist() && !self.memory.returning.is_empty()
+    }
+
     /// Only the present edits may return. What the service saves during a search builds on earlier files.
     pub(super) fn expect_search(&mut self) {
         self.memory.returning.extend(self.paths(|_| true));

@@ -94,8 +94,12 @@ impl<'a> Suspects<'a> {
 
     /// Rule 4: edits are set aside only if all files fail with them.
     fn try_without_edits(&mut self) -> bool {
-        let has_edits =
-            self.each(|set| set.versions.search.has_second_pass() && set.edits.set_aside());
+        let has_edits = self.each(|set| {
+            let search = &set.versions.search;
+            // Rejected files prove nothing about the edits that they have replaced.
+            let are_untested = search.is_at_last_resort() && set.edits.are_replaced();
+            search.has_second_pass() && (are_untested || set.edits.set_aside())
+        });
         for set in self.sets.iter_mut().filter(|_| has_edits) {
             set.versions.search.begin_second_pass();
         }

@@ -224,6 +224,10 @@ impl Search {
         }
     }
 
+    pub(super) fn is_at_last_resort(&self) -> bool {
+        matches!(self, Self::Searching(case, files) if *files == case.suspect && *files != case.first())
+    }
+
     /// Whether all states have yet to be tried without the edits.
     pub(super) fn has_second_pass(&self) -> bool {
         matches!(self, Self::Searching(case, _) if !case.is_without_edits)

@@ -52,37 +52,39 @@ fn the_properties_hold_in_every_history() {
         Some(_) => 100_000,
         None => 1_000,
     };
-    if let Some(violation) = search(histories) {
-        panic!("{violation}");
-    }
+    let violations = search(histories);
+    assert!(violations.is_empty(), "{}", violations.join("\n\n"));
 }
 
 /// Each has shown a fault of the planner. Other choices of the simulation make these seeds meaningless.
 #[test]
 fn rare_histories_that_have_failed_pass() {
     for seed in [
-        3_896, 4_265, 4_574, 7_496, 11_026, 20_227, 22_375, 55_136, 65_067,
+        3_896, 4_265, 4_574, 7_496, 11_026, 18_799, 20_227, 22_375, 55_136, 65_067,
     ] {
         let result = World::new(seed, None).run();
         result.unwrap_or_else(|violation| panic!("{violation}"));
     }
 }
 
-/// A violation in one of so many histories.
-fn search(histories: u64) -> Option<String> {
+/// The first violations in so many histories.
+fn search(histories: u64) -> Vec<String> {
     let next = AtomicU64::new(0);
     let work = || {
         let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-        let mut seeds = seeds.take_while(|seed| *seed < histories);
-        let found = seeds.find_map(|seed| World::new(seed, None).run().err());
-        next.store(histories, Ordering::Relaxed);
-        found
+        let seeds = seeds.take_while(|seed| *seed < histories);
+        let violations = seeds.filter_map(|seed| World::new(seed, None).run().err());
+        Vec::from_iter(violations.take(MAX_VIOLATIONS))
     };
     thread::scope(|scope| {
         let threads = thread::available_parallelism().map_or(1, usize::from);
         let workers = Vec::from_iter((0..threads).map(|_| scope.spawn(work)));
         workers
             .into_iter()
-            .find_map(|worker| worker.join().unwrap())
+            .flat_map(|worker| worker.join().unwrap())
+            .collect()
     })
 }
+
+/// For each thread.
+const MAX_VIOLATIONS: usize = 5;
