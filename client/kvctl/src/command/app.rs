@@ -2,6 +2,7 @@
 
 mod add;
 mod agent_settings;
+mod arrival;
 mod attach;
 mod certificate;
 #[cfg(unix)]

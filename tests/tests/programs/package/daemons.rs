@@ -75,4 +75,4 @@ impl Daemons<'_> {
 }
 
 const STEPS: &str = "tests/tests/programs/package/daemons.sh";
-const PACKAGES: &str = "chrony,cron,cups-daemon,dnsmasq,exim4-daemon-light,lighttpd,openssh-server,rpcbind,slapd,vsftpd";
+const PACKAGES: &str = "avahi-daemon,cron,cups-daemon,dnsmasq,exim4-daemon-light,lighttpd,openssh-server,rpcbind,slapd,vsftpd";

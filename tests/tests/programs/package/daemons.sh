@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # The steps of daemons.rs for PACKAGE with the floating ADDRESS. Each machine notes in a folder what it has seen at first.
 # shellcheck disable=SC2046 # The lists have one word on each line.
-set -E
+trap '[ $? = 0 ] || journalctl --no-pager --lines 30 --unit "kvagent@$APP" $(sed "s/^/--unit /" units services)' EXIT
 APP=${PACKAGE%%[-.+]*}
 mkdir -p "$PACKAGE" && cd "$PACKAGE" || exit
 

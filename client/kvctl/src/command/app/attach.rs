@@ -1,22 +1,18 @@
 //! `app attach`: lets this machine's root approve the paths and commands of an app, and starts its agent.
 
-use std::{
-    fs,
-    time::{Duration, Instant},
-};
+use std::fs;
 
-use holdfast_app::{
-    App, AppName, Attachment, Definition, Kind, Manifest, Owners, other_definition_note, scan,
-};
+use holdfast_app::{App, AppName, Attachment, Definition, Kind, Manifest, Owners, scan};
 use holdfast_client::{
-    Client, Context, FleetEntry, ReportState,
+    Client, Context,
     identity::{Enrolment, TokenOptions},
 };
-use holdfast_model::rollout::NOT_RUN;
 use holdfast_os::modes;
 use serde_json::{Value as Json, json};
 
-use super::{Named, agent_settings::write_settings, diff, machine::Machine, role, status, units};
+use super::{
+    Named, agent_settings::write_settings, arrival, diff, machine::Machine, role, status, units,
+};
 use crate::{
     command::kv::edit::file_error,
     convert::{arguments::parse_identity, time},
@@ -221,7 +217,10 @@ impl Setup {
         }
         written?;
         if self.machine.uses_units() {
-            until_installed(app, &attachment, began).await?;
+            arrival::until_installed(app, &attachment, began).await?;
+            if definition.failover && earlier.is_none() {
+                arrival::until_started(app, &attachment.node).await?;
+            }
             units::start_service(definition)?;
             session.output.info(format_args!(
                 "{name} is attached. `kvctl app attach {name}` attaches further nodes, and `kvctl app status {name}` shows all"
@@ -429,60 +428,3 @@ async fn enrol(
         .await?;
     Ok(())
 }
-
-/// Waits for a report of the agent from after `began`.
-async fn until_installed(
-    app: &App,
-    attachment: &Attachment,
-    began: holdfast_client::Timestamp,
-) -> Result<(), CommandError> {
-    let (name, deadline) = (app.name(), Instant::now() + START_TIMEOUT);
-    let mut problem = "it has not reported the stored files".to_owned();
-    while Instant::now() < deadline {
-        let reports = app.reports().await?;
-        let is_own = |it: &&FleetEntry| {
-            it.report.node.as_ref() == Some(&attachment.node) && it.heard_at >= began
-        };
-        // The earlier agent may have reported once more, and the new one begins with its cache.
-        let outdated = other_definition_note(name);
-        let is_of_earlier_agent = |item: &holdfast_client::ReportItem| {
-            item.result == outdated || item.name == holdfast_model::condition::STOPPED_ITEM
-        };
-        let is_current = |it: &&FleetEntry| {
-            let is_behind =
-                it.report.state == ReportState::Applied && it.report.revision < it.newest;
-            !is_behind && !it.report.items.iter().any(is_of_earlier_agent)
-        };
-        let own = reports.iter().find(is_own).filter(is_current);
-        if let Some(report) = own.map(|entry| &entry.report) {
-            let failed = report
-                .items
-                .iter()
-                .find(|item| item.failed || item.result == NOT_RUN);
-            match failed.filter(|item| item.name == "hook") {
-                Some(item) => problem.clone_from(&item.result),
-                None if report.state == ReportState::Applied && report.revision > 0 => {
-                    let Some(certificates) = app.certificate_reports().await else {
-                        return Ok(());
-                    };
-                    match certificates.iter().find(is_own).map(|it| &it.report) {
-                        Some(it) if it.state != ReportState::Rejected && it.revision > 0 => {
-                            return Ok(());
-                        }
-                        Some(it) => problem = format!("its certificate: {}", it.detail),
-                        None => "it has not reported its certificate".clone_into(&mut problem),
-                    }
-                }
-                None => problem.clone_from(&report.detail),
-            }
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    Err(CommandError::failed(format!(
-        "the agent runs and keeps trying, but {name} does not work here: {problem}; see {}",
-        units::log(name)
-    )))
-}
-
-const START_TIMEOUT: Duration = Duration::from_secs(45);
-const POLL_INTERVAL: Duration = Duration::from_millis(200);

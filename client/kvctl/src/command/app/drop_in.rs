@@ -147,7 +147,7 @@ pub(super) fn of_key(unit: &str, name: &AppName, group: &str) -> (PathBuf, Strin
 /// With the main unit after it, the unit of its guard.
 pub(super) const GUARD: &str = "kvagent-guard@";
 pub(super) const MODE: u32 = 0o644;
-const UNITS: &str = "/etc/systemd/system";
+pub(super) const UNITS: &str = "/etc/systemd/system";
 /// Checks such as `nginx -t` open the logs and the files of the service, change their user, or compile code while they run.
 const COMMANDS: &str = "ReadWritePaths=/var /run
 CapabilityBoundingSet=CAP_SETUID CAP_SETGID

@@ -1,6 +1,7 @@
 //! The units of systemd that an app has on this machine.
 
 use std::{
+    os::unix::fs::symlink,
     path::{Path, PathBuf},
     process::Command,
 };
@@ -15,7 +16,7 @@ use super::{
     drop_in::{self, GUARD, agent_unit, is_bound},
     systemd::{self, Unit, systemctl},
 };
-use crate::error::CommandError;
+use crate::{command::kv::edit::file_error, error::CommandError};
 
 /// A file with its content and its mode.
 type File = (PathBuf, String, u32);
@@ -120,7 +121,7 @@ pub(super) fn attach(
     release(name, &dropped, !is_replaced)?;
     reset_owner(&attachment.certificate_folder(), &reader);
     if definition.failover {
-        order("disable", definition.units().filter(can_be_enabled))?;
+        disable(definition.units())?;
         order("stop", unbound.iter().copied())?;
         // Some units leave processes behind. For the others, this fails.
         for unit in unbound {
@@ -270,6 +271,22 @@ fn reset_owner(folder: &Path, reader: &KeyReader) {
         // If the folder exists and this fails, the agent reports it.
         drop(std::os::unix::fs::lchown(folder, Some(owner.uid), None));
     }
+}
+
+/// Keeps units from starting at a boot. `systemctl disable` also removes their aliases and links, so this restores those.
+fn disable<'a>(units: impl Iterator<Item = &'a str>) -> Result<(), CommandError> {
+    let entries = Path::new(drop_in::UNITS).read_dir()?.flatten();
+    let mut links =
+        Vec::from_iter(entries.filter_map(|it| Some((it.path(), it.path().read_link().ok()?))));
+    let disabled = order("disable", units.filter(can_be_enabled));
+    links.retain(|(link, _)| !link.is_symlink());
+    for (link, target) in &links {
+        symlink(target, link).map_err(|error| file_error(link, &error))?;
+    }
+    if !links.is_empty() {
+        systemctl(&["daemon-reload"])?;
+    }
+    disabled
 }
 
 /// Also starts them. systemd refuses to start a socket while its service runs.
