@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::systemctl::{Properties, SystemctlError, systemctl};
+use super::systemctl::{Properties, SystemctlError, is_shutting_down, systemctl};
 
 /// The name of a unit.
 pub(super) struct Unit(pub(super) String);
@@ -94,6 +94,12 @@ impl Unit {
         (properties.is_inactive(), is_empty)
     }
 
+    async fn is_early(&self) -> bool {
+        self.show("ExecStartPre")
+            .await
+            .is_ok_and(|it| it.get("ExecStartPre").contains("kvagent-guard@"))
+    }
+
     /// Whether nothing of it runs.
     pub(super) async fn is_gone(&self) -> bool {
         self.is_stopped().await == (true, true)
@@ -109,8 +115,14 @@ impl Unit {
 
     /// Asks it to stop, and waits until no process is left.
     pub(super) async fn stop(&self) {
+        // A shutdown stops an early unit only after the agent, which waits for this.
+        let mode = if self.is_early().await && is_shutting_down().await {
+            "--job-mode=ignore-dependencies"
+        } else {
+            "--job-mode=replace"
+        };
         // The state shows whether it has worked.
-        let _ = self.control(&["stop"]).await;
+        let _ = self.control(&["stop", mode]).await;
         loop {
             match self.is_stopped().await {
                 (true, true) => return,

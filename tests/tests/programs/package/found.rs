@@ -28,6 +28,15 @@ ExecStart=sh -c 'pgrep -u mail || setsid -f setpriv --reuid mail python3 -m http
 ExecStop=touch /run/stopped
 END
     printf '[Unit]\nBefore=time-sync.target\nWants=time-sync.target\n[Service]\nExecStart=sleep infinity\n' >/etc/clock.service
+    touch /etc/wall.conf
+    cat >/etc/wall.service <<'END'
+[Unit]
+Before=network-online.target
+[Service]
+ExecStart=sleep infinity
+ExecStop=sh -c 'kill $MAINPID && touch /var/stopped-in-order'
+END
+    systemctl link /etc/wall.service
     install /dev/stdin /etc/systemd/system-generators/units <<'END'
 #!/bin/sh
 cp /etc/mail.service /etc/clock.service "$1"
@@ -35,12 +44,15 @@ mkdir -p "$1/multi-user.target.wants"
 ln -s ../mail.service ../clock.service "$1/multi-user.target.wants"
 END
     systemctl daemon-reload
-    systemctl start mail clock
+    systemctl start mail clock wall
     eventually curl -sf http://127.0.0.1:8080/value
 "#;
 
 const ADD: &str = r"
     kvctl app add clock /etc/clock --unit clock
+    kvctl app add wall /etc/wall.conf --unit wall --failover
+    systemctl is-active wall
+    rm -f /var/stopped-in-order
     kvctl app add mail /etc/mail --unit mail --dns mail.example --address 192.0.2.50/24
     setpriv --reuid mail grep -q KEY /var/lib/kvagent/apps/mail/certificate/current/key.pem
     fails kvctl app set mail --key-user unknown
@@ -52,6 +64,8 @@ const ADD: &str = r"
 
 /// The second process stands for one that the `attach` of an earlier release has left.
 const A_SPARE_KEEPS_NO_PROCESS: &str = r"
+    kvctl app attach wall --yes
+    fails systemctl start wall
     kvctl app attach mail --yes
     test -e /run/stopped
     fails pgrep -u mail
@@ -75,5 +89,7 @@ const A_SPARE_KEEPS_NO_PROCESS: &str = r"
 const ALL_START_AT_A_BOOT: &str = r"
     for unit in clock kvagent@clock holdfast time-sync.target; do eventually systemctl is-active $unit; done
     eventually curl -sfm 2 http://192.0.2.50:8080/value
-    fails journalctl -b --grep 'ordering cycle'
+    fails journalctl --grep 'ordering cycle'
+    test -e /var/stopped-in-order
+    eventually kvctl app status wall
 ";

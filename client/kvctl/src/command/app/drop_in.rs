@@ -19,10 +19,11 @@ pub(super) fn texts(
     let mut texts = vec![(agent_unit(name), sandbox(definition)?)];
     let main = definition.unit.as_deref().filter(|_| definition.failover);
     let mut is_early = false;
-    if let Some(main) = main {
-        for service in definition.units().filter(|it| !is_socket(it)) {
-            is_early |= waits_for(&format!("{GUARD}{main}"), service)?;
-        }
+    for service in definition
+        .units()
+        .filter(|it| main.is_some() && !is_socket(it))
+    {
+        is_early |= waits_for(&agent_unit(name), service)?;
     }
     for unit in definition.units() {
         let text = match main {
