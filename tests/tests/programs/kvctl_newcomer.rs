@@ -171,10 +171,9 @@ async fn backups_pass_through_pipes() {
     admin.ok("put shop/mode live").await;
     let script = r#"
         kvctl() { "$KVCTL" --context "$CONTEXT" "$@"; }
-        key=(--node-dir "$(dirname "$(find . -name node.toml)")")
-        kvctl backup create --out - | "$KVD" verify-backup - "${key[@]}"
+        kvctl backup create --out - | "$KVD" verify-backup -
         "$KVD" verify-backup - --shares-file - 2>refusal || grep both refusal
-        "$KVD" restore --from <(kvctl backup fetch --out -) "${key[@]}" --dir restored
+        "$KVD" restore --from <(kvctl backup fetch --out -) --dir restored
         kvctl delete shop/mode
         kvctl backup fetch --out /dev/fd/3 3>&1 >/dev/null | kvctl backup restore - --prefix shop
         kvctl get shop/mode | grep live
