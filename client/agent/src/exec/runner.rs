@@ -120,8 +120,10 @@ impl CommandRun<'_> {
     ) -> Result<Option<u8>, CommandError> {
         let status = loop {
             tokio::select! {
-                status = self.running.wait() => break status,
+                // Ctrl-C may have ended the command, which is then no failure.
+                biased;
                 (signal, is_from_terminal) = signals.next() => self.forward(signal, is_from_terminal),
+                status = self.running.wait() => break status,
                 () = until(self.kill_at) => {
                     tracing::warn!("the command did not exit in time; killing it");
                     self.running.kill_all();

@@ -1,14 +1,19 @@
 //! The signals that are forwarded to a [wrapped command](super::WrappedCommand).
 
-use std::{io, thread};
+use std::{future::poll_fn, io, task::Poll};
 
 use nix::libc::SI_KERNEL;
 use rustix::process::Signal;
 use signal_hook::iterator::{SignalsInfo, exfiltrator::WithRawSiginfo};
-use tokio::sync::mpsc;
+use tokio::signal::unix::{self, SignalKind};
 
 /// Receives the forwarded signals.
-pub struct ForwardedSignals(mpsc::UnboundedReceiver<(Signal, bool)>);
+pub struct ForwardedSignals {
+    /// Knows who has sent a signal, as soon as it has arrived.
+    arrivals: SignalsInfo<WithRawSiginfo>,
+    /// They only wake the task, which may be after the signal has ended the command.
+    wakers: Vec<unix::Signal>,
+}
 
 impl ForwardedSignals {
     /// Installs the handlers, so that the signals no longer end this process. Signals that were ignored at the
@@ -17,24 +22,31 @@ impl ForwardedSignals {
         let ignored = ignored();
         let numbers = FORWARDED.into_iter().map(Signal::as_raw);
         let handled = numbers.filter(|number| ignored & (1 << (number - 1)) == 0);
-        let mut arrivals = SignalsInfo::<WithRawSiginfo>::new(handled)?;
-        let (sender, receiver) = mpsc::unbounded_channel();
-        thread::Builder::new().spawn(move || {
-            for arrival in arrivals.forever() {
-                let signal =
-                    Signal::from_named_raw(arrival.si_signo).expect("it is a forwarded one");
-                // After a hangup, the kernel signals only the leader of the session.
-                let is_from_terminal = arrival.si_code == SI_KERNEL && signal != Signal::HUP;
-                // Fails only while this process ends.
-                let _ = sender.send((signal, is_from_terminal));
-            }
-        })?;
-        Ok(Self(receiver))
+        let arrivals = SignalsInfo::new(handled.clone())?;
+        let wakers = handled.map(|number| unix::signal(SignalKind::from_raw(number)));
+        Ok(Self {
+            arrivals,
+            wakers: wakers.collect::<io::Result<_>>()?,
+        })
     }
 
     /// Waits for the next signal. Also returns whether the terminal has sent it, and so the command has it already.
     pub async fn next(&mut self) -> (Signal, bool) {
-        self.0.recv().await.expect("the thread never ends")
+        let arrival = poll_fn(|context| {
+            for waker in &mut self.wakers {
+                while let Poll::Ready(Some(())) = waker.poll_recv(context) {}
+            }
+            self.arrivals
+                .pending()
+                .next()
+                .map_or(Poll::Pending, Poll::Ready)
+        })
+        .await;
+        let signal = Signal::from_named_raw(arrival.si_signo).expect("it is a forwarded one");
+        (
+            signal,
+            arrival.si_code == SI_KERNEL && SENT_BY_TERMINAL.contains(&signal),
+        )
     }
 
     /// Waits for the next signal that asks to stop.
@@ -63,7 +75,9 @@ fn ignored() -> u64 {
     mask.unwrap_or_default()
 }
 
-const FORWARDED: [Signal; 7] = [
+/// A terminal sends these to its whole foreground group.
+const SENT_BY_TERMINAL: [Signal; 3] = [Signal::INT, Signal::QUIT, Signal::WINCH];
+const FORWARDED: [Signal; 8] = [
     Signal::TERM,
     Signal::INT,
     Signal::HUP,
@@ -71,4 +85,5 @@ const FORWARDED: [Signal; 7] = [
     Signal::USR2,
     Signal::QUIT,
     Signal::WINCH,
+    Signal::ALARM,
 ];
