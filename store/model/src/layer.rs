@@ -1,7 +1,7 @@
 //! Which of several keys applies to a field: the node's own key, then those of its roles, then that of a rollout, then
 //! the cluster-wide one.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, net::IpAddr};
 
 use crate::rollout;
 
@@ -56,10 +56,10 @@ impl Selector {
             Layer::Role(name) if is_canary && name == rollout::ROLE => Some(2),
             Layer::Role(name) => Some(3 + self.roles.iter().position(|role| role == name)?),
             Layer::Node(name) => {
-                let place = names_of(self.node.as_ref()?)
-                    .iter()
-                    .position(|it| it == name)?;
-                Some(usize::MAX - 1 - place)
+                let names = names_of(self.node.as_ref()?);
+                let place = names.iter().position(|it| it.eq_ignore_ascii_case(name))?;
+                let has_other_case = names[place] != *name;
+                Some(usize::MAX - 1 - 2 * place - usize::from(has_other_case))
             }
             Layer::Override => Some(usize::MAX),
         }
@@ -103,15 +103,12 @@ pub fn describes_import(key: &[u8]) -> bool {
 pub const IMPORT_ROLE: &str = "_import";
 
 /// The names that mean a host, the most exact first. The last is the one that `kvd init --start` gives to its node.
-fn names_of(host: &str) -> [String; 5] {
-    let short = host.split('.').next().unwrap_or(host);
-    [
-        host.to_owned(),
-        host.to_lowercase(),
-        short.to_owned(),
-        short.to_lowercase(),
-        short.to_lowercase().replace('_', "-"),
-    ]
+fn names_of(host: &str) -> [String; 3] {
+    let short = match host.split_once('.') {
+        Some((label, _)) if host.parse::<IpAddr>().is_err() => label,
+        _ => host,
+    };
+    [host.to_owned(), short.to_owned(), short.replace('_', "-")]
 }
 
 fn is_name(text: &str) -> bool {
@@ -131,6 +128,8 @@ mod tests {
             };
             selector.rank(&Layer::Node(name.to_owned()), false)
         };
+        assert!(rank("web01", "WEB01").is_some());
+        assert_eq!(rank("10.0.0.5", "10"), None);
         for host in ["WEB01", "web01.corp.example", "Web01.Corp"] {
             assert!(rank(host, "web01").is_some());
             assert!(rank(host, host) > rank(host, "web01"));
