@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use clap::Parser as _;
+use clap::{Parser as _, error::ContextKind::SuggestedSubcommand};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -16,7 +16,7 @@ fn run() -> ExitCode {
     if let Some(code) = kvagent::run_if_guard() {
         return code;
     }
-    let arguments = kvagent::Arguments::parse();
+    let arguments = kvagent::Arguments::try_parse().unwrap_or_else(|error| refuse(error));
     holdfast_client::forbid_core_dumps();
     match kvagent::runtime() {
         Ok(runtime) => {
@@ -29,4 +29,12 @@ fn run() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn refuse(mut error: clap::Error) -> ! {
+    let suggested = error.get(SuggestedSubcommand);
+    if suggested.is_some_and(|it| holdfast_model::advice::is_destructive(&it.to_string())) {
+        error.remove(SuggestedSubcommand);
+    }
+    error.exit()
 }

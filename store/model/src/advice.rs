@@ -30,3 +30,29 @@ pub fn with_rule(denial: &str, rule: &str) -> String {
         None => denial.to_owned(),
     }
 }
+
+/// Whether a text names a command that destroys or undoes something. People run what is suggested, so no typo leads to those.
+pub fn is_destructive(commands: &str) -> bool {
+    let mut words = commands.split(|it: char| !it.is_alphabetic());
+    words.any(|word| DESTRUCTIVE.contains(&word))
+}
+
+const DESTRUCTIVE: [&str; 17] = [
+    "del",
+    "delete",
+    "demote",
+    "destroy",
+    "detach",
+    "discard",
+    "forget",
+    "recover",
+    "reject",
+    "remove",
+    "restore",
+    "retire",
+    "revert",
+    "revoke",
+    "rm",
+    "rollback",
+    "uninstall",
+];

@@ -320,3 +320,17 @@ async fn only_a_typed_command_asks_about_passwords_and_about_many_keys() {
         .await
         .fails(1, &["does not exist"]);
 }
+
+#[tokio::test]
+async fn the_server_and_the_agent_suggest_nothing_that_destroys() {
+    for (path, typo, destructive) in [
+        (binaries::kvd(), "discover", "recover"),
+        (binaries::kvagent(), "reinstall", "uninstall"),
+    ] {
+        let output = program::run(tokio::process::Command::new(path).arg(typo)).await;
+        assert!(
+            output.code == Some(2) && !output.stderr.contains(destructive),
+            "{output:?}"
+        );
+    }
+}

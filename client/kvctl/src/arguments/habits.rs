@@ -45,10 +45,10 @@ pub(super) fn advise(words: &[OsString], error: clap::Error) -> clap::Error {
     })
 }
 
-/// People run what is suggested, and `move` is similar to `remove` only in its letters.
+/// `move` is similar to `remove` only in its letters.
 fn without_destruction(mut error: clap::Error) -> clap::Error {
     if let Some(ContextValue::Strings(mut names)) = error.remove(ContextKind::SuggestedSubcommand) {
-        names.retain(|name| name.split('-').all(|word| !DESTRUCTIVE.contains(&word)));
+        names.retain(|name| !holdfast_model::advice::is_destructive(name));
         if !names.is_empty() {
             error.insert(
                 ContextKind::SuggestedSubcommand,
@@ -66,9 +66,6 @@ fn find(table: &[(&str, &'static str)], is_typed: impl Fn(&str) -> bool) -> Opti
     row.map(|(_, advice)| *advice)
 }
 
-const DESTRUCTIVE: [&str; 10] = [
-    "del", "delete", "destroy", "detach", "discard", "forget", "remove", "retire", "revoke", "rm",
-];
 /// The beginnings of command lines. The first that fits applies.
 const COMMANDS: &[(&str, &str)] = &[
     (
