@@ -8,9 +8,7 @@ use holdfast_kernel::identity::authority::host_of;
 pub(crate) fn chosen(listen: Option<&str>, advertise: Option<&str>) -> String {
     match (listen, advertise) {
         (Some(listen), _) => listen.to_owned(),
-        (None, Some(advertise)) if host_of(advertise).is_some_and(means_loopback) => {
-            advertise.to_owned()
-        }
+        (None, Some(advertise)) if is_private(advertise) => advertise.to_owned(),
         (None, Some(advertise)) => everywhere(advertise),
         (None, None) => DEFAULT.to_owned(),
     }
@@ -34,6 +32,11 @@ pub(crate) fn to_bind(listen: &str) -> String {
     } else {
         listen.to_owned()
     }
+}
+
+/// Whether the address names the loopback interface.
+pub(crate) fn is_private(address: &str) -> bool {
+    host_of(address).is_some_and(means_loopback)
 }
 
 fn means_loopback(host: &str) -> bool {

@@ -84,7 +84,7 @@ enum Command {
     /// --keep-identity it has a new id, a new CA and a new operator context: nodes and clients of the old cluster
     /// cannot connect. Start the node with `kvd run`; further nodes join as usual.
     #[command(
-        after_help = "Example:\n  kvd restore --keep-identity --from shop.backup --shares-file shares.txt --dir /var/lib/holdfast"
+        after_help = "Example:\n  kvd restore --keep-identity --from shop.backup --shares-file shares.txt --dir /var/lib/holdfast --listen n1:7101"
     )]
     Restore(RestoreArguments),
     /// Verify a backup
@@ -282,6 +282,12 @@ impl DevArguments {
 
 /// `path` is the folder as the user named it.
 fn print_next_steps(dir: &NodeDir, path: &Path) {
+    let listen = &dir.configuration().listen;
+    if crate::listen::is_private(listen) {
+        anstream::println!(
+            "Only this machine reaches the node, because it listens on {listen}; `kvd set-address` changes that.\n"
+        );
+    }
     anstream::println!("Next:\n\n  {}", start_command(path));
     if let Some(context) = dir.context() {
         let context = path.join(context.strip_prefix(dir.path()).unwrap_or(&context));
