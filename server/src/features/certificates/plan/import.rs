@@ -48,10 +48,7 @@ impl Planner<'_> {
         }
         let settings = &mut template.settings;
         let present = stored::chain(self.state, name);
-        let may_be_for_data = purpose.is_none()
-            && settings.purpose == Purpose::Tls
-            && present.iter().chain([&chain]).all(suits_data_better);
-        if may_be_for_data && present.iter().chain([&chain]).all(only_encrypts) {
+        if settings.purpose == Purpose::Tls && present.iter().chain([&chain]).all(only_encrypts) {
             settings.purpose = Purpose::Encryption;
         }
         (settings.purpose, settings.valid_seconds) = (purpose.unwrap_or(settings.purpose), 0);
@@ -59,12 +56,7 @@ impl Planner<'_> {
             let expired = KeyedCertificate::new(chain, key).map_err(invalid)?;
             return self.import_expired(name, &expired, &template, was_encryption);
         }
-        let (chain, mut warnings) = self.examine(name, chain, settings)?;
-        if may_be_for_data && settings.purpose == Purpose::Tls {
-            warnings.push(
-                "this certificate is stored for TLS, so a replacement drops its key; if it encrypts data, import each version with --purpose encryption".to_owned(),
-            );
-        }
+        let (chain, warnings) = self.examine(name, chain, settings)?;
         let mut change = self.replace(
             name,
             &KeyedCertificate::new(chain, key).map_err(invalid)?,
@@ -297,6 +289,11 @@ pub(super) fn losses(
     let mut warnings: Vec<_> = lacking
         .map(|usage| format!("the key usages of the new version do not allow {usage}"))
         .collect();
+    if purpose == Purpose::Tls && suits_data_better(next) {
+        warnings.push(
+            "this certificate is stored for TLS, so the next version replaces its key; to encrypt data, it needs --purpose encryption".to_owned(),
+        );
+    }
     let names = present
         .iter()
         .flat_map(|present| &present.info().names)
