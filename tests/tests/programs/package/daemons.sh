@@ -71,6 +71,8 @@ add() {
         fails kvctl app status "$APP"
         if grep -q 'add --health' said; then
             command+=(--health "pgrep -x $(ps -o comm= "$(sed -n 1p first-processes)")")
+        elif grep -q 'with --exclude' said; then
+            grep -oP '[^/ ]+(?= is (a|larger) )' said | sed 's/^/--exclude /' >>options
         else
             grep -oP 'use \K--unit .*(?= instead)' said >options
         fi
