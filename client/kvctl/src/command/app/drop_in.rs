@@ -8,7 +8,7 @@ use std::{
 use holdfast_app::{AppName, Definition, is_socket};
 use holdfast_client::guarded_fs;
 
-use super::systemd::{systemctl, waits_for};
+use super::systemd::{Unit, systemctl, waits_for};
 use crate::{command::kv::edit::file_error, error::CommandError};
 
 /// The text of the app's drop-in for each unit.
@@ -19,11 +19,10 @@ pub(super) fn texts(
     let mut texts = vec![(agent_unit(name), sandbox(definition)?)];
     let main = definition.unit.as_deref().filter(|_| definition.failover);
     let mut is_early = false;
-    for service in definition
-        .units()
-        .filter(|it| main.is_some() && !is_socket(it))
-    {
-        is_early |= waits_for(&agent_unit(name), service)?;
+    for unit in definition.units().filter(|_| main.is_some()) {
+        // The binding removes the default order of a socket, but not one that its unit names.
+        let keeps_order = !is_socket(unit) || Unit::show(unit)?.get("DefaultDependencies") == "no";
+        is_early |= keeps_order && waits_for(&agent_unit(name), unit)?;
     }
     for unit in definition.units() {
         let text = match main {
