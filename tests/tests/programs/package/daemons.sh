@@ -41,7 +41,7 @@ sockets() {
     ss -Hlnptu | grep -Ff <(processes | sed 's/.*/pid=&,/') | awk '$5 !~ /^(127\.|\[::1\]|\[fe80)/ { sub(/.*:/, "", $5); if ($5 + 0 < 32768) print }'
 }
 ports() { { sockets || true; } | awk '{ print $1 "/" $5 }' | sort -u; }
-has_its_ports() { processes && test -z "$(ports | comm -13 - ports)"; }
+has_its_ports() { processes && test -z "$(ports | comm -13 - first-ports)"; }
 holder() { kvctl service status "$APP" | grep -oP 'running on \Kn.'; }
 
 start_as_installed() {
@@ -58,7 +58,7 @@ start_as_installed() {
 }
 
 note_the_daemon() {
-    ports >ports
+    ports >first-ports
     processes >first-processes
 }
 
@@ -105,13 +105,14 @@ runs_only_on_its_holder() {
     else
         fails processes
     fi
-    for port in $(<ports); do
+    for port in $(<first-ports); do
         if [[ $port == tcp/* ]]; then eventually timeout 2 bash -c ": </dev/tcp/$ADDRESS/${port#*/}"; fi
     done
 }
 
+has_moved() { holder | grep -v n1; }
+
 is_taken_over() {
-    has_moved() { holder | grep -v n1; }
     eventually has_moved
     runs_only_on_its_holder
 }
