@@ -24,7 +24,9 @@ impl Confinement {
                 .iter()
                 .map(|pid| read(format!("/proc/{pid}/attr/current"))),
         );
-        labels.retain(|it| !it.is_empty());
+        // In a container, all processes have the profile of the container.
+        let of_machine = read("/proc/1/attr/current");
+        labels.retain(|it| !it.is_empty() && *it != of_machine);
         if read("/sys/fs/selinux/enforce").trim() == "1" {
             let is_confined =
                 labels.is_empty() || labels.iter().any(|it| !it.contains("unconfined"));
