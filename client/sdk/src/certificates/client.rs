@@ -1,23 +1,15 @@
 //! Reads and writes the certificates of a cluster.
 
-use std::time::Duration;
-
-use holdfast_model::cluster_version::CERTIFICATE_OPTIONS;
 use holdfast_proto::{Key, KeyRange, Revision, Timestamp, Value, v1};
 use rustls_pki_types::CertificateDer;
 
 use super::{
     CertificateChain, CertificateError, CertificateName, CertificatePart as Part,
-    CertificateProfile, CertificatePurpose, CertificateSettings, KeyAlgorithm, KeyUri,
-    KeyedCertificate,
+    CertificatePurpose, CertificateSettings, KeyUri, KeyedCertificate,
 };
 use crate::{
-    Client, Entry, RangeOptions, ReadError, Reason, RevealOptions, WriteError,
-    kv::{
-        entry::InvalidResponse,
-        if_absent::{create_unless, key_exists},
-    },
-    transport::attempt::Attempt,
+    Client, Entry, RangeOptions, ReadError, Reason, RevealOptions, WriteError, client::call::Call,
+    kv::entry::InvalidResponse, transport::attempt::Attempt,
 };
 
 /// Operations on certificates. Created by [`Client::certificates`].
@@ -70,23 +62,6 @@ pub struct StoredCertificate {
     pub author: String,
     /// When, in cluster time.
     pub at: Timestamp,
-}
-
-/// What the cluster issues or requests a certificate for. Fields that are not set stay as they were.
-#[derive(Clone, Debug, Default)]
-pub struct IssueCertificate {
-    /// What it is for.
-    pub purpose: Option<CertificatePurpose>,
-    /// DNS names and IP addresses.
-    pub names: Vec<String>,
-    /// How long it is valid; 90 days by default. Another CA decides for itself.
-    pub valid: Option<Duration>,
-    /// The algorithm of the private key.
-    pub algorithm: Option<KeyAlgorithm>,
-    /// For signing requests: the command on the nodes that obtains the certificate; empty: none.
-    pub issuer: Option<String>,
-    /// A comment for the history.
-    pub note: String,
 }
 
 /// The result of writing a certificate.
@@ -186,140 +161,16 @@ impl CertificatesClient {
     ) -> Result<CertificateWritten, WriteError> {
         let write = self.client.begin_write();
         request.request = Some(write.id().into());
-        self.write(request, async |attempt, request| {
+        let call = self.client.write_call();
+        self.write(call, request, async |attempt, request| {
             attempt.certificates().import(request).await
-        })
-        .await
-    }
-
-    /// Issues a certificate with the cluster's service CA. The cluster renews it.
-    pub async fn issue(
-        &self,
-        name: &CertificateName,
-        certificate: IssueCertificate,
-    ) -> Result<CertificateWritten, WriteError> {
-        self.issue_with(name, certificate, CertificateProfile::default())
-            .await
-    }
-
-    /// Like [`issue`](Self::issue), with a subject and usages. Empty fields stay as they were.
-    pub async fn issue_with(
-        &self,
-        name: &CertificateName,
-        certificate: IssueCertificate,
-        profile: CertificateProfile,
-    ) -> Result<CertificateWritten, WriteError> {
-        self.check_support(&profile).await?;
-        let write = self.client.begin_write();
-        let request = certificate.into_wire(name, profile, write.id().into());
-        self.write(request, async |attempt, request| {
-            attempt.certificates().issue(request).await
-        })
-        .await
-    }
-
-    /// Like [`issue_with`](Self::issue_with), but refused if the certificate exists. Nodes of earlier releases replace it.
-    pub async fn create(
-        &self,
-        name: &CertificateName,
-        certificate: IssueCertificate,
-        profile: CertificateProfile,
-    ) -> Result<CertificateWritten, WriteError> {
-        self.check_support(&profile).await?;
-        let write = self.client.begin_write();
-        let request = v1::CertificateIssueRequest {
-            only_new: true,
-            ..certificate.into_wire(name, profile, write.id().into())
-        };
-        self.write(request, async |attempt, request| {
-            attempt.certificates().issue(request).await
-        })
-        .await
-    }
-
-    /// Issues a certificate unless one has this name, like [`Client::put_if_absent`]. The creation may take two minutes.
-    pub async fn create_if_absent(
-        &self,
-        name: &CertificateName,
-        certificate: IssueCertificate,
-    ) -> Result<bool, WriteError> {
-        let settings = name.key(Part::Settings);
-        let exists = |consistency| key_exists(&self.client, &settings, consistency);
-        let timeout = self.client.timeout().max(KEY_GENERATION_TIMEOUT);
-        let patient = self.client.with_timeout(timeout).certificates();
-        let create = patient.create(name, certificate, CertificateProfile::default());
-        create_unless(exists, create).await
-    }
-
-    /// Creates a private key and a signing request for another CA. [`complete`](Self::complete) stores the answer. While a
-    /// request is pending, the new one is for the same key.
-    pub async fn request(
-        &self,
-        name: &CertificateName,
-        certificate: IssueCertificate,
-    ) -> Result<CertificateWritten, WriteError> {
-        self.request_with(name, certificate, CertificateProfile::default())
-            .await
-    }
-
-    /// Like [`request`](Self::request), with a subject and usages. Empty fields stay as they were.
-    pub async fn request_with(
-        &self,
-        name: &CertificateName,
-        certificate: IssueCertificate,
-        profile: CertificateProfile,
-    ) -> Result<CertificateWritten, WriteError> {
-        self.check_support(&profile).await?;
-        let write = self.client.begin_write();
-        let request = certificate.into_wire(name, profile, write.id().into());
-        self.write(request, async |attempt, request| {
-            attempt.certificates().request(request).await
-        })
-        .await
-    }
-
-    /// An older node would ignore a profile.
-    async fn check_support(&self, profile: &CertificateProfile) -> Result<(), WriteError> {
-        if *profile == CertificateProfile::default() {
-            return Ok(());
-        }
-        let cluster = self
-            .client
-            .cluster()
-            .info()
-            .await
-            .map_err(WriteError::before_writing)?;
-        if cluster.version >= CERTIFICATE_OPTIONS {
-            Ok(())
-        } else {
-            Err(WriteError::Invalid {
-                message: format!(
-                    "a subject or a usage needs cluster version {CERTIFICATE_OPTIONS}; update every node first"
-                ),
-            })
-        }
-    }
-
-    /// Renews a certificate before it is due, or creates the next signing request.
-    pub async fn renew(
-        &self,
-        name: &CertificateName,
-        note: &str,
-    ) -> Result<CertificateWritten, WriteError> {
-        let write = self.client.begin_write();
-        let request = v1::CertificateRenewRequest {
-            request: Some(write.id().into()),
-            name: name.to_string(),
-            note: note.to_owned(),
-        };
-        self.write(request, async |attempt, request| {
-            attempt.certificates().renew(request).await
         })
         .await
     }
 
     pub(super) async fn write<M, F>(
         &self,
+        call: Call,
         message: M,
         send: impl Fn(Attempt, tonic::Request<M>) -> F + Sync,
     ) -> Result<CertificateWritten, WriteError>
@@ -327,7 +178,7 @@ impl CertificatesClient {
         M: Clone + Sync,
         F: Future<Output = Result<tonic::Response<v1::CertificateResponse>, tonic::Status>> + Send,
     {
-        let sent = self.client.call(self.client.write_call(), |attempt| {
+        let sent = self.client.call(call, |attempt| {
             let request = attempt.request(message.clone());
             send(attempt, request)
         });
@@ -402,33 +253,6 @@ impl CertificatesClient {
                 reason: Reason::Invalid,
                 message: error.to_string(),
             })
-    }
-}
-
-impl IssueCertificate {
-    fn into_wire(
-        self,
-        name: &CertificateName,
-        profile: CertificateProfile,
-        request: v1::RequestId,
-    ) -> v1::CertificateIssueRequest {
-        v1::CertificateIssueRequest {
-            request: Some(request),
-            name: name.to_string(),
-            purpose: self
-                .purpose
-                .map_or("", CertificatePurpose::as_str)
-                .to_owned(),
-            names: self.names,
-            valid_seconds: self.valid.map_or(0, |valid| valid.as_secs().max(1)),
-            algorithm: self.algorithm.map_or("", KeyAlgorithm::as_str).to_owned(),
-            note: self.note,
-            without_issuer: self.issuer.as_deref() == Some(""),
-            issuer: self.issuer.unwrap_or_default(),
-            subject: profile.subject,
-            usages: profile.usages,
-            only_new: false,
-        }
     }
 }
 
@@ -510,6 +334,3 @@ fn import(
         ..v1::CertificateImportRequest::default()
     }
 }
-
-/// An RSA key takes seconds, and much longer while all instances of a program start on busy machines.
-const KEY_GENERATION_TIMEOUT: Duration = Duration::from_secs(120);

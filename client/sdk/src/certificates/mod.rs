@@ -28,6 +28,7 @@ mod decryptor;
 mod encryptor;
 #[cfg(feature = "envelopes")]
 pub mod envelope;
+mod issue;
 mod live;
 mod load_error;
 mod loader;
@@ -48,11 +49,12 @@ pub use holdfast_pki::{
     PrivateKey,
 };
 
-pub use client::{CertificateWritten, CertificatesClient, IssueCertificate, StoredCertificate};
+pub use client::{CertificateWritten, CertificatesClient, StoredCertificate};
 #[cfg(feature = "envelopes")]
 pub use decryptor::{CertificateDecryptor, DecryptionError};
 #[cfg(feature = "envelopes")]
 pub use encryptor::CertificateEncryptor;
+pub use issue::IssueCertificate;
 pub use load_error::CertificateLoadError;
 pub use loader::CertificateLoader;
 #[cfg(feature = "hsm")]

@@ -27,7 +27,8 @@ impl CertificatesClient {
     ) -> Result<CertificateWritten, WriteError> {
         let write = self.client.begin_write();
         let request = version_request(name, to, note, write.id().into());
-        self.write(request, async |attempt, request| {
+        let call = self.client.write_call();
+        self.write(call, request, async |attempt, request| {
             attempt.certificates().rollback(request).await
         })
         .await
@@ -43,7 +44,8 @@ impl CertificatesClient {
     ) -> Result<CertificateWritten, WriteError> {
         let write = self.client.begin_write();
         let request = version_request(name, version, note, write.id().into());
-        self.write(request, async |attempt, request| {
+        let call = self.client.write_call();
+        self.write(call, request, async |attempt, request| {
             attempt.certificates().revoke(request).await
         })
         .await

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_client::{LockOptions, WatchOptions};
+use holdfast_client::{LockOptions, WatchOptions, WriteError};
 
 use crate::{
     fake::{Behavior, Cluster},
@@ -83,4 +83,19 @@ async fn a_node_that_answered_another_call_before_it_froze_is_hedged() {
         client.get("a").await.unwrap();
     }
     stuck.await.unwrap();
+}
+
+#[tokio::test]
+async fn one_node_generates_a_key_for_longer_than_the_timeout_unless_the_cluster_is_down() {
+    let cluster = Cluster::start(3);
+    cluster.shared.state().key_generation = 4 * DELAY;
+    let client = cluster.client(|options| options.request_timeout = 3 * DELAY);
+    let name = "data".parse().unwrap();
+    client.certificates().renew(&name, "").await.unwrap();
+
+    cluster.set_all(Behavior::NoQuorum);
+    let certificates = client.with_timeout(DELAY / 6).certificates();
+    let error = certificates.renew(&name, "").await.unwrap_err();
+    assert!(matches!(error, WriteError::Unreachable { .. }), "{error}");
+    assert_eq!(cluster.shared.state().arrivals.len(), 1);
 }

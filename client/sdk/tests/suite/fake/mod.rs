@@ -1,5 +1,6 @@
 //! A simulated cluster: nodes that share their state in memory and can fail individually.
 
+mod certificates;
 mod fleet;
 mod kv;
 mod lease;
@@ -61,6 +62,8 @@ pub(crate) struct State {
     /// The time to live of all granted leases.
     pub(crate) ttl_ms: u64,
     pub(crate) renewals: u64,
+    /// How long the key of a certificate takes.
+    pub(crate) key_generation: std::time::Duration,
     /// The nodes that have received a keep-alive, with or without a lease.
     pub(crate) keep_alive_nodes: BTreeSet<u64>,
     /// Lock requests in order: lease and token.
@@ -345,6 +348,9 @@ impl FakeNode {
                 .add_service(v1::lock_server::LockServer::new(context.clone()))
                 .add_service(v1::secrets_server::SecretsServer::new(context.clone()))
                 .add_service(v1::keyring_server::KeyringServer::new(context.clone()))
+                .add_service(v1::certificates_server::CertificatesServer::new(
+                    context.clone(),
+                ))
                 .add_service(v1::fleet_server::FleetServer::new(context.clone()))
                 .add_service(v1::cluster_server::ClusterServer::new(context))
                 .serve_with_incoming(TcpListenerStream::new(listener))
