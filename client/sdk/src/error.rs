@@ -1,10 +1,13 @@
 //! Errors, with one enum for each kind of operation. Each variant states the resulting state.
 
-use std::{path::PathBuf, time::Duration};
+mod connect;
+
+use std::time::Duration;
 
 use holdfast_proto::{Key, Revision};
 use tonic::Status;
 
+pub use self::connect::ConnectError;
 use crate::{
     Expected,
     reason::{self, Reason},
@@ -239,83 +242,6 @@ impl From<WriteError> for LockError {
     fn from(cause: WriteError) -> Self {
         Self::Write(cause)
     }
-}
-
-/// Why no client was created.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum ConnectError {
-    /// The caller does not run in a tokio runtime.
-    #[error(
-        "a client needs a tokio runtime; create it in an async function, or use the module `blocking`"
-    )]
-    NoRuntime,
-    /// The context's certificate, key or CA is invalid.
-    #[error("the context's {what} cannot be used: {why}; create a new context")]
-    Credentials {
-        /// The invalid part of the context.
-        what: &'static str,
-        /// The cause.
-        why: String,
-    },
-    /// An endpoint is not `HOST:PORT`.
-    #[error("endpoint {endpoint:?} is not HOST:PORT; correct it in the context file")]
-    Endpoint {
-        /// The endpoint.
-        endpoint: String,
-    },
-    /// The context has no endpoints.
-    #[error("the context has no endpoint; add at least one HOST:PORT to `endpoints`")]
-    NoEndpoints,
-    /// The agent on this host was not reachable.
-    #[error(
-        "no agent responded within {waited:.1?} (last: {last}); check that kvagent is running on this host and \
-         that its [socket] setting has this path"
-    )]
-    NoAgent {
-        /// How long the client tried.
-        waited: Duration,
-        /// The last failure, with the socket.
-        last: String,
-    },
-    /// The agent on this host does not serve this user.
-    #[error("the agent at {} rejected this client: {message}", socket.display())]
-    AgentRefuses {
-        /// Its socket.
-        socket: PathBuf,
-        /// The agent's message.
-        message: String,
-    },
-    /// This platform has no Unix sockets, and therefore no agent.
-    #[error(
-        "{} is a Unix socket, which this platform does not support; use a context with endpoints",
-        socket.display()
-    )]
-    NoSockets {
-        /// The socket.
-        socket: PathBuf,
-    },
-    /// The client's own runtime could not be started (`blocking` only).
-    #[error("no runtime could be started: {0}; check the limits on threads and open files")]
-    Runtime(String),
-    /// No server responded in time.
-    #[error(
-        "no server responded within {waited:.1?} (last: {last}); check that the nodes are running and that the context's endpoints are correct"
-    )]
-    Unreachable {
-        /// How long the client tried.
-        waited: Duration,
-        /// The last failure.
-        last: String,
-    },
-    /// Authentication failed.
-    #[error(
-        "the servers and this client do not trust each other: {message}; use a context that the cluster issued for this client"
-    )]
-    Unauthorized {
-        /// The cause.
-        message: String,
-    },
 }
 
 /// How a call failed.
