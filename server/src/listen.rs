@@ -1,8 +1,12 @@
 //! Where a node listens, so that other machines reach it under the address that its user has named.
 
-use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _};
+use std::{
+    io,
+    net::{IpAddr, Ipv4Addr},
+};
 
 use holdfast_kernel::identity::authority::host_of;
+use tokio::net::{TcpListener, lookup_host};
 
 /// The address to listen on, from the two that the user may have given.
 pub(crate) fn chosen(listen: Option<&str>, advertise: Option<&str>) -> String {
@@ -14,24 +18,24 @@ pub(crate) fn chosen(listen: Option<&str>, advertise: Option<&str>) -> String {
     }
 }
 
-/// The address to bind. The machine's own name means all interfaces if it resolves to loopback here, as it does on Debian.
-pub(crate) fn to_bind(listen: &str) -> String {
-    let Some(host) = host_of(listen).filter(|host| !means_loopback(host)) else {
-        return listen.to_owned();
+/// Listens on `address`. The machine's own name means all interfaces if it resolves to loopback here, as it does on Debian.
+pub(crate) async fn bind(address: &str) -> io::Result<TcpListener> {
+    let resolved = Vec::from_iter(lookup_host(address).await?);
+    if resolved.iter().any(|it| is_own_alias(address, it.ip())) {
+        TcpListener::bind(everywhere(address)).await
+    } else {
+        TcpListener::bind(resolved.as_slice()).await
+    }
+}
+
+/// Whether `address` names this machine as others know it, and `ip` is where no other reaches it.
+fn is_own_alias(address: &str, ip: IpAddr) -> bool {
+    let Some(host) = host_of(address).filter(|host| !means_loopback(host)) else {
+        return false;
     };
     let is_own_name =
         first_label(host).eq_ignore_ascii_case(first_label(&holdfast_os::host_name()));
-    let is_alias = |ip: IpAddr| ip == OWN_ON_DEBIAN || (is_own_name && ip.is_loopback());
-    if listen
-        .to_socket_addrs()
-        .into_iter()
-        .flatten()
-        .any(|it| is_alias(it.ip()))
-    {
-        everywhere(listen)
-    } else {
-        listen.to_owned()
-    }
+    ip == OWN_ON_DEBIAN || (is_own_name && ip.is_loopback())
 }
 
 /// Whether the address names the loopback interface.
@@ -48,7 +52,7 @@ fn first_label(host: &str) -> &str {
 }
 
 /// All interfaces, with the port of `address`.
-fn everywhere(address: &str) -> String {
+pub(crate) fn everywhere(address: &str) -> String {
     let port = address.rsplit(':').next().unwrap_or_default();
     if address.starts_with('[') {
         format!("[::]:{port}")
@@ -69,7 +73,9 @@ mod tests {
         assert_eq!(chosen(None, Some("n1.example:7")), "0.0.0.0:7");
         assert_eq!(chosen(None, Some("[2001:db8::1]:7")), "[::]:7");
         for private in ["127.0.1.1:7", "localhost:7", "[::1]:7"] {
-            assert_eq!(to_bind(&chosen(None, Some(private))), private);
+            assert_eq!(chosen(None, Some(private)), private);
+            assert!(!is_own_alias(private, OWN_ON_DEBIAN.into()));
         }
+        assert!(is_own_alias("n1.example:7", OWN_ON_DEBIAN.into()));
     }
 }

@@ -63,9 +63,7 @@ impl HttpServer {
             address: address.to_owned(),
             source,
         };
-        let listener = TcpListener::bind(crate::listen::to_bind(address))
-            .await
-            .map_err(failed)?;
+        let listener = crate::listen::bind(address).await.map_err(failed)?;
         let bound = listener.local_addr().map_err(failed)?;
         let stop = CancellationToken::new();
         tokio::spawn(run_upkeep(metrics.clone(), stop.clone()));

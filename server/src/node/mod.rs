@@ -477,9 +477,7 @@ pub(crate) async fn bind(address: &str) -> Result<(TcpListener, SocketAddr), Sta
         address: address.to_owned(),
         source,
     };
-    let listener = TcpListener::bind(crate::listen::to_bind(address))
-        .await
-        .map_err(unbound)?;
+    let listener = crate::listen::bind(address).await.map_err(unbound)?;
     // When a node fails, all its clients arrive at once. The kernel lowers this backlog to `net.core.somaxconn`.
     rustix::net::listen(&listener, i32::MAX).map_err(|error| unbound(error.into()))?;
     let address = listener.local_addr().map_err(unbound)?;

@@ -78,11 +78,7 @@ impl Chosen<'_> {
             etcd_listen,
             key_protector,
         } = self.addresses;
-        let is_own = |listen: &str| {
-            listen == node.listen
-                || crate::listen::to_bind(listen) == node.listen
-                || listen == node.advertise
-        };
+        let is_own = |listen: &str| listen == node.listen || listen == node.advertise;
         let is_same_cluster = |token: &JoinToken| token.cluster_id() == node.cluster_id;
         let agreements = [
             ("cluster", self.token.map_or(node.founder, is_same_cluster)),

@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSo
 use holdfast_kernel::identity::JoinToken;
 use holdfast_proto::NodeName;
 
-use crate::listen::{chosen, to_bind};
+use crate::listen::{chosen, everywhere, is_private};
 
 /// The host name without its domain.
 pub(crate) fn name() -> Result<NodeName, String> {
@@ -24,6 +24,7 @@ pub(crate) fn addresses(
 ) -> Result<(String, String), String> {
     let (listen, advertise) = match (listen, advertise) {
         (_, Some(advertise)) => (chosen(listen, Some(advertise)), advertise),
+        (Some(listen), None) if is_alias_of_loopback(listen) => (everywhere(listen), listen),
         (Some(listen), None) => (listen.to_owned(), listen),
         (None, None) => {
             let own = match token {
@@ -42,7 +43,7 @@ pub(crate) fn addresses(
             return Ok((own.to_string(), own.to_string()));
         }
     };
-    Ok((to_bind(&listen), advertise.to_owned()))
+    Ok((listen, advertise.to_owned()))
 }
 
 /// The own address on the route to `address`, with the same port. Sends no packet.
@@ -52,6 +53,12 @@ fn source_towards(address: &str) -> Option<SocketAddr> {
         socket.connect(peer).ok()?;
         Some(SocketAddr::new(socket.local_addr().ok()?.ip(), peer.port()))
     })
+}
+
+/// Whether a name that other machines are to use resolves to loopback here.
+fn is_alias_of_loopback(address: &str) -> bool {
+    let first = || address.to_socket_addrs().ok()?.next();
+    !is_private(address) && first().is_some_and(|one| one.ip().is_loopback())
 }
 
 fn unspecified(is_ipv6: bool) -> IpAddr {
