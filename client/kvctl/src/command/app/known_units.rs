@@ -16,6 +16,8 @@ pub(super) struct KnownUnit {
     pub(super) own_file: &'static str,
     /// Whether a reload leaves it with the earlier certificate.
     pub(super) keeps_certificate: bool,
+    /// Whether it refuses a private key that a group may read.
+    pub(super) refuses_shared_key: bool,
 }
 
 impl KnownUnit {
@@ -77,6 +79,7 @@ const UNKNOWN: KnownUnit = KnownUnit {
     grace: "",
     own_file: "",
     keeps_certificate: false,
+    refuses_shared_key: false,
 };
 
 static KNOWN: [KnownUnit; 10] = [
@@ -96,10 +99,13 @@ static KNOWN: [KnownUnit; 10] = [
         ..with_check("openvpn*@*", "")
     },
     with_check("php*-fpm", "php-fpm{1} -t"),
-    with_check(
-        "postgresql@*-*",
-        "runuser -u postgres -- /usr/lib/postgresql/{1}/bin/postgres -D /etc/postgresql/{1}/{2} -C port",
-    ),
+    KnownUnit {
+        refuses_shared_key: true,
+        ..with_check(
+            "postgresql@*-*",
+            "runuser -u postgres -- /usr/lib/postgresql/{1}/bin/postgres -D /etc/postgresql/{1}/{2} -C port",
+        )
+    },
     KnownUnit {
         grace: "3s",
         ..with_check("squid", "squid -k parse")

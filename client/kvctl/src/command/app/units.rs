@@ -14,6 +14,7 @@ use super::{
     agent_settings::{SETTINGS_MODE, check_settings, output_of, restore_file, write_file},
     confinement::Confinement,
     drop_in::{self, GUARD, agent_unit, is_bound},
+    known_units::KnownUnit,
     systemd::{self, Unit, systemctl},
 };
 use crate::{command::kv::edit::file_error, error::CommandError};
@@ -142,6 +143,7 @@ fn key_reader(name: &AppName, definition: &Definition) -> Result<KeyReader, Comm
     else {
         return Ok(KeyReader::Nobody);
     };
+    let known = KnownUnit::of(unit);
     let unit = Unit::show(unit)?;
     if unit.is_dynamic() {
         let group = format!("kvagent-{name}");
@@ -153,8 +155,7 @@ fn key_reader(name: &AppName, definition: &Definition) -> Result<KeyReader, Comm
     let reads_all = unit.get("CapabilityBoundingSet").contains("cap_dac_") && !has_profile;
     Ok(match (unit.get("User"), definition.user.clone()) {
         ("", None) => KeyReader::Nobody,
-        // PostgreSQL refuses a key that its group may read.
-        ("", Some(user)) if reads_all => KeyReader::User(user),
+        ("", Some(user)) if reads_all || known.refuses_shared_key => KeyReader::User(user),
         ("", Some(user)) => KeyReader::UserAfterRoot(user),
         (user, _) => KeyReader::User(user.to_owned()),
     })
