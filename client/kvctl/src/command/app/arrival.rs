@@ -7,7 +7,7 @@ use holdfast_client::{FleetEntry, ReportState};
 use holdfast_model::{rollout::NOT_RUN, service::Phase};
 
 use super::units;
-use crate::error::CommandError;
+use crate::{error::CommandError, session::Session};
 
 /// Waits for a report of the agent from after `began`.
 pub(super) async fn until_installed(
@@ -61,7 +61,11 @@ pub(super) async fn until_installed(
 }
 
 /// With failover, `attach` has stopped the service. If this is its only node, waits until it runs again. A slow start is no error.
-pub(super) async fn until_started(app: &App, node: &str) -> Result<(), CommandError> {
+pub(super) async fn until_started(
+    session: &Session,
+    app: &App,
+    node: &str,
+) -> Result<(), CommandError> {
     let deadline = Instant::now() + START_TIMEOUT;
     let mut problem = None;
     while Instant::now() < deadline {
@@ -77,7 +81,14 @@ pub(super) async fn until_started(app: &App, node: &str) -> Result<(), CommandEr
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    problem.map_or(Ok(()), |problem| Err(does_not_work(app, &problem)))
+    if let Some(problem) = problem {
+        return Err(does_not_work(app, &problem));
+    }
+    let name = app.name();
+    session.output.warn(format_args!(
+        "the service has not started yet; `kvctl app status {name}` shows when it runs"
+    ));
+    Ok(())
 }
 
 fn does_not_work(app: &App, problem: &str) -> CommandError {

@@ -219,7 +219,7 @@ impl Setup {
         if self.machine.uses_units() {
             arrival::until_installed(app, &attachment, began).await?;
             if definition.failover && earlier.is_none() {
-                arrival::until_started(app, &attachment.node).await?;
+                arrival::until_started(session, app, &attachment.node).await?;
             }
             units::start_service(definition)?;
             session.output.info(format_args!(
