@@ -13,7 +13,7 @@ use clap::{
 
 use crate::{command::Command, convert::duration};
 
-/// Reads and writes the parameters and secrets of a Holdfast cluster, and administers the cluster
+/// Reads and writes the settings and secrets of a Holdfast cluster, and administers the cluster
 #[derive(Debug, Parser)]
 #[command(name = "kvctl", version = holdfast_model::version::for_people(), disable_help_subcommand = true)]
 pub struct Arguments {

@@ -1,4 +1,4 @@
-//! The Holdfast SDK: parameters, secrets and certificates that stay available during failover.
+//! The Holdfast SDK: settings, secrets and certificates that stay available during failover.
 //!
 //! ```no_run
 //! use holdfast_client::{Client, Context, RangeOptions};
@@ -61,7 +61,7 @@
 //! # Features
 //!
 //! * `blocking`: a wrapper for programs without an async runtime
-//! * `formats`: configuration files as typed parameters
+//! * `formats`: configuration files as typed settings
 //! * `dns`: endpoints from DNS SRV records
 //! * `identities`: keys and certificates for new clients, and enrolment with a token
 //! * `figment`: keys as a source of figment

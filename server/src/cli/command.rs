@@ -41,7 +41,7 @@ use crate::cli::{
     telemetry::{LogFormat, LogLevel},
 };
 
-/// Runs nodes of a Holdfast cluster: replicated parameters that survive the loss of a node.
+/// Runs nodes of a Holdfast cluster: replicated settings that survive the loss of a node.
 ///
 /// New here? `kvd demo` shows a failover in half a minute; `kvd dev` starts a local cluster to try out.
 #[derive(Debug, Parser)]

@@ -78,7 +78,7 @@ async fn run_steps(home: &Home, progress: &mut Progress) -> Result<Summary, Demo
     progress.start("importing the settings of a service");
     let imported = import(&client).await?;
     progress.done(&format!(
-        "imported AccessManager.reg: {imported} typed parameters in one revision"
+        "imported AccessManager.reg: {imported} typed settings in one revision"
     ));
 
     progress.start("starting a service that reads and writes continuously");

@@ -94,7 +94,7 @@ async fn serve_in(home: &Home, options: &DevOptions) -> Result<(), DevError> {
     loop {
         tokio::select! {
             ended = cluster.next_end() => anstream::eprintln!(
-        "{} exited ({}); the other nodes continue. To restart it: kvd run --dir {}",
+                "{} exited ({}). To restart it: kvd run --dir {}",
                 ended.name,
                 ended.how,
                 ended.dir.display()

@@ -1,9 +1,9 @@
-//! Files as typed parameters: `.reg`, `.json`, `.yaml`, `.toml` and `.env`; with [`SettingsFile`] also
+//! Files as typed settings: `.reg`, `.json`, `.yaml`, `.toml` and `.env`; with [`SettingsFile`] also
 //! `.properties`, INI in four dialects, the `.config` of .NET, and the exports of Consul and etcd.
 //!
-//! [`read`] converts a file into a [`Document`]: parameters with keys relative to the top of the
+//! [`read`] converts a file into a [`Document`]: settings with keys relative to the top of the
 //! file and, for `.reg`, deletions. [`write()`] is its inverse: its output reads back as
-//! the same parameters, otherwise it fails and names the key. [`SettingsFile`] also returns a
+//! the same settings, otherwise it fails and names the key. [`SettingsFile`] also returns a
 //! [`FileWarning`] for each key that the program that owns the file may read differently. [`plan`]
 //! compares a document with a cluster, and [`ImportPlan::apply`] writes the differences.
 //!

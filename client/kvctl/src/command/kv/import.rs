@@ -1,4 +1,4 @@
-//! `import`: writes the parameters of a file under a prefix, or copies the keys of etcd.
+//! `import`: writes the settings of a file under a prefix, or copies the keys of etcd.
 
 pub(crate) mod earlier;
 pub(crate) mod origin;
@@ -31,7 +31,7 @@ use crate::{
     similar_keys,
 };
 
-/// Import the parameters of a file under a prefix, or the keys of a running etcd
+/// Import the settings of a file under a prefix, or the keys of a running etcd
 ///
 /// Writes what differs and the secrets as one revision. More than 512 keys are checked first and written in batches. Stops if
 /// another client changes one of the keys meanwhile. Keys with the prefix that are not in the file are kept, unless you add --sync.
@@ -59,7 +59,7 @@ pub(crate) struct Import {
     #[arg(long, value_name = "PATTERN")]
     secret: Vec<String>,
 
-    /// Registry key that the prefix stands for, for .reg files with a part of its parameters [default: that of the last
+    /// Registry key that the prefix stands for, for .reg files with a part of its settings [default: that of the last
     /// import, or the deepest key that contains everything in the file]
     #[arg(long, value_name = "KEY")]
     root: Option<String>,
@@ -146,7 +146,7 @@ impl Import {
         // A file that a failed command has left empty must not empty a configuration.
         if is_empty && !plan.changes().is_empty() {
             return Err(CommandError::failed(format!(
-                "{name} contains no parameters, so --sync would delete all keys; nothing was changed. `kvctl delete \
+                "{name} contains no settings, so --sync would delete all keys; nothing was changed. `kvctl delete \
                  --prefix` does that"
             )));
         }
@@ -214,7 +214,7 @@ impl Import {
         }
     }
 
-    /// The paths in registry files are absolute, so a file with a part of the parameters may mean other keys.
+    /// The paths in registry files are absolute, so a file with a part of the settings may mean other keys.
     fn check_root(
         &self,
         session: &Session,

@@ -16,7 +16,7 @@ use crate::{
     session::Session,
 };
 
-/// Start a rollout of the parameters in a file
+/// Start a rollout of the settings in a file
 #[derive(Debug, clap::Args)]
 #[command(mut_arg(
     "prefix",

@@ -1,4 +1,4 @@
-//! `schema check`: would services accept the parameters in a file?
+//! `schema check`: would services accept the settings in a file?
 
 use std::{collections::BTreeMap, path::PathBuf, process::ExitCode};
 
@@ -11,16 +11,16 @@ use crate::{
     schemas::Schemas, session::Session,
 };
 
-/// Check whether services would accept the parameters in a file. Writes nothing
+/// Check whether services would accept the settings in a file. Writes nothing
 ///
 /// The file is checked together with the present values of the other keys. Exits with 1 if there is a problem,
 /// or if no schema applies.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Check {
-    /// File with parameters, as for `kvctl import`
+    /// File with settings, as for `kvctl import`
     file: PathBuf,
 
-    /// Prefix that the parameters would be imported to
+    /// Prefix that the settings would be imported to
     #[arg(long)]
     prefix: String,
 

@@ -15,7 +15,7 @@ use crate::{
     session::Session,
 };
 
-/// Propose a value for a key, or all parameters of a file
+/// Propose a value for a key, or all settings of a file
 #[derive(Debug, clap::Args)]
 pub(super) struct Propose {
     /// Key to change
@@ -38,7 +38,7 @@ pub(super) struct Propose {
     #[arg(long, requires = "prefix")]
     file: Option<PathBuf>,
 
-    /// Prefix of the parameters in the file
+    /// Prefix of the settings in the file
     #[arg(long, requires = "file")]
     prefix: Option<String>,
 

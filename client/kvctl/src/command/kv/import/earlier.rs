@@ -1,6 +1,6 @@
 //! Makes a file fit the keys that earlier imports have written to its prefix.
 //!
-//! A file often has only a part of the parameters. Read by itself, it could get another root, dialect or spelling.
+//! A file often has only a part of the settings. Read by itself, it could get another root, dialect or spelling.
 
 use std::collections::{HashMap, HashSet};
 

@@ -1,4 +1,4 @@
-//! The parameters of a file that are encrypted.
+//! The settings of a file that are encrypted.
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use crate::{
     prompt::Prompt,
 };
 
-/// Parameters that are stored as secrets.
+/// Settings that are stored as secrets.
 pub(crate) struct Secrets {
     pub(crate) keys: Vec<Key>,
     values: Vec<Secret>,
@@ -26,7 +26,7 @@ pub(crate) struct Secrets {
 }
 
 impl Secrets {
-    /// Takes the parameters that match a pattern out of the document. Each pattern must match one, because a mistyped one
+    /// Takes the settings that match a pattern out of the document. Each pattern must match one, because a mistyped one
     /// would leave a password readable. So would a match inside a list, which is one value.
     pub(crate) fn take(
         document: &mut Document,
@@ -101,7 +101,7 @@ impl Secrets {
         }
     }
 
-    /// Asks whether to take the parameters that look like secrets, too.
+    /// Asks whether to take the settings that look like secrets, too.
     pub(crate) fn offer_more(
         &mut self,
         prompt: Prompt,
