@@ -73,6 +73,24 @@ async fn each_holder_of_a_lock_has_a_higher_token() {
     nodes.shutdown().await;
 }
 
+/// A follower that cannot catch up, as with a full disk, would otherwise write its contender for ever.
+#[tokio::test]
+async fn a_follower_does_not_take_its_own_lag_for_a_deleted_contender() {
+    let nodes = Nodes::three().await;
+    let (leader, follower) = nodes.leader_and_follower();
+    let lease = grant(leader, 60_000).await;
+    for _ in 0..20 {
+        let held = acquire(follower, lease, true).await.unwrap();
+        assert_eq!(held.header.unwrap().revision, held.token, "one write");
+        leader
+            .lock()
+            .release(release(lease, held.token))
+            .await
+            .unwrap();
+    }
+    nodes.shutdown().await;
+}
+
 #[tokio::test]
 async fn a_cancelled_wait_leaves_the_queue() {
     let nodes = Nodes::one().await;

@@ -92,20 +92,17 @@ impl Contender {
     /// Waits until this contender holds the lock.
     pub(crate) async fn wait(&mut self, deadline: Option<Instant>) -> Result<(), Status> {
         loop {
-            let standing = self
-                .context
-                .wait_for(deadline, |state| match self.standing(state) {
-                    Some(false) => None,
-                    standing => Some(standing),
-                })
-                .await?;
+            let is_not_behind = |state: &State| (self.standing(state) != Some(false)).then_some(());
+            self.context.wait_for(deadline, is_not_behind).await?;
             let step = Instant::now() + BARRIER_TIMEOUT;
             let step = deadline.map_or(step, |deadline| deadline.min(step));
-            if standing.is_none() {
+            // A follower may not even have applied this contender yet, and one with a full disk never will.
+            self.context.barrier(step).await?;
+            match self.context.read(|state| self.standing(state)) {
+                Some(true) => return Ok(()),
+                Some(false) => {}
                 // The contender was deleted, perhaps by the cleanup of an earlier call.
-                self.contend(step).await?;
-            } else if self.is_first(step).await? {
-                return Ok(());
+                None => self.contend(step).await?,
             }
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 return Err(deadline::too_late());
