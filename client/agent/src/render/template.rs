@@ -45,7 +45,7 @@ pub(super) fn render(
     functions::add(&mut environment, &scope, set);
     let failed = |error: &Error| RenderError::Template {
         path: path.to_owned(),
-        why: why(error, !scope.secrets_read.lock().is_empty()),
+        why: why(error, &source, !scope.secrets_read.lock().is_empty()),
     };
     let template = environment.template_from_named_str(NAME, &source);
     let template = template.map_err(|error| failed(&error))?;
@@ -69,7 +69,7 @@ pub(super) fn check(path: &Path) -> Result<(), RenderError> {
     let parsed = environment.template_from_named_str(NAME, &source);
     parsed.map(drop).map_err(|error| RenderError::Template {
         path: path.to_owned(),
-        why: why(&error, false),
+        why: why(&error, &source, false),
     })
 }
 
@@ -117,24 +117,41 @@ fn include(reader: &TemplateReader, folder: &Path, name: &str) -> Result<Option<
 }
 
 /// The position and kind of an error. After a secret was read, details are left out because they may quote it.
-fn why(error: &Error, has_read_secrets: bool) -> String {
+fn why(error: &Error, template: &str, has_read_secrets: bool) -> String {
     let place = match (error.name(), error.line()) {
         (Some(NAME) | None, Some(line)) => format!("line {line}: "),
         (Some(name), Some(line)) => format!("line {line} of {name}: "),
         _ => String::new(),
     };
     let source = std::error::Error::source(error);
-    // It names a key that exists, which is no secret.
-    if let Some(refused @ LookupError::Refused { .. }) = source.and_then(|it| it.downcast_ref()) {
-        return format!("{place}{refused}");
+    if let Some(lookup) = source.and_then(|it| it.downcast_ref::<LookupError>())
+        && names_known_key(lookup, template)
+    {
+        return format!("{place}{lookup}");
     }
     let mut message = error.kind().to_string();
     if let Some(detail) = error.detail().filter(|_| !has_read_secrets) {
         message = format!("{message}: {detail}");
     }
     match source.and_then(|source| source.downcast_ref::<Error>()) {
-        Some(source) => format!("{place}{message}; {}", why(source, has_read_secrets)),
+        Some(source) => format!(
+            "{place}{message}; {}",
+            why(source, template, has_read_secrets)
+        ),
         None => format!("{place}{message}"),
+    }
+}
+
+/// Whether the key exists or is spelled out in the template. Any other may have been made from a secret.
+fn names_known_key(error: &LookupError, template: &str) -> bool {
+    match error {
+        LookupError::Key(key) | LookupError::Prefix(key) => {
+            template.split(['\'', '"']).any(|quoted| quoted == key)
+        }
+        LookupError::IsSecret(_)
+        | LookupError::NotSecret(_)
+        | LookupError::NoSecretAccess(_)
+        | LookupError::Refused { .. } => true,
     }
 }
 
@@ -142,3 +159,19 @@ fn why(error: &Error, has_read_secrets: bool) -> String {
 const NAME: &str = "<template>";
 /// Limit of evaluation steps. A large file needs tens of thousands.
 const FUEL: u64 = 20_000_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn after_a_secret_an_error_names_only_keys_that_the_template_spells_out() {
+        let template = "{{ key('web/' ~ secret('web/password')) }} {{ key('web/port') }}";
+        let message = |key: &str| {
+            let missing = functions::render_error(LookupError::Key(key.to_owned()));
+            why(&missing, template, true)
+        };
+        assert!(message("web/port").contains("web/port"));
+        assert!(!message("web/hunter2").contains("hunter2"));
+    }
+}

@@ -170,6 +170,6 @@ fn value(stored: &Stored) -> Result<Value, Error> {
     })
 }
 
-fn render_error(missing: LookupError) -> Error {
+pub(super) fn render_error(missing: LookupError) -> Error {
     error(missing.to_string()).with_source(missing)
 }
