@@ -49,6 +49,9 @@ END
 "#;
 
 const ADD: &str = r"
+    systemd-run --unit private python3 -m http.server -b 127.0.0.1 -d /etc/mail 8081
+    eventually curl -sf http://127.0.0.1:8081/value
+    kvctl app add private /etc/mail --unit private --address 192.0.2.52/24 --dry-run 2>&1 | grep 'listens only on 127.0.0.1'
     kvctl app add clock /etc/clock --unit clock
     kvctl app add wall /etc/wall.conf --unit wall --failover
     systemctl is-active wall

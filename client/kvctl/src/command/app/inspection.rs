@@ -1,6 +1,6 @@
 //! Asks the running system about the units of an app, shows the answers, and completes the definition with them.
 
-use std::{collections::BTreeSet, fs, process::Command};
+use std::{collections::BTreeSet, fs, net::IpAddr, process::Command};
 
 use holdfast_app::{
     Definition, is_socket,
@@ -115,6 +115,7 @@ impl Inspection<'_> {
 
     fn find_ports(&mut self) {
         let mut listening = Vec::new();
+        let mut of_all = Vec::new();
         for service in &self.services {
             let found = listeners(service.get("ControlGroup")).unwrap_or_default();
             self.warn_of_udp(service, &found);
@@ -123,8 +124,27 @@ impl Inspection<'_> {
                 self.info(format!("{name} listens on {ports}; it counts as healthy only while it listens somewhere"));
                 listening.push(name.clone());
             }
+            of_all.extend(found);
         }
+        self.warn_of_unused_addresses(&of_all);
         self.definition.listening = listening;
+    }
+
+    fn warn_of_unused_addresses(&self, listeners: &[Listener]) {
+        let used = BTreeSet::from_iter(listeners.iter().map(|it| it.address.ip()));
+        if used.is_empty() || used.iter().any(IpAddr::is_unspecified) {
+            return;
+        }
+        let shown = Vec::from_iter(used.iter().map(IpAddr::to_string)).join(", ");
+        for address in &self.definition.addresses {
+            let address = address.split('/').next().unwrap_or(address);
+            if address.parse().is_ok_and(|it: IpAddr| !used.contains(&it)) {
+                self.warn(format!(
+                    "the service listens only on {shown}; unless it uses every address that exists at its start, let it listen \
+                     on {address}, or clients are refused there"
+                ));
+            }
+        }
     }
 
     fn warn_of_udp(&self, service: &Unit, listeners: &[Listener]) {
