@@ -292,13 +292,16 @@ fn refusal(name: &str, found: holdfast_os::Entry) -> Option<&'static str> {
 const ADMINISTRATORS: &str = "S-1-5-32-544";
 const DATABASE: &str = "a database";
 const SQLITE: &[u8] = b"SQLite format 3\0";
-const LEFTOVERS: [&str; 9] = [
+const LEFTOVERS: [&str; 12] = [
     "dpkg-dist",
     "dpkg-old",
     "dpkg-bak",
+    "dpkg-backup",
+    "dpkg-remove",
     "ucf-dist",
     "ucf-old",
     "ucf-new",
+    "merge-error",
     "rpmnew",
     "rpmsave",
     "rpmorig",
@@ -313,7 +316,7 @@ mod tests {
     fn a_leftover_of_a_package_counts_only_if_it_is_stored() {
         let root = tempfile::tempdir().unwrap();
         std::fs::create_dir(root.path().join("shop")).unwrap();
-        for name in ["a", "a.dpkg-dist", "a.rpmnew"] {
+        for name in ["a", "a.dpkg-dist", "a.dpkg-remove", "a.rpmnew"] {
             std::fs::write(root.path().join("shop").join(name), "1").unwrap();
         }
         let scope = Scope::of_path(root.path(), "/shop");
