@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use clap::{Parser as _, error::ContextKind::SuggestedSubcommand};
+use clap::{Parser as _, error::ContextKind};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -32,9 +32,13 @@ fn run() -> ExitCode {
 }
 
 fn refuse(mut error: clap::Error) -> ! {
-    let suggested = error.get(SuggestedSubcommand);
-    if suggested.is_some_and(|it| holdfast_model::advice::is_destructive(&it.to_string())) {
-        error.remove(SuggestedSubcommand);
+    for kind in [ContextKind::SuggestedSubcommand, ContextKind::SuggestedArg] {
+        let suggested = error.get(kind);
+        if suggested.is_some_and(|it| holdfast_model::advice::is_destructive(&it.to_string())) {
+            error.remove(kind);
+            // It repeats a suggested option.
+            error.remove(ContextKind::Usage);
+        }
     }
     error.exit()
 }

@@ -322,12 +322,14 @@ async fn only_a_typed_command_asks_about_passwords_and_about_many_keys() {
 }
 
 #[tokio::test]
-async fn the_server_and_the_agent_suggest_nothing_that_destroys() {
+async fn no_program_suggests_something_that_destroys() {
     for (path, typo, destructive) in [
         (binaries::kvd(), "discover", "recover"),
         (binaries::kvagent(), "reinstall", "uninstall"),
+        (binaries::kvagent(), "copies --move", "remove"),
+        (binaries::kvctl(), "app set shop --move-path /srv", "remove"),
     ] {
-        let output = program::run(tokio::process::Command::new(path).arg(typo)).await;
+        let output = program::run(tokio::process::Command::new(path).args(typo.split(' '))).await;
         assert!(
             output.code == Some(2) && !output.stderr.contains(destructive),
             "{output:?}"

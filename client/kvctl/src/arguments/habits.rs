@@ -56,6 +56,12 @@ fn without_destruction(mut error: clap::Error) -> clap::Error {
             );
         }
     }
+    let option = error.get(ContextKind::SuggestedArg);
+    if option.is_some_and(|it| holdfast_model::advice::is_destructive(&it.to_string())) {
+        error.remove(ContextKind::SuggestedArg);
+        // It repeats the option.
+        error.remove(ContextKind::Usage);
+    }
     error
 }
 
