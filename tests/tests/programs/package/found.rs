@@ -11,7 +11,9 @@ async fn generated_early_and_scripted_units_work_as_apps() {
     }
     cluster.run(0, ADD).await;
     cluster.run(1, A_SPARE_KEEPS_NO_PROCESS).await;
-    cluster.reboot().await.run(0, ALL_START_AT_A_BOOT).await;
+    let cluster = cluster.reboot().await;
+    cluster.run(0, ALL_START_AT_A_BOOT).await;
+    cluster.run(1, A_DETACHED_UNIT_IS_FREE).await;
 }
 
 /// The script of `mail` starts a daemon under another user, unless one runs, and does not end it.
@@ -95,4 +97,11 @@ const ALL_START_AT_A_BOOT: &str = r"
     fails journalctl --grep 'ordering cycle'
     test -e /var/stopped-in-order
     eventually kvctl app status wall
+";
+
+const A_DETACHED_UNIT_IS_FREE: &str = r"
+    eventually kvctl app detach mail --yes
+    test -e /etc/systemd/system/mail.service.d/holdfast-app-mail.conf
+    kvctl app add post /etc/mail --unit mail
+    eventually curl -sf http://127.0.0.1:8080/value
 ";

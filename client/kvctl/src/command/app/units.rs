@@ -75,13 +75,25 @@ pub(super) fn log(name: &AppName) -> String {
 
 /// Failover of one app would stop the service of another.
 fn check_unit_is_free(unit: &str, name: &AppName, fails_over: bool) -> Result<(), CommandError> {
-    let mut apps = drop_in::apps_of(unit).into_iter();
+    let mut apps = drop_in::apps_of(unit).into_iter().filter(is_attached);
     match apps.find(|other| other != name && (fails_over || is_bound(unit, other))) {
         Some(other) => Err(CommandError::failed(format!(
             "{unit} belongs to the app {other} on this machine; nothing was changed, use `kvctl app set {other} --add-path PATH`"
         ))),
         None => Ok(()),
     }
+}
+
+/// A detached app may have left a drop-in, which keeps its unit stopped.
+fn is_attached(name: &AppName) -> bool {
+    Attachment::file(name, Path::new("/")).exists()
+}
+
+fn remove_drop_ins_of_detached_apps(unit: &str) -> Result<(), CommandError> {
+    for app in drop_in::apps_of(unit).iter().filter(|it| !is_attached(it)) {
+        drop_in::remove(unit, app)?;
+    }
+    Ok(())
 }
 
 /// Writes the settings and the drop-ins, and starts the agent. If the check fails, all is as before.
@@ -115,6 +127,9 @@ pub(super) fn attach(
     if let Some(launch) = outdated {
         stop_agent_and_guard(name, launch.unit)?;
     }
+    definition
+        .units()
+        .try_for_each(remove_drop_ins_of_detached_apps)?;
     let mut dropped = drop_in::units_of(name);
     dropped.retain(|unit| texts.iter().all(|(wanted, _)| wanted != unit));
     // An app without any unit runs on all its nodes. Otherwise other units have taken the place of these.
