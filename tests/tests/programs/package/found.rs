@@ -100,7 +100,8 @@ const ALL_START_AT_A_BOOT: &str = r"
 ";
 
 const A_DETACHED_UNIT_IS_FREE: &str = r"
-    eventually kvctl app detach mail --yes
+    eventually kvctl app status mail
+    kvctl app detach mail
     test -e /etc/systemd/system/mail.service.d/holdfast-app-mail.conf
     kvctl app add post /etc/mail --unit mail
     eventually curl -sf http://127.0.0.1:8080/value

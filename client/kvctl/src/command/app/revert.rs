@@ -102,15 +102,26 @@ pub(super) async fn denials(
             ["_TRANSPORT=kernel", "_TRANSPORT=audit"].map(str::to_owned),
         )
         .await;
-        let is_denial =
-            |line: &&str| line.contains(r#"apparmor="DENIED""#) || line.contains("avc:  denied");
-        let denials = of_kernel.lines().filter(is_denial).take(MAX_DENIALS);
+        let denials = denials_in(&of_kernel).into_iter().take(MAX_DENIALS);
         lines.splice(
             ..0,
             denials.map(|line| format!("the kernel has denied this meanwhile: {line}")),
         );
     }
     lines
+}
+
+/// The journal can get each denial in two ways, with different beginnings.
+fn denials_in(journal: &str) -> Vec<&str> {
+    let mut denials = Vec::new();
+    for line in journal.lines() {
+        let start = line
+            .find(r#"apparmor="DENIED""#)
+            .or(line.find("avc:  denied"));
+        let denial = start.map(|start| &line[start..]);
+        denials.extend(denial.filter(|it| !denials.contains(it)));
+    }
+    denials
 }
 
 /// The matching messages from the time of the trial. Empty if the journal cannot be read.
@@ -163,6 +174,13 @@ const JOURNAL_TIMEOUT: Duration = Duration::from_secs(5);
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_denial_is_shown_once() {
+        let denial = r#"apparmor="DENIED" operation="open" profile="named""#;
+        let journal = format!("AVC {denial}\neth0: link up\naudit: type=1400 {denial}\n");
+        assert_eq!(denials_in(&journal), [denial]);
+    }
 
     #[test]
     fn only_what_the_service_has_written_is_shown_and_only_once() {
