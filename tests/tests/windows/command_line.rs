@@ -81,6 +81,8 @@ async fn a_prompt_hides_the_secret_and_the_console_answers() {
         .args([
             "--quiet",
             "--flush",
+            // Wine's console has its own echo. It turns that of the terminal off only at the first read, after the question.
+            "--echo=never",
             "--command",
             "wine kvctl secret put shop/password",
         ])
