@@ -227,6 +227,11 @@ async fn a_certificate_that_only_encrypts_keeps_its_keys_without_a_purpose() {
         unclear.stderr.contains("--purpose encryption"),
         "{unclear:?}"
     );
+    let replaced = import("other", "extendedKeyUsage=serverAuth").await;
+    assert!(
+        replaced.stderr.contains("import the earlier version"),
+        "{replaced:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -290,9 +290,13 @@ pub(super) fn losses(
         .map(|usage| format!("the key usages of the new version do not allow {usage}"))
         .collect();
     if purpose == Purpose::Tls && suits_data_better(next) {
-        warnings.push(
-            "this certificate is stored for TLS, so the next version replaces its key; to encrypt data, it needs --purpose encryption".to_owned(),
-        );
+        let warning = if present.is_some_and(suits_data_better) {
+            "this certificate is stored for TLS, so it keeps no earlier key; if data needs that key, import the earlier version \
+             again with --purpose encryption, and then this one"
+        } else {
+            "this certificate is stored for TLS, so the next version replaces its key; to encrypt data, it needs --purpose encryption"
+        };
+        warnings.push(warning.to_owned());
     }
     let names = present
         .iter()
