@@ -132,7 +132,10 @@ impl Inspection<'_> {
 
     fn warn_of_unused_addresses(&self, listeners: &[Listener]) {
         let used = BTreeSet::from_iter(listeners.iter().map(|it| it.address.ip()));
-        if used.is_empty() || used.iter().any(IpAddr::is_unspecified) {
+        // The ports of socket units belong to systemd.
+        let is_triggered = |it: &Unit| !it.get("TriggeredBy").is_empty();
+        let is_unknown = used.is_empty() || self.services.iter().any(is_triggered);
+        if is_unknown || used.iter().any(IpAddr::is_unspecified) {
             return;
         }
         let shown = Vec::from_iter(used.iter().map(IpAddr::to_string)).join(", ");
