@@ -145,6 +145,7 @@ impl Cluster {
                 next_lease: 1,
                 ttl_ms: 60_000,
                 renewals: 0,
+                key_generation: std::time::Duration::ZERO,
                 keep_alive_nodes: BTreeSet::new(),
                 lock_queue: Vec::new(),
                 proclaimed: HashMap::new(),
