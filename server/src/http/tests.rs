@@ -74,7 +74,7 @@ async fn health_readiness_and_metrics_are_told_apart() {
 
 #[tokio::test]
 async fn a_taken_http_port_is_told_with_the_option_that_changes_it() {
-    let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let taken = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = taken.local_addr().unwrap().to_string();
     let handle = PrometheusBuilder::new().build_recorder().handle();
     let error = HttpServer::start(&address, Arc::new(Patient::default()), handle)
