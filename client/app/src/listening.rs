@@ -6,7 +6,7 @@
 use std::{
     collections::BTreeMap,
     fs, io,
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
 };
@@ -16,7 +16,7 @@ use netlink_packet_core::{
 };
 use netlink_packet_sock_diag::{
     AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP, SockDiagMessage,
-    inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags},
+    inet::{ExtensionFlags, InetRequest, InetResponse, SocketId, StateFlags, nlas::Nla},
 };
 use rustix::net::{self, AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
@@ -27,6 +27,19 @@ pub struct Listener {
     pub address: SocketAddr,
     /// Otherwise it is TCP.
     pub is_udp: bool,
+    /// Whether an IPv6 socket refuses clients of IPv4.
+    pub is_only_ipv6: bool,
+}
+
+impl Listener {
+    /// Whether clients reach it under this address of the machine.
+    pub fn serves(&self, address: IpAddr) -> bool {
+        match self.address.ip().to_canonical() {
+            own if !own.is_unspecified() => own == address,
+            IpAddr::V4(_) => address.is_ipv4(),
+            IpAddr::V6(_) => address.is_ipv6() || !self.is_only_ipv6,
+        }
+    }
 }
 
 /// The listeners of a control group, as systemd names it, and of the groups below it. Fails if this machine cannot tell.
@@ -81,8 +94,12 @@ fn of_groups(is_wanted: impl Fn(u64) -> bool) -> io::Result<BTreeMap<u32, Listen
             // A client of UDP, such as a resolver, looks the same but for its port.
             let is_client = is_udp && id.source_port >= first_client_port;
             if is_wanted(group_of(&socket)?) && !is_client {
-                let address = SocketAddr::new(id.source_address, id.source_port);
-                listeners.insert(socket.header.inode, Listener { address, is_udp });
+                let listener = Listener {
+                    address: SocketAddr::new(id.source_address, id.source_port),
+                    is_udp,
+                    is_only_ipv6: socket.nlas.contains(&Nla::SkV6Only(true)),
+                };
+                listeners.insert(socket.header.inode, listener);
             }
         }
     }
@@ -190,11 +207,34 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_listener_serves_its_own_address_or_its_families() {
+        for (own, is_only_ipv6, expected) in [
+            ("127.0.0.1:80", false, [false, false]),
+            ("[::ffff:192.0.2.5]:80", false, [true, false]),
+            ("0.0.0.0:80", false, [true, false]),
+            ("[::]:80", false, [true, true]),
+            ("[::]:80", true, [false, true]),
+        ] {
+            let listener = Listener {
+                address: own.parse().unwrap(),
+                is_udp: false,
+                is_only_ipv6,
+            };
+            let served =
+                ["192.0.2.5", "2001:db8::5"].map(|it| listener.serves(it.parse().unwrap()));
+            assert_eq!(served, expected, "{listener:?}");
+        }
+    }
+
+    #[test]
     fn a_server_is_found_in_its_group_and_a_client_of_udp_is_not() {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let client = UdpSocket::bind("127.0.0.1:0").unwrap();
         let all = of_groups(|_| true).unwrap();
-        let has = |address, is_udp| all.values().any(|it| *it == Listener { address, is_udp });
+        let has = |address, is_udp| {
+            all.values()
+                .any(|it| it.address == address && it.is_udp == is_udp)
+        };
         assert!(has(server.local_addr().unwrap(), false));
         assert!(!has(client.local_addr().unwrap(), true));
         assert!(of_groups(|group| group == 0).unwrap().is_empty());

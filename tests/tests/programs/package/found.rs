@@ -51,9 +51,9 @@ END
 "#;
 
 const ADD: &str = r"
-    systemd-run --unit private python3 -m http.server -b 127.0.0.1 -d /etc/mail 8081
-    eventually curl -sf http://127.0.0.1:8081/value
-    kvctl app add private /etc/mail --unit private --address 192.0.2.52/24 --dry-run 2>&1 | grep 'listens only on 127.0.0.1'
+    systemd-run --unit private python3 -c 'import socket; socket.create_server((str(), 8081), family=socket.AF_INET6).accept()'
+    eventually sh -c 'ss -ltn | grep :8081'
+    kvctl app add private /etc/mail --unit private --address 192.0.2.52/24 --dry-run 2>&1 | grep 'listens only on ::'
     kvctl app add clock /etc/clock --unit clock
     kvctl app add wall /etc/wall.conf --unit wall --failover
     systemctl is-active wall

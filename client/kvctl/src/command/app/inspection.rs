@@ -1,6 +1,6 @@
 //! Asks the running system about the units of an app, shows the answers, and completes the definition with them.
 
-use std::{collections::BTreeSet, fs, net::IpAddr, process::Command};
+use std::{collections::BTreeSet, fs, process::Command};
 
 use holdfast_app::{
     Definition, is_socket,
@@ -131,17 +131,17 @@ impl Inspection<'_> {
     }
 
     fn warn_of_unused_addresses(&self, listeners: &[Listener]) {
-        let used = BTreeSet::from_iter(listeners.iter().map(|it| it.address.ip()));
         // The ports of socket units belong to systemd.
         let is_triggered = |it: &Unit| !it.get("TriggeredBy").is_empty();
-        let is_unknown = used.is_empty() || self.services.iter().any(is_triggered);
-        if is_unknown || used.iter().any(IpAddr::is_unspecified) {
+        if listeners.is_empty() || self.services.iter().any(is_triggered) {
             return;
         }
-        let shown = Vec::from_iter(used.iter().map(IpAddr::to_string)).join(", ");
+        let used = BTreeSet::from_iter(listeners.iter().map(|it| it.address.ip().to_string()));
+        let shown = Vec::from_iter(used).join(", ");
+        let is_served = |address| listeners.iter().any(|it| it.serves(address));
         for address in &self.definition.addresses {
             let address = address.split('/').next().unwrap_or(address);
-            if address.parse().is_ok_and(|it: IpAddr| !used.contains(&it)) {
+            if address.parse().is_ok_and(|it| !is_served(it)) {
                 self.warn(format!(
                     "the service listens only on {shown}; unless it uses every address that exists at its start, let it listen \
                      on {address}, or clients are refused there"
