@@ -292,7 +292,7 @@ fn refusal(name: &str, found: holdfast_os::Entry) -> Option<&'static str> {
 const ADMINISTRATORS: &str = "S-1-5-32-544";
 const DATABASE: &str = "a database";
 const SQLITE: &[u8] = b"SQLite format 3\0";
-const LEFTOVERS: [&str; 12] = [
+const LEFTOVERS: [&str; 14] = [
     "dpkg-dist",
     "dpkg-old",
     "dpkg-bak",
@@ -305,6 +305,8 @@ const LEFTOVERS: [&str; 12] = [
     "rpmnew",
     "rpmsave",
     "rpmorig",
+    "pacnew",
+    "pacsave",
 ];
 const MAX_NAMED: usize = 10;
 
