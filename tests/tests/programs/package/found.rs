@@ -103,6 +103,6 @@ const A_DETACHED_UNIT_IS_FREE: &str = r"
     eventually kvctl app status mail
     kvctl app detach mail
     test -e /etc/systemd/system/mail.service.d/holdfast-app-mail.conf
-    kvctl app add post /etc/mail --unit mail
+    kvctl app add post /etc/mail --unit mail --health 'curl -sf http://127.0.0.1:8080/value'
     eventually curl -sf http://127.0.0.1:8080/value
 ";
