@@ -91,8 +91,9 @@ async fn the_store_follows_renewals_retirements_and_deletions() {
         noted(&node, r"C:\data", count).await;
     }
     assert!(has(&node, "My", &first).await);
-    admin
-        .ok(&format!("certificate retire data {fingerprint} --yes"))
+    let retire = format!("certificate retire data {fingerprint} --yes");
+    let is_accepted = async || admin.run(&retire).await.code == Some(0);
+    node.until("the report of the newest version", is_accepted)
         .await;
     node.until("the retirement", async || !has(&node, "My", &first).await)
         .await;

@@ -46,19 +46,28 @@ pub(crate) fn do_all_have(state: &State, prefix: String, written: u64, fingerpri
     })
 }
 
-/// A service, running or not, that may encrypt with another version than the one in use. A revoked one still has its cache.
+/// A service or agent, running or not, that may encrypt with another version than the one in use. A revoked one still has
+/// its cache.
 pub(super) fn outdated_encryptor(state: &State, name: &CertificateName) -> Option<ReportKey> {
     let in_use = stored::chain(state, name)?;
-    let prefix = name.key(Part::Certificate);
-    let is_outdated = |items: &[FleetItem]| {
-        let item = items.iter().find(|item| item.name == ENCRYPTS_ITEM);
-        item.is_some_and(|it| hex::encode(&it.digest) != in_use.info().fingerprint)
-    };
-    let reports = state.fleet().reports(b"");
+    let prefix = name.prefix();
+    let mut reports = state.fleet().reports(prefix.as_bytes());
     reports
-        .filter(|(key, _)| key.prefix == prefix.as_bytes())
-        .find(|(_, stored)| is_outdated(stored.report.items()))
+        .find(|(_, stored)| is_outdated(stored.report.items(), &in_use.info().fingerprint))
         .map(|(key, _)| key.clone())
+}
+
+fn is_outdated(items: &[FleetItem], in_use: &str) -> bool {
+    let fingerprint = |name: &str| {
+        let item = items.iter().find(|item| item.name == name)?;
+        Some(hex::encode(&item.digest))
+    };
+    let is_other = |name: &str| fingerprint(name).is_some_and(|it| it != in_use);
+    match fingerprint(DECRYPTS_ITEM) {
+        // An agent leaves it empty until its hook has made the service load the installed version.
+        Some(loaded) => loaded.is_empty() || is_other(INSTALLED_ITEM),
+        None => is_other(ENCRYPTS_ITEM),
+    }
 }
 
 /// When the next service CA begins to sign: after half a year, or a third of the time that the present one has left.
@@ -101,5 +110,8 @@ fn is_revoked(state: &State, identity: &str) -> bool {
     known
         .is_some_and(|it| it.newest_revoked().is_some() && !it.has_valid_certificate(state.clock()))
 }
+
+/// The item in an agent's report whose digest is the fingerprint of the installed certificate.
+const INSTALLED_ITEM: &str = "certificate";
 
 const CA_OVERLAP: Duration = Duration::from_secs(180 * 24 * 60 * 60);

@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use holdfast_client::{Client, certificates::StoredCertificate};
-use holdfast_tests::harness::{Agent, cluster::succeed, wait};
+use holdfast_tests::harness::{Agent, cluster::succeed, program, wait};
 
 use super::{agent, cluster, kvctl, page};
 use crate::{TIMEOUT, until};
@@ -39,6 +39,24 @@ async fn until_reported(client: &Client) {
             .flat_map(|entry| &entry.report.items)
             .any(|item| item.name == "decrypts")
             .then_some(())
+    });
+    reported.await.unwrap();
+}
+
+async fn in_use(client: &Client) -> String {
+    let chain = stored(client).await.chain.unwrap().unwrap();
+    chain.info().fingerprint.clone()
+}
+
+/// Waits until the agent reports that it has installed the version in use, and whether its hook has succeeded.
+async fn until_installed(client: &Client, is_loaded: bool) {
+    let in_use = in_use(client).await;
+    let reported = wait::until("the version in use", TIMEOUT, || async {
+        let fleet = client.fleet().list("certificates/data/").await.ok()?;
+        let items = &fleet.entries.first()?.report.items;
+        let item = |name| items.iter().find(|item| item.name == name);
+        let is_installed = hex::encode(&item("certificate")?.digest) == in_use;
+        (is_installed && item("decrypts")?.digest.is_empty() != is_loaded).then_some(())
     });
     reported.await.unwrap();
 }
@@ -149,4 +167,31 @@ async fn an_agent_that_may_not_read_the_next_key_delays_it_and_names_the_rule() 
             .count(),
         2
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_key_is_not_retired_while_the_service_of_an_agent_may_encrypt_for_it() {
+    let (cluster, client) = cluster().await;
+    kvctl(&cluster, ISSUE).await;
+    kvctl(&cluster, "certificate renew data").await;
+    let second = in_use(&client).await;
+    let hook = r#"hook = { exec = ["test", "!", "-e", "@DIR@/broken"] }"#;
+    let (mut agent, _) = agent(&cluster, &format!("{SETTINGS}{hook}"));
+    agent.start().unwrap();
+    until_installed(&client, true).await;
+
+    agent.kill();
+    kvctl(&cluster, "certificate rollback data").await;
+    let arguments = ["certificate", "retire", "data", &second, "--yes"];
+    let retire = async || program::kvctl(&cluster.context_file(), &arguments).await;
+    retire().await.fails(1, &["may still encrypt"]);
+
+    fs::write(agent.join("broken"), "").unwrap();
+    agent.start().unwrap();
+    until_installed(&client, false).await;
+    retire().await.fails(1, &["may still encrypt"]);
+
+    fs::remove_file(agent.join("broken")).unwrap();
+    until_installed(&client, true).await;
+    retire().await.success();
 }

@@ -105,6 +105,13 @@ impl Retire {
         let matching = older.filter(|info| info.fingerprint.starts_with(&self.fingerprint));
         let retired = match matching.collect::<Vec<_>>()[..] {
             [retired] => retired,
+            [] if found.next.is_some() => {
+                return Err(CommandError::failed(format!(
+                    "{0} has no older version with the fingerprint {1}; its renewal still waits, so new data still needs the \
+                     version in use; see `kvctl certificate status {0}`",
+                    self.name, self.fingerprint
+                )));
+            }
             [] => {
                 return Err(CommandError::failed(format!(
                     "{} has no older version with the fingerprint {}; `kvctl certificate show {}` lists them, and the one in use must be renewed first",

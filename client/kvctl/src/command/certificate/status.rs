@@ -74,13 +74,18 @@ impl Status {
         ];
         output.rows(headings, rows.collect())?;
         for entry in awaited(&client, &fleet.entries, &found).await {
+            let set = entry.report.subject.set_name();
+            // A service has a second report for its encryptor, for which a retirement still waits. An agent has only one.
+            let condition = match set {
+                Some(_) => " Then delete its cache and files before you retire a version.",
+                None => "",
+            };
             output.line(format_args!(
-                "The renewal waits for {} of {}. Start it, or continue without it:",
+                "The renewal waits for {} of {}. If it is stopped, start it, or continue without it as follows.{condition}",
                 entry.instance, entry.identity
             ))?;
             let command = forget_command(&self.name.prefix(), &entry.identity, &entry.instance);
-            // With the set, the report of its encryptor stays, for which a retirement waits.
-            let set = quoted(entry.report.subject.set_name().unwrap_or_default());
+            let set = quoted(set.unwrap_or_default());
             output.line(format_args!("  {command} --set {set}"))?;
         }
         Ok(())

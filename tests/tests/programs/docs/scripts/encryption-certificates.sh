@@ -6,5 +6,8 @@ cp /var/lib/kvagent/certificates/orders/current/key.pem first; ls /var/lib/kvage
 ## renew-certificate-2
 eventually fails cmp first /var/lib/kvagent/certificates/orders/current/key.pem
 
+## until-reported
+eventually sh -c 'kvctl certificate status orders | grep -w newest'
+
 ## retire-old-key
 eventually fails test -e /var/lib/kvagent/certificates/orders/current/keys/87db3aee*
