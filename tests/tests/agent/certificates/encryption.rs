@@ -181,6 +181,11 @@ async fn a_key_is_not_retired_while_the_service_of_an_agent_may_encrypt_for_it()
     until_installed(&client, true).await;
 
     agent.kill();
+    kvctl(&cluster, "certificate renew data").await;
+    kvctl(&cluster, "certificate rollback data").await;
+    assert_eq!(in_use(&client).await, second, "only the renewal is undone");
+    assert!(stored(&client).await.next.is_none());
+
     kvctl(&cluster, "certificate rollback data").await;
     let arguments = ["certificate", "retire", "data", &second, "--yes"];
     let retire = async || program::kvctl(&cluster.context_file(), &arguments).await;

@@ -17,7 +17,7 @@ pub(crate) struct Rollback {
     #[arg(value_parser = parse_name)]
     name: CertificateName,
 
-    /// SHA-256 of the version, or its first characters [default: the version before the present one]
+    /// SHA-256 of the version, or its first characters [default: the version before the last change]
     #[arg(value_parser = parse_fingerprint)]
     fingerprint: Option<String>,
 

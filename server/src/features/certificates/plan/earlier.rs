@@ -25,7 +25,7 @@ pub(crate) enum Selection {
 type Version = (Option<Revision>, CertificateChain);
 
 impl Planner<'_> {
-    /// Uses an earlier version again, with its settings. Default: the one before the present one.
+    /// Uses an earlier version again, with its settings. Default: the one before the last renewal or import.
     pub(crate) fn roll_back(
         &self,
         name: &CertificateName,
@@ -37,8 +37,12 @@ impl Planner<'_> {
         {
             return self.import_trusted(name, trusted.as_bytes());
         }
+        // While a new version waits, the one before it is still in use.
+        let is_waiting = present.settings.purpose == Purpose::Encryption
+            && stored::chain_in(self.state, &name.next(Part::Certificate)).is_some();
         let found = match selection {
             Some(_) => self.versions(name, selection)?.into_iter().next(),
+            None if is_waiting => self.versions(name, None)?.into_iter().next(),
             None => {
                 let in_use = stored::chain(self.state, name).map(|chain| chain.to_pem());
                 let used = self.history().chains(&name.key(Part::Certificate))?;
