@@ -165,7 +165,7 @@ fn print_undone(made_at_ms: u64) {
     anstream::println!(
         "Warning: everything after {} is undone, also revocations of identities and certificates,\n\
          withdrawn rights, destroyed secrets and a replacement of the CA. Repeat those with `kvctl identity revoke`,\n\
-         `certificate revoke`, `grant remove`, `secret destroy`, `transit retire` and `ca replace`.\n\
+         `certificate revoke`, `retire` and `destroy`, `grant remove`, `secret destroy`, `transit retire` and `ca replace`.\n\
          `kvctl identity list` and `kvctl grant list` show who has access again.",
         utc(made_at_ms),
     );
