@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use crate::{exec::OnChange, settings::DurationSetting};
 
-/// Provides configuration, secrets and certificates of a Holdfast cluster to the services of a node
+/// Provides settings, secrets and certificates of a Holdfast cluster to the services of a node
 #[derive(Debug, Parser)]
 #[command(
     name = "kvagent",

@@ -43,7 +43,7 @@ fn loads(config: &Config<Shop>) {
         .collect();
     nanoseconds.sort_unstable_by(f64::total_cmp);
     let median = nanoseconds[ROUNDS / 2];
-    report::add("read of a typed configuration", median, "ns");
+    report::add("read of typed settings", median, "ns");
 }
 
 async fn subscribers(client: &Client, config: &Config<Shop>, rounds: usize) -> anyhow::Result<()> {

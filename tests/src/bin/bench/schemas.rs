@@ -18,7 +18,7 @@ pub(crate) async fn measure(seconds: u64) -> anyhow::Result<()> {
     for (what, request) in [
         ("no schema", plain),
         ("a schema for other keys", plain),
-        ("checked, a configuration of 20 fields", Request::PutField),
+        ("checked, one of 20 settings", Request::PutField),
     ] {
         row(&cluster, seconds, what, request).await?;
         publish(&client).await?;

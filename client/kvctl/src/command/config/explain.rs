@@ -1,4 +1,4 @@
-//! `explain`: the layers of a configuration field and the one in effect.
+//! `explain`: the layers of a setting and the one in effect.
 
 use holdfast_client::{Client, ConfigLayers, FleetEntry, Key, Layer, LayerEntry, Place};
 use serde_json::{Value as Json, json};
@@ -16,7 +16,7 @@ use crate::{
     session::Session,
 };
 
-/// Show the layers of a configuration field, and which one a service uses
+/// Show the layers of a setting, and which one a service uses
 ///
 /// The cluster-wide value is stored under KEY. KEY@role:NAME and KEY@node:NAME override it for a role or a
 /// node. A node override takes precedence over role overrides, and a later role over an earlier one.

@@ -19,7 +19,7 @@ use crate::{
     session::Session,
 };
 
-/// Show which revision of their configuration services use, and why some do not use the newest
+/// Show which revision of their settings services use, and why some do not use the newest
 ///
 /// Problems are listed first. Services report every minute; one that has not reported for three minutes is
 /// stale. Reports are kept for 30 days.
@@ -35,7 +35,7 @@ pub(crate) struct Fleet {
 #[derive(Debug, Default, PartialEq, clap::Args)]
 #[command(mut_arg(
     "prefix",
-    prefix::optional("Show only configurations and sets of files with this prefix [default: all]")
+    prefix::optional("Show only settings and sets of files with this prefix [default: all]")
 ))]
 struct List {
     #[command(flatten)]

@@ -10,7 +10,7 @@ use clap::Subcommand;
 
 use crate::{error::CommandError, session::Session};
 
-/// Show what services expect of their configuration, and check files against it
+/// Show what services expect of their settings, and check files against that
 ///
 /// Services publish schemas themselves. A change that a running service does not accept is refused.
 #[derive(Debug, clap::Args)]

@@ -19,7 +19,7 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(mut_arg(
     "prefix",
-    prefix::optional("Only reports on configurations with this prefix")
+    prefix::optional("Only reports on settings with this prefix")
 ))]
 #[command(group(
     clap::ArgGroup::new("which").required(true).multiple(true)

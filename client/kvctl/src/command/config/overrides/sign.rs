@@ -34,7 +34,7 @@ pub(crate) struct Sign {
     /// standard input
     file: PathBuf,
 
-    /// Prefix of the configuration, exactly as the service uses it
+    /// Prefix of the settings, exactly as the service uses it
     #[arg(long, value_name = "PREFIX")]
     prefix: String,
 

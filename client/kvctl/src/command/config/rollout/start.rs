@@ -20,7 +20,7 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(mut_arg(
     "prefix",
-    prefix::required("Prefix of the configuration, as the services name it")
+    prefix::required("Prefix of the settings, as the services name it")
 ))]
 pub(super) struct Start {
     #[command(flatten)]

@@ -20,7 +20,7 @@ pub(crate) struct Publish {
     #[arg(value_name = "FILE.json")]
     file: PathBuf,
 
-    /// Prefix of the configuration
+    /// Prefix of the settings
     #[arg(long)]
     prefix: String,
 

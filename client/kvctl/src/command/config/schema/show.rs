@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(mut_arg(
     "prefix",
-    prefix::optional("Only configurations with this prefix [default: all]")
+    prefix::optional("Only settings with this prefix [default: all]")
 ))]
 pub(crate) struct Show {
     #[command(flatten)]
