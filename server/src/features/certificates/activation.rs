@@ -9,8 +9,12 @@
 use std::time::{Duration, SystemTime};
 
 use holdfast_core::{ReportKey, State};
-use holdfast_model::certificate::{
-    CertificateName, CertificatePart as Part, DECRYPTS_ITEM, ENCRYPTS_ITEM, service_ca,
+use holdfast_model::{
+    certificate::{
+        CertificateName, CertificatePart as Part, CertificatePurpose as Purpose, DECRYPTS_ITEM,
+        ENCRYPTS_ITEM, service_ca,
+    },
+    rollout::NOT_RUN,
 };
 use holdfast_proto::v1::FleetItem;
 
@@ -50,24 +54,25 @@ pub(crate) fn do_all_have(state: &State, prefix: String, written: u64, fingerpri
 /// its cache.
 pub(super) fn outdated_encryptor(state: &State, name: &CertificateName) -> Option<ReportKey> {
     let in_use = stored::chain(state, name)?;
+    let is_in_use = |item: &FleetItem| hex::encode(&item.digest) == in_use.info().fingerprint;
+    let is_encryption =
+        stored::settings(state, name).is_some_and(|it| it.purpose == Purpose::Encryption);
+    let is_outdated = |key: &ReportKey, items: &[FleetItem]| {
+        let item = |name: &str| items.iter().find(|item| item.name == name);
+        if is_encryption && key.set.starts_with(AGENT_SET) {
+            // An agent that reports no version may have stopped just after its first installation.
+            let is_installed = item(INSTALLED_ITEM).is_some_and(is_in_use);
+            let awaits_hook = item(HOOK_ITEM).is_some_and(|it| it.failed || it.result == NOT_RUN);
+            !is_installed || awaits_hook
+        } else {
+            item(ENCRYPTS_ITEM).is_some_and(|it| !is_in_use(it))
+        }
+    };
     let prefix = name.prefix();
     let mut reports = state.fleet().reports(prefix.as_bytes());
     reports
-        .find(|(_, stored)| is_outdated(stored.report.items(), &in_use.info().fingerprint))
+        .find(|(key, stored)| is_outdated(key, stored.report.items()))
         .map(|(key, _)| key.clone())
-}
-
-fn is_outdated(items: &[FleetItem], in_use: &str) -> bool {
-    let fingerprint = |name: &str| {
-        let item = items.iter().find(|item| item.name == name)?;
-        Some(hex::encode(&item.digest))
-    };
-    let is_other = |name: &str| fingerprint(name).is_some_and(|it| it != in_use);
-    match fingerprint(DECRYPTS_ITEM) {
-        // An agent leaves it empty until its hook has made the service load the installed version.
-        Some(loaded) => loaded.is_empty() || is_other(INSTALLED_ITEM),
-        None => is_other(ENCRYPTS_ITEM),
-    }
 }
 
 /// When the next service CA begins to sign: after half a year, or a third of the time that the present one has left.
@@ -111,7 +116,11 @@ fn is_revoked(state: &State, identity: &str) -> bool {
         .is_some_and(|it| it.newest_revoked().is_some() && !it.has_valid_certificate(state.clock()))
 }
 
-/// The item in an agent's report whose digest is the fingerprint of the installed certificate.
+/// How the name of a set begins with which an agent installs a certificate.
+const AGENT_SET: &str = "certificate:";
+/// The item in its report whose digest is the fingerprint of the installed certificate.
 const INSTALLED_ITEM: &str = "certificate";
+/// The item that tells whether the service has loaded that certificate.
+const HOOK_ITEM: &str = "hook";
 
 const CA_OVERLAP: Duration = Duration::from_secs(180 * 24 * 60 * 60);

@@ -112,8 +112,8 @@ fn check_retirement(state: &State, name: &CertificateName) -> Result<(), Violati
     let is_being_destroyed = stored::revision(state, &name.key(Part::Key)) == 0;
     match activation::outdated_encryptor(state, name) {
         Some(service) if !is_being_destroyed => Err(Violation(format!(
-            "{} of {} may still encrypt with an older version of {name}; start it and check it with `kvctl certificate \
-             status {name}`, or delete its cache and its copies of the certificate, and run `{}`",
+            "{} of {} may still encrypt with an older version of {name}; repair what `kvctl certificate status {name}` \
+             shows and start it again, or delete its cache and its copies of the certificate, and run `{}`",
             quoted(&service.instance),
             service.identity,
             forget_command(&name.prefix(), &service.identity, &service.instance)

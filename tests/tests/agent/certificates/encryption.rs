@@ -3,6 +3,7 @@
 use std::{fs, process::Command};
 
 use holdfast_client::{Client, certificates::StoredCertificate};
+use holdfast_model::rollout::NOT_RUN;
 use holdfast_tests::harness::{Agent, cluster::succeed, program, wait};
 
 use super::{agent, cluster, kvctl, page};
@@ -56,7 +57,8 @@ async fn until_installed(client: &Client, is_loaded: bool) {
         let items = &fleet.entries.first()?.report.items;
         let item = |name| items.iter().find(|item| item.name == name);
         let is_installed = hex::encode(&item("certificate")?.digest) == in_use;
-        (is_installed && item("decrypts")?.digest.is_empty() != is_loaded).then_some(())
+        let hook = item("hook").filter(|it| it.result != NOT_RUN)?;
+        (is_installed && hook.failed != is_loaded).then_some(())
     });
     reported.await.unwrap();
 }
@@ -199,4 +201,33 @@ async fn a_key_is_not_retired_while_the_service_of_an_agent_may_encrypt_for_it()
     fs::remove_file(agent.join("broken")).unwrap();
     until_installed(&client, true).await;
     retire().await.success();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_without_the_private_key_also_holds_up_a_retirement() {
+    let (cluster, client) = cluster().await;
+    kvctl(&cluster, ISSUE).await;
+    let first = in_use(&client).await;
+    let settings = "[[certificate]]\nname = 'data'\nfolder = 'data'\ntrust = true";
+    let (mut agent, _) = agent(&cluster, settings);
+    agent.start().unwrap();
+    // The first report often precedes the installation.
+    let has_reported = || async {
+        client
+            .fleet()
+            .list("certificates/")
+            .await
+            .ok()?
+            .entries
+            .pop()
+    };
+    wait::until("a report", TIMEOUT, has_reported)
+        .await
+        .unwrap();
+    agent.kill();
+
+    kvctl(&cluster, "certificate renew data").await;
+    let retire = ["certificate", "retire", "data", &first, "--yes"];
+    let refused = program::kvctl(&cluster.context_file(), &retire).await;
+    refused.fails(1, &["may still encrypt"]);
 }
