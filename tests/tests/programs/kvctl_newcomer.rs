@@ -178,6 +178,8 @@ async fn backups_pass_through_pipes() {
         kvctl backup fetch --out /dev/fd/3 3>&1 >/dev/null | kvctl backup restore - --prefix shop
         kvctl get shop/mode | grep live
         if kvctl backup fetch --out - >/dev/full; then exit 1; fi
+        kvctl keyring init-recovery --shares 3 --threshold 2 >printed
+        kvctl backup create --out - | "$KVD" verify-backup - --shares-file printed
     "#;
     let mut shell = tokio::process::Command::new("bash");
     shell

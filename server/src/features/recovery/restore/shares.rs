@@ -68,15 +68,8 @@ impl Holder {
             from: path.display().to_string(),
             source,
         })?;
-        let lines = text.expose().split(|byte| *byte == b'\n');
-        let lines = lines.filter(|line| !line.trim_ascii().is_empty());
-        // A recovery secret may begin like a comment.
-        let is_alone = lines.clone().count() == 1;
-        let lines = lines.filter(|line| is_alone || !line.starts_with(b"#"));
-        // The parser rejects the empty text.
-        let lines = Vec::from_iter(lines.map(|line| str::from_utf8(line).unwrap_or_default()));
         let mut typo = None;
-        let key = RecoveryKey::of_texts(&lines, |position, why| {
+        let key = RecoveryKey::of_texts(&entries(text.expose()), |position, why| {
             let number = position + 1;
             warn(format!("entry {number} of the file was left out: {why}"));
             if let RecoveryError::Text(source) = why {
@@ -118,3 +111,27 @@ impl Holder {
         Ok(Self::Member(dir.configuration().id, key))
     }
 }
+
+/// The shares or the recovery secret in a file.
+fn entries(text: &[u8]) -> Vec<&str> {
+    let is_printed = text.starts_with(PRINTED_HEADING);
+    let mut is_continued = false;
+    let ends_entry = |byte: &u8| {
+        if !byte.is_ascii_whitespace() {
+            is_continued = is_printed && *byte == b'-';
+        }
+        *byte == b'\n' && !is_continued
+    };
+    let mut entries = Vec::from_iter(text.split(ends_entry));
+    entries.retain(|entry| !entry.trim_ascii().is_empty());
+    // A recovery secret may begin like a comment.
+    if entries.len() > 1 {
+        entries.retain(|entry| !entry.starts_with(b"#") && !entry.starts_with(PRINTED_HEADING));
+    }
+    // The parser rejects the empty text.
+    let as_text = |entry| str::from_utf8(entry).unwrap_or_default();
+    entries.into_iter().map(as_text).collect()
+}
+
+/// `kvctl keyring init-recovery` prints this above each share, which it breaks into lines after a dash.
+const PRINTED_HEADING: &[u8] = b"Holdfast recovery share ";
