@@ -35,7 +35,8 @@ pub enum ReadError {
     },
     /// No server responded before the deadline.
     #[error(
-        "no server responded within {waited:.1?} (last: {last}); check that a majority of the nodes is running and that the context's endpoints are correct"
+        "no server responded{} (last: {last}); check that a majority of the nodes is running and that the context's endpoints are correct",
+        within(*waited)
     )]
     Unreachable {
         /// How long the client tried.
@@ -102,7 +103,8 @@ pub enum WriteError {
     /// May have been applied, or may still be: the deadline passed without a response to any
     /// attempt. Read the key to find out.
     #[error(
-        "no response within {waited:.1?} (last: {last}); the write may or may not have been applied, read the key to find out"
+        "no response{} (last: {last}); the write may or may not have been applied, read the key to find out",
+        within(*waited)
     )]
     Unknown {
         /// How long the client tried.
@@ -112,7 +114,8 @@ pub enum WriteError {
     },
     /// Not applied: no server accepted the request before the deadline.
     #[error(
-        "no server accepted the write within {waited:.1?} (last: {last}); nothing was written; check that a majority of the nodes is running and that the context's endpoints are correct"
+        "no server accepted the write{} (last: {last}); nothing was written; check that a majority of the nodes is running and that the context's endpoints are correct",
+        within(*waited)
     )]
     Unreachable {
         /// How long the client tried.
@@ -174,7 +177,8 @@ impl WriteError {
 pub enum WatchError {
     /// No server was reachable for the time allowed by [`crate::WatchOptions::give_up_after`].
     #[error(
-        "no server was reachable for {waited:.1?} (last: {last}); no change was missed so far, watch again from the last revision"
+        "no server was reachable{} (last: {last}); no change was missed so far, watch again from the last revision",
+        within(*waited)
     )]
     Unreachable {
         /// How long the client tried.
@@ -218,7 +222,8 @@ pub enum WatchError {
 pub enum LockError {
     /// Another client holds the lock, and the time to wait is over.
     #[error(
-        "{name} is held by another client (waited {waited:.1?}); try again later or wait longer"
+        "{name} is held by another client and was not released{}; try again later or wait longer",
+        within(*waited)
     )]
     Held {
         /// The lock's name.
@@ -357,6 +362,15 @@ fn unless_stated(message: &str) -> &'static str {
 pub(crate) fn without_outcome(message: &str) -> String {
     let cause = message.split("nothing was ").next().unwrap_or_default();
     cause.trim_end_matches([';', ',', ':', ' ']).to_owned()
+}
+
+/// The words ` within 5.0s`, or none if the client has not waited.
+pub(crate) fn within(waited: Duration) -> String {
+    if waited < Duration::from_millis(1) {
+        String::new()
+    } else {
+        format!(" within {waited:.1?}")
+    }
 }
 
 fn at(found: &Option<Revision>) -> String {

@@ -124,7 +124,7 @@ pub struct Stopped {
 
 /// Why a node is not ready.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node is not ready after {waited:.1?}: {why}")]
+#[error("the node is not ready after {:.1} s: {why}", waited.as_secs_f64())]
 pub struct NotReady {
     /// How long the caller waited.
     pub waited: Duration,

@@ -28,7 +28,7 @@ use tonic::{Response, Status};
 
 use crate::{
     Client,
-    error::Failure,
+    error::{Failure, within},
     reason::{self, FailureClass, Reason, describe},
     transport::{
         attempt::Attempt,
@@ -175,7 +175,7 @@ impl Client {
             let now = Instant::now();
             if now >= deadline {
                 if progress.last.is_empty() {
-                    progress.last = nodes.unavailable_reason();
+                    progress.last = nodes.unavailable_reason(started);
                 }
                 return Err(progress.give_up(in_flight.iter().any(Option::is_some)));
             }
@@ -391,7 +391,7 @@ async fn run_attempt<T>(
     // connects.
     let result = tokio::time::timeout(timeout + CANCEL_GRACE, sending)
         .await
-        .unwrap_or_else(|_| Err(Status::cancelled(format!("no response within {timeout:?}"))));
+        .unwrap_or_else(|_| Err(Status::cancelled(format!("no response{}", within(timeout)))));
     AttemptResult { info, result }
 }
 

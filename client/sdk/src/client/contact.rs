@@ -85,7 +85,7 @@ impl Client {
         }
         let waited = started.elapsed();
         if last.is_empty() {
-            last = self.nodes().unavailable_reason();
+            last = self.nodes().unavailable_reason(started);
         }
         Err(match (rejected, &self.inner.agent) {
             (Some(message), _) => ConnectError::Unauthorized { message },

@@ -28,10 +28,11 @@ impl Client {
             let last_seen = Instant::now();
             *self.inner.outage.lock() = Some(Outage { began, last_seen });
             if self.nodes().all_refuse_since(asked.into_std()) {
-                break "every node refuses the connection".to_owned();
+                let addresses = self.endpoints().join(", ");
+                break format!("{addresses}: every node refuses the connection");
             }
             if began.elapsed() >= wait {
-                break self.nodes().unavailable_reason();
+                break self.nodes().unavailable_reason(began.into_std());
             }
         };
         let waited = began.elapsed();

@@ -2,6 +2,8 @@
 
 use std::{path::PathBuf, time::Duration};
 
+use super::within;
+
 /// Why no client was created.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -30,8 +32,9 @@ pub enum ConnectError {
     NoEndpoints,
     /// The agent on this host was not reachable.
     #[error(
-        "no agent responded within {waited:.1?} (last: {last}); check that kvagent is running on this host and \
-         that its [socket] setting has this path"
+        "no agent responded{} (last: {last}); check that kvagent is running on this host and \
+         that its [socket] setting has this path",
+        within(*waited)
     )]
     NoAgent {
         /// How long the client tried.
@@ -61,7 +64,8 @@ pub enum ConnectError {
     Runtime(String),
     /// No server responded in time.
     #[error(
-        "no server responded within {waited:.1?} (last: {last}); check that the nodes are running and that the context's endpoints are correct"
+        "no server responded{} (last: {last}); check that the nodes are running and that the context's endpoints are correct",
+        within(*waited)
     )]
     Unreachable {
         /// How long the client tried.

@@ -17,7 +17,7 @@ use x509_parser::extensions::GeneralName;
 
 use crate::{
     Client, ClientKey, ClientOptions, ConnectError, Context, IssuedCertificate, Reason,
-    error::Failure,
+    error::{Failure, within},
     guarded_fs,
     transport::{connect::Dialer, credentials::Credentials, node::Nodes, tls},
 };
@@ -338,8 +338,9 @@ impl Enrolment {
             )),
             Failure::Unknown { waited, last } | Failure::Unreachable { waited, last } => {
                 EnrolmentError::Unavailable(format!(
-                    "no server has enrolled this machine within {waited:.1?} (last: {last}); check that it reaches \
-                     {endpoints}, and repeat this"
+                    "no server has enrolled this machine{} (last: {last}); check that it reaches \
+                     {endpoints}, and repeat this",
+                    within(waited)
                 ))
             }
         }

@@ -449,20 +449,20 @@ impl Watch {
         if class == FailureClass::Final {
             return Err(Failure::Refused(status).into());
         }
+        let last = match &node {
+            Some(node) => format!("{}: {}", node.address(), describe(&status)),
+            None => describe(&status),
+        };
         let all = nodes.len() as u32;
         if class == FailureClass::Untrusted && self.failures >= all {
-            let message = describe(&status);
-            return Err(WatchError::Unauthorized { message });
+            return Err(WatchError::Unauthorized { message: last });
         }
         if let Some(node) = &node {
             if !reason::node_is_healthy(&status) {
                 nodes.record_unreachable(node, self.connecting_since);
             }
-            tracing::debug!(
-                node = node.address(),
-                status = describe(&status),
-                "watch interrupted"
-            );
+            node.note_watch_failure(describe(&status));
+            tracing::debug!(last, "watch interrupted");
         }
         self.avoid = node;
         let waited = since.elapsed();
@@ -471,7 +471,6 @@ impl Watch {
             .give_up_after
             .is_some_and(|limit| waited >= limit)
         {
-            let last = describe(&status);
             return Err(WatchError::Unreachable { waited, last });
         }
         if self.failures >= all {

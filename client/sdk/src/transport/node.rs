@@ -56,6 +56,8 @@ pub(crate) struct Node {
     reachability: CircuitBreaker,
     /// For requests that need a majority.
     majority: CircuitBreaker,
+    /// When and why a watch last failed there. A watch retries without telling its caller.
+    watch_failure: Mutex<Option<(Instant, String)>>,
 }
 
 /// All known nodes.
@@ -115,6 +117,7 @@ impl Node {
             witness: AtomicBool::new(false),
             reachability: CircuitBreaker::default(),
             majority: CircuitBreaker::default(),
+            watch_failure: Mutex::default(),
         })
     }
 
@@ -147,6 +150,17 @@ impl Node {
                 FailureClass::Untrusted
             }
             class => class,
+        }
+    }
+
+    pub(crate) fn note_watch_failure(&self, cause: String) {
+        *self.watch_failure.lock() = Some((Instant::now(), cause));
+    }
+
+    fn unavailable_reason(&self, since: Instant) -> String {
+        match &*self.watch_failure.lock() {
+            Some((at, cause)) if *at >= since => format!("{}: {cause}", self.address),
+            _ => format!("{}: no response", self.address),
         }
     }
 
@@ -404,10 +418,16 @@ impl Nodes {
         }
     }
 
-    /// Why there is no node to ask.
-    pub(crate) fn unavailable_reason(&self) -> String {
-        let problem = self.discovery_error.lock();
-        problem.as_deref().unwrap_or("no node responded").to_owned()
+    /// Why a request that began at `since` has no response: each address with its cause.
+    pub(crate) fn unavailable_reason(&self, since: Instant) -> String {
+        let list = self.list.load();
+        let serving = list.iter().filter(|node| !node.is_witness());
+        let mut reasons: Vec<_> = serving.map(|node| node.unavailable_reason(since)).collect();
+        reasons.extend(self.discovery_error.lock().clone());
+        if reasons.is_empty() {
+            return "no node that serves keys is known".to_owned();
+        }
+        reasons.join("; ")
     }
 
     fn now_ms(&self) -> u64 {

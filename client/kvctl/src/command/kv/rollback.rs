@@ -124,8 +124,8 @@ impl Rollback {
             }
         };
         let done = done.map_err(|error| match error {
-            WriteError::Unknown { waited, last } if self.prefix => CommandError::unknown(format!(
-                "no response within {waited:.1?} ({last}); all, some or none of the keys may be rolled back, repeat the command"
+            WriteError::Unknown { last, .. } if self.prefix => CommandError::unknown(format!(
+                "the outcome is unknown ({last}); all, some or none of the keys may be rolled back, repeat the command"
             )),
             error => error.into(),
         })?;

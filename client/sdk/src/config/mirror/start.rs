@@ -66,7 +66,7 @@ impl Client {
                         mirror.revision()
                     )
                 } else {
-                    "the mirror did not receive its first snapshot".to_owned()
+                    self.nodes().unavailable_reason(mirror.shared.start)
                 };
                 return Err(ReadError::Unreachable { waited: wait, last });
             }
