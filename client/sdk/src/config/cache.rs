@@ -14,17 +14,19 @@
 //! 5. After the cluster has denied access, the cache is not used until it has allowed it again.
 //! 6. When the client gets another private key, the files are encrypted again, so that the next start can read them.
 //! 7. A state that outlasts a change loses what the cluster [withdraws](withdrawal).
+//! 8. Only the process with the [lock] writes states and ends a [denial]. Any process may record a denial.
 
+mod denial;
 mod file;
 mod local_data;
 mod location;
+mod lock;
 mod start;
 mod state;
 mod withdrawal;
 mod writer;
 
 use std::{
-    fs::{File, TryLockError},
     io,
     path::{Path, PathBuf},
     sync::{Arc, atomic::AtomicU64},
@@ -34,7 +36,9 @@ use std::{
 use arc_swap::ArcSwap;
 use holdfast_proto::{KeyRange, v1};
 use holdfast_seal::SymmetricKey;
+use parking_lot::Mutex;
 
+use self::lock::Lock;
 pub(crate) use self::{
     location::CacheLocation,
     start::{ServerRequirements, StartError, StateSource},
@@ -42,7 +46,7 @@ pub(crate) use self::{
     writer::{CacheQueue, CacheWriter},
 };
 pub use self::{state::SavedState, writer::CacheStatus};
-use crate::{Client, MirrorView, config::mirror::Secrets, guarded_fs};
+use crate::{Client, MirrorView, config::mirror::Secrets};
 
 /// The source of the initial state. The cache is never used if the cluster denies access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,7 +125,9 @@ pub enum CacheError {
         path: PathBuf,
     },
     /// Another process uses the cache.
-    #[error("the cache {path} is in use by another process; give each service its own folder")]
+    #[error(
+        "the cache {path} is in use by another process; unless that process is about to end, give each its own folder"
+    )]
     InUse {
         /// The file.
         path: PathBuf,
@@ -149,7 +155,7 @@ pub enum CacheError {
     },
 }
 
-/// The cache of one prefix of one cluster, locked for this process.
+/// The cache of one prefix of one cluster.
 pub(crate) struct Cache {
     path: PathBuf,
     key: ArcSwap<SymmetricKey>,
@@ -158,8 +164,9 @@ pub(crate) struct Cache {
     /// The associated data of the encryption.
     bound_to: Vec<u8>,
     newest: AtomicU64,
-    /// `None` if the folder cannot be written.
-    lock: Option<File>,
+    lock: Mutex<Lock>,
+    /// Whether there was a denial before this process asked the cluster.
+    was_denied: bool,
 }
 
 /// A cached state.
@@ -177,7 +184,7 @@ pub(crate) struct CachedState {
 }
 
 impl Cache {
-    /// Opens and locks the cache in a folder, which is created if needed.
+    /// Opens the cache in a folder, which is created if needed, and locks it unless it is in use.
     pub(crate) fn open(
         folder: &Path,
         key: SymmetricKey,
@@ -185,13 +192,10 @@ impl Cache {
         prefix: &str,
     ) -> Result<Self, CacheError> {
         let path = folder.join(file::name(cluster, prefix));
-        let lock = match lock(folder, &path) {
-            // A disk that is full or read-only must not prevent a start. The writer reports it.
-            Err(CacheError::Io { source, .. }) if is_unwritable(&source) => None,
-            lock => Some(lock?),
-        };
+        let lock = Mutex::new(Lock::acquire(&path)?);
         Ok(Self {
             bound_to: file::binding(cluster, prefix),
+            was_denied: file::denial_path(&path).exists(),
             path,
             key: ArcSwap::from_pointee(key),
             has_client_key: false,
@@ -247,39 +251,6 @@ impl CachedState {
         let age = SystemTime::now().duration_since(self.confirmed_at);
         age.unwrap_or(Duration::MAX)
     }
-}
-
-/// Creates the folder if needed, and locks the cache at `path` in it.
-fn lock(folder: &Path, path: &Path) -> Result<File, CacheError> {
-    let failed = |action| {
-        move |source| CacheError::Io {
-            path: path.to_owned(),
-            action,
-            source,
-        }
-    };
-    file::create_folder(folder).map_err(failed("created"))?;
-    let lock = path.with_extension("lock");
-    let lock = file::create_private(&lock)
-        .or_else(|error| guarded_fs::open(&lock).map_err(|_| error))
-        .map_err(failed("locked"))?;
-    match lock.try_lock() {
-        Ok(()) => Ok(lock),
-        Err(TryLockError::WouldBlock) => Err(CacheError::InUse {
-            path: path.to_owned(),
-        }),
-        Err(TryLockError::Error(source)) => Err(failed("locked")(source)),
-    }
-}
-
-/// Whether the system has refused to write. A path that [`guarded_fs`] distrusts remains an error.
-fn is_unwritable(error: &io::Error) -> bool {
-    use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
-    error.raw_os_error().is_some()
-        && matches!(
-            error.kind(),
-            PermissionDenied | QuotaExceeded | ReadOnlyFilesystem | StorageFull
-        )
 }
 
 #[cfg(test)]

@@ -89,7 +89,7 @@ impl Client {
     /// Creates a mirror of every key that starts with `prefix`, with a cache in a folder on this
     /// host. The cache is encrypted with a key derived from this client's private key. The folder
     /// has one file for each cluster and prefix, which only one [`KeptMirror`] or [`crate::Config`]
-    /// can use at a time. Create the client with [`Client::lazy`], which needs no server either.
+    /// can write at a time. Create the client with [`Client::lazy`], which needs no server either.
     pub fn kept_mirror(
         &self,
         prefix: impl Into<String>,

@@ -49,12 +49,15 @@ impl LastGood {
 
     /// Loads the state with this name from a folder of caches.
     pub async fn open(client: &Client, folder: PathBuf, name: &str) -> Self {
-        Self::open_at(client, &CacheLocation { folder, key: None }, name).await
+        let location = CacheLocation { folder, key: None };
+        Self::load(client, location.open(client, &cache_name(name)).await).await
     }
 
-    pub(crate) async fn open_at(client: &Client, location: &CacheLocation, name: &str) -> Self {
-        let cache = location.open(client, &format!("{name}\0last good")).await;
-        Self::load(client, cache).await
+    /// The same for a file that another process may still have. [`Self::maintain`] takes it over.
+    pub(crate) async fn open_shared(client: &Client, location: &CacheLocation, name: &str) -> Self {
+        let name = cache_name(name);
+        let cache = location.open_shared(client, client.cluster_name(), &name);
+        Self::load(client, cache.await).await
     }
 
     pub(super) async fn load(client: &Client, cache: Result<Cache, CacheError>) -> Self {
@@ -132,10 +135,28 @@ impl LastGood {
 
     /// [`Self::maintain`] without the review.
     pub(super) async fn maintain_file(&mut self) {
-        if let Some(cache) = &self.cache {
-            self.is_saved &= cache.follow_key(&self.client).await.is_ok();
+        let Some(cache) = self.cache.clone() else {
+            return;
+        };
+        if cache.is_in_use() && self.take_over(&cache).await.is_err() {
+            return;
         }
+        self.is_saved &= cache.follow_key(&self.client).await.is_ok();
         self.save().await;
+    }
+
+    /// Continues with what the other process has left, unless this one has discarded its state or kept one that is as new.
+    async fn take_over(&mut self, cache: &Arc<Cache>) -> Result<(), CacheError> {
+        let left = cache.take_over(&self.client).await?;
+        self.serial = cache.newest();
+        let revision = left.as_ref().map_or(0, |left| left.view.revision());
+        let is_behind = self.state.is_some() && self.revision() < revision;
+        if self.is_saved || is_behind {
+            self.state = left.as_ref().map(SavedState::of_cached);
+            self.is_saved = true;
+            self.is_reduced = false;
+        }
+        Ok(())
     }
 
     async fn save(&mut self) {
@@ -160,5 +181,54 @@ impl LastGood {
             tracing::warn!(problem, "the last good state is kept in memory only");
         }
         self.problem = problem;
+    }
+}
+
+fn cache_name(name: &str) -> String {
+    format!("{name}\0last good")
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::future::join_all;
+    use tonic::transport::Endpoint;
+
+    use super::*;
+    use crate::Secret;
+
+    #[tokio::test]
+    async fn a_takeover_keeps_the_newer_of_both_good_states() {
+        let unused = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
+        let client = Client::from_channel(unused, "test");
+        // 0: the process keeps no state.
+        let check = async |revisions: [u64; 2]| {
+            let folder = tempfile::tempdir().unwrap();
+            let location = CacheLocation {
+                folder: folder.path().to_owned(),
+                key: Some(Secret::new([7; 32])),
+            };
+            let open = || LastGood::open_shared(&client, &location, "shop/");
+            let mut both = [open().await, open().await];
+            for (process, revision) in both.iter_mut().zip(revisions) {
+                if revision > 0 {
+                    process
+                        .keep(SavedState::new(revision, &[], [].iter()))
+                        .await;
+                }
+            }
+            let [old, mut new] = both;
+            drop(old);
+            // A child process of another test has a copy of the lock until its `exec`.
+            let deadline = Instant::now() + Trial::START_TIMEOUT;
+            while new.cache.as_ref().unwrap().is_in_use() && Instant::now() < deadline {
+                new.maintain(&[]).await;
+            }
+            let newer = revisions[0].max(revisions[1]);
+            assert_eq!(new.revision(), newer, "{revisions:?}");
+            drop(new);
+            assert_eq!(open().await.revision(), newer, "{revisions:?}");
+        };
+        let pairs = (0..3).flat_map(|old| (0..3).map(move |new| [old, new]));
+        join_all(pairs.map(check)).await;
     }
 }

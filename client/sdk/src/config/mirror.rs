@@ -146,6 +146,8 @@ struct Shared {
     reveal_problem: Mutex<Option<RevealProblem>>,
     /// Which secret the policy no longer allows to reveal.
     lost_right: Mutex<Option<String>>,
+    /// When the policy was last asked about the secrets, with an answer.
+    rights_checked_at: Mutex<Option<Instant>>,
     /// The secrets that it does without.
     refused: ArcSwap<Refusals>,
     /// Notified after each attempt to reveal secrets, and when a revert is noticed.
@@ -418,6 +420,7 @@ impl Shared {
             complete: Mutex::new(None),
             reveal_problem: Mutex::new(None),
             lost_right: Mutex::new(None),
+            rights_checked_at: Mutex::new(None),
             refused: ArcSwap::default(),
             secrets_checked: watch::Sender::new(()),
         }

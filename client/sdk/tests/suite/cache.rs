@@ -295,22 +295,6 @@ async fn an_invalid_state_at_the_start_falls_back_to_the_cache() {
     .await;
 }
 
-#[tokio::test]
-async fn a_cache_is_locked_for_one_process() {
-    let cluster = Cluster::start(1);
-    let client = cluster.client(|_| {});
-    let folder = tempfile::tempdir().unwrap();
-    client.put("shop/name", "one").await.unwrap();
-    let secrets = client.secrets();
-    secrets
-        .put("shop/password", "hunter2".to_owned())
-        .await
-        .unwrap();
-    let _first = open(&client, folder.path()).await.unwrap();
-    let second = open(&client, folder.path()).await.unwrap_err().to_string();
-    assert!(second.contains("another process"), "{second}");
-}
-
 /// A client whose access was removed must not use cached data.
 #[tokio::test]
 async fn the_cache_is_not_used_if_access_is_denied() {

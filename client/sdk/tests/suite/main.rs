@@ -20,8 +20,10 @@ mod overrides;
 mod root_paths;
 mod secret;
 mod slow;
+mod takeover;
 mod tls;
 mod trust;
+mod unreachable;
 mod watch;
 
 use std::time::{Duration, Instant};

@@ -17,7 +17,7 @@ use holdfast_seal::{
 use prost::Message;
 use zeroize::Zeroizing;
 
-use super::{Cache, CacheError, CachedState};
+use super::{Cache, CacheError, CachedState, Lock};
 use crate::{
     Entry, MirrorView, Secret,
     config::mirror::{RevealedSecret, Secrets},
@@ -52,8 +52,14 @@ pub(super) fn binding(cluster: &str, prefix: &str) -> Vec<u8> {
     .concat()
 }
 
-pub(super) fn create_folder(folder: &Path) -> io::Result<()> {
-    guarded_fs::create_dir_all(folder, 0o700)
+pub(super) fn denial_path(cache: &Path) -> PathBuf {
+    cache.with_extension("denied")
+}
+
+pub(super) fn create_folder_of(cache: &Path) -> io::Result<()> {
+    cache
+        .parent()
+        .map_or(Ok(()), |folder| guarded_fs::create_dir_all(folder, 0o700))
 }
 
 pub(super) fn create_private(path: &Path) -> io::Result<File> {
@@ -76,6 +82,8 @@ impl Cache {
     }
 
     fn load_newest(&self) -> Result<CachedState, CacheError> {
+        // Another process may be saving. It writes the mark last, so a mark that is read first is never ahead of the file.
+        let mark = self.mark();
         let file = match guarded_fs::open(&self.path) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -84,7 +92,7 @@ impl Cache {
             Err(source) => return Err(self.io("read", source)),
         };
         let mut saved = self.read(file).map_err(|error| self.damaged(&error))?;
-        let mark = self.mark()?;
+        let mark = mark?;
         if saved.serial < mark.serial {
             return Err(CacheError::RolledBack {
                 path: self.path.clone(),
@@ -101,8 +109,9 @@ impl Cache {
 
     /// Replaces the cache file, then its mark.
     pub(crate) fn save(&self, saved: &CachedState) -> Result<(), CacheError> {
-        if let (None, Some(folder)) = (&self.lock, self.path.parent()) {
-            create_folder(folder).map_err(|source| self.io("created", source))?;
+        self.check_not_in_use()?;
+        if matches!(*self.lock.lock(), Lock::Unwritable) {
+            create_folder_of(&self.path).map_err(|source| self.io("created", source))?;
         }
         replace(&self.path, |file| self.write(file, saved))
             .map_err(|source| self.io("written", source))?;
@@ -111,6 +120,7 @@ impl Cache {
 
     /// Deletes the state. The mark stays, so that no older file is accepted.
     pub(crate) fn discard(&self) -> Result<(), CacheError> {
+        self.check_not_in_use()?;
         match guarded_fs::entry(&self.path).and_then(std::fs::remove_file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.io("deleted", error)),
             _ => Ok(()),
@@ -180,11 +190,11 @@ impl Cache {
 
     /// Whether the last word of the cluster was a denial.
     pub(super) fn is_denied(&self) -> bool {
-        self.path.with_extension("denied").exists()
+        denial_path(&self.path).exists()
     }
 
     pub(super) fn set_denied(&self, is_denied: bool) -> Result<(), CacheError> {
-        let path = self.path.with_extension("denied");
+        let path = denial_path(&self.path);
         let done = match is_denied {
             _ if is_denied == self.is_denied() => Ok(()),
             true => replace(&path, |_| Ok(())),

@@ -27,6 +27,18 @@ impl CacheLocation {
         cluster: &str,
         prefix: &str,
     ) -> Result<Cache, CacheError> {
+        let cache = self.open_shared(client, cluster, prefix).await?;
+        cache.check_not_in_use()?;
+        Ok(cache)
+    }
+
+    /// Also opens a cache that another process has. It is then read-only until [`Cache::take_over`].
+    pub(crate) async fn open_shared(
+        &self,
+        client: &Client,
+        cluster: &str,
+        prefix: &str,
+    ) -> Result<Cache, CacheError> {
         let key = || match &self.key {
             Some(key) => SymmetricKey::from_slice(key.expose()),
             None => client.cache_key(),
@@ -39,7 +51,7 @@ impl CacheLocation {
             let key = key().ok_or(CacheError::NoKey)?;
             match Cache::open(&self.folder, key, cluster, prefix) {
                 // A cache that was dropped a moment ago may still hold its lock.
-                Err(CacheError::InUse { .. }) if Instant::now() < deadline => {
+                Ok(cache) if cache.is_in_use() && Instant::now() < deadline => {
                     tokio::time::sleep(POLL_INTERVAL).await;
                 }
                 opened => {

@@ -10,7 +10,7 @@ use tokio::{
     time::{Instant, MissedTickBehavior},
 };
 
-use super::{Cache, CacheError, CachedState, REVIEW_INTERVAL, SavedState};
+use super::{Cache, CacheError, CachedState, REVIEW_INTERVAL, SavedState, denial::Denial};
 use crate::{Client, Mirror};
 
 /// The state of the cache on disk.
@@ -73,16 +73,24 @@ struct WrittenFile {
     endpoints: Vec<String>,
 }
 
+/// The file that another process has left while this one was running.
+struct InheritedFile {
+    revision: u64,
+    taken_at: Instant,
+}
+
 impl CacheWriter {
     pub(crate) async fn run(mut self) {
+        let mut denial = Denial::at_start(&self.cache);
+        let inherited = self.take_over(&mut denial).await;
         let mut ticks = tokio::time::interval(CHECK_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut written = None;
         let mut is_due = false;
-        let mut is_denied = None;
         let mut review_at = Instant::now() + REVIEW_INTERVAL;
         loop {
             tokio::select! {
+                biased;
                 changed = self.requests.changed() => match changed {
                     Ok(()) => is_due = true,
                     Err(_) => return,
@@ -94,39 +102,29 @@ impl CacheWriter {
             is_due |= written
                 .as_ref()
                 .is_some_and(|written: &WrittenFile| written.endpoints != self.endpoints());
-            let noted = self.note_denial(&mut is_denied).await;
+            let noted = denial.follow(&self.cache, &self.mirror).await;
             let followed = self.cache.follow_key(&self.client).await;
             // A failure may have left the two files with different keys.
             is_due |= followed.is_err();
+            let is_behind =
+                written.is_none() && inherited.as_ref().is_some_and(|file| self.is_behind(file));
+            let saves = is_due && !is_behind;
             let needs_review = Instant::now() >= review_at;
-            if is_due || needs_review {
+            if saves || needs_review {
                 review_at = Instant::now() + REVIEW_INTERVAL;
             }
-            let done = match (is_due, &mut written) {
+            let done = match (saves, &mut written) {
                 (true, _) => self.save(&mut written).await,
                 (false, Some(written)) => self.mark(written).await,
                 (false, None) => Ok(()),
             };
-            let reviewed = if needs_review && !is_due {
+            let reviewed = if needs_review && !saves {
                 self.review(written.as_ref()).await
             } else {
                 Ok(())
             };
-            is_due &= done.is_err();
-            let problem = done
-                .and(reviewed)
-                .and(noted)
-                .and(followed)
-                .err()
-                .map(|error| error.to_string());
-            self.status.send_if_modified(|status| {
-                let is_new = status.problem != problem;
-                if let Some(problem) = problem.as_ref().filter(|_| is_new) {
-                    tracing::warn!(problem, "the cache cannot be written");
-                }
-                status.problem = problem;
-                is_new
-            });
+            is_due &= is_behind || done.is_err();
+            self.report(done.and(reviewed).and(noted).and(followed));
         }
     }
 
@@ -142,16 +140,46 @@ impl CacheWriter {
             .await
     }
 
-    /// Keeps the cluster's last word on the disk. `noted` is what is there, if it is known.
-    async fn note_denial(&self, noted: &mut Option<bool>) -> Result<(), CacheError> {
-        let is_denied = self.mirror.denial().is_some();
-        if (is_denied || self.mirror.is_allowed()) && *noted != Some(is_denied) {
-            self.cache
-                .blocking(move |cache| cache.set_denied(is_denied))
-                .await?;
-            *noted = Some(is_denied);
+    /// Waits until no other process has the cache. Returns what that process has left.
+    async fn take_over(&mut self, denial: &mut Denial) -> Option<InheritedFile> {
+        while self.cache.is_in_use() {
+            let noted = denial.follow(&self.cache, &self.mirror).await;
+            match self.cache.take_over(&self.client).await {
+                Ok(left) => {
+                    self.serial = self.cache.newest();
+                    return left.map(|left| InheritedFile {
+                        revision: left.view.revision(),
+                        taken_at: Instant::now(),
+                    });
+                }
+                Err(error) => self.report(noted.and(Err(error))),
+            }
+            tokio::time::sleep(TAKEOVER_INTERVAL).await;
         }
-        Ok(())
+        None
+    }
+
+    /// Whether the requested state may be older than the file. It is not if the cluster has confirmed it since the takeover,
+    /// even with a lower revision, as after an accepted revert.
+    fn is_behind(&self, file: &InheritedFile) -> bool {
+        let is_confirmed = file.taken_at.elapsed() > self.mirror.age();
+        let current = self.mirror.read().content_id();
+        self.requests.borrow().as_ref().is_none_or(|request| {
+            let is_current = is_confirmed && request.view.content_id() == current;
+            request.view.revision() < file.revision && !is_current
+        })
+    }
+
+    fn report(&self, result: Result<(), CacheError>) {
+        let problem = result.err().map(|error| error.to_string());
+        self.status.send_if_modified(|status| {
+            let is_new = status.problem != problem;
+            if let Some(problem) = problem.as_ref().filter(|_| is_new) {
+                tracing::warn!(problem, "the cache cannot be written");
+            }
+            status.problem = problem;
+            is_new
+        });
     }
 
     async fn save(&mut self, written: &mut Option<WrittenFile>) -> Result<(), CacheError> {
@@ -236,5 +264,7 @@ impl CacheWriter {
 
 /// Interval of the checks for new endpoints, a new key and an outdated mark.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval of the attempts to lock a cache that is in use.
+const TAKEOVER_INTERVAL: Duration = Duration::from_millis(250);
 /// Enough for the four syncs of a save on the slowest supported disk.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(2);

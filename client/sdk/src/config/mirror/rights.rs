@@ -2,24 +2,37 @@
 
 use std::{
     sync::{Arc, atomic::Ordering},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use holdfast_proto::{Key, KeyRange, v1};
 use tokio::sync::Notify;
 
-use super::{Secrets, Shared, refusal::Cause};
+use super::{Mirror, Secrets, Shared, refusal::Cause};
 use crate::{Capability, Client};
+
+impl Mirror {
+    /// Whether the cluster has allowed it to read its keys and to reveal its secrets after `then`.
+    pub(crate) fn is_allowed_since(&self, then: Instant) -> bool {
+        let elapsed = then.elapsed();
+        let has_read = self.age() < elapsed;
+        let has_checked_secrets =
+            self._secret_fetcher.is_none() || *self.shared.rights_checked_at.lock() > Some(then);
+        has_read && has_checked_secrets && self.is_allowed()
+    }
+}
 
 /// Asks regularly, and notifies `changed` if secrets were taken away or may be available again. Never returns.
 pub(super) async fn follow(client: &Client, shared: &Shared, changed: &Notify) {
     let mut pause = FIRST_DELAY;
     loop {
         tokio::time::sleep(std::mem::replace(&mut pause, INTERVAL)).await;
+        let asked_at = Instant::now();
         // The agent holds the rights, and asks for itself.
         if client.uses_agent() {
             if shared.has_quorum.load(Ordering::Acquire) {
                 end_refusals(shared, changed, |_| true);
+                *shared.rights_checked_at.lock() = Some(asked_at);
             }
             continue;
         }
@@ -52,6 +65,7 @@ pub(super) async fn follow(client: &Client, shared: &Shared, changed: &Notify) {
             lost.inspect(|problem| tracing::warn!(problem, "the mirror has lost a right"));
             has_changed = true;
         }
+        *shared.rights_checked_at.lock() = Some(asked_at);
         if has_changed {
             shared.secrets.store(Arc::new(kept));
             shared.secrets_checked.send_replace(());

@@ -89,7 +89,7 @@ impl Fallback {
         (result, is_fresh): (Result<(), String>, bool),
     ) -> Option<Switch> {
         if let Some(location) = self.location.take() {
-            self.last_good = LastGood::open_at(&self.client, &location, prefix).await;
+            self.last_good = LastGood::open_shared(&self.client, &location, prefix).await;
         }
         let counts = is_fresh || self.changed_at.elapsed() >= MAX_CHECK_INTERVAL;
         self.trial.observe(counts.then_some(result.is_ok()));

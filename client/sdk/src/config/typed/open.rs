@@ -160,7 +160,8 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
     /// Caches accepted states in a folder on this host, encrypted with a key derived from this
     /// client's private key, and uses them when no server responds: see [`ConfigBuilder::start`].
     /// Create the client with [`Client::lazy`], which needs no server either. Each service needs
-    /// its own folder.
+    /// its own folder. If a restart overlaps, the new process only reads the cache until the old
+    /// process has ended, and [`Config::status`] says so.
     pub fn cache(mut self, folder: impl Into<PathBuf>) -> Self {
         let key = self.cache.take().and_then(|cache| cache.key);
         let folder = folder.into();
@@ -285,7 +286,9 @@ impl<T: DeserializeOwned + Send + Sync + 'static> ConfigBuilder<T> {
         client.needs_secret = Some(loader.secret_filter());
         let cache = match &location {
             Some(place) => {
-                let cache = place.open(&client, &loader.prefix).await;
+                let cache = place
+                    .open_shared(&client, client.cluster_name(), &loader.prefix)
+                    .await;
                 let cache = cache.map_err(|error| ConfigError::Cache(error.to_string()))?;
                 Some(Arc::new(cache))
             }

@@ -42,6 +42,8 @@ pub(crate) enum Behavior {
     Partitioned,
     /// Reports that there is no quorum.
     NoQuorum,
+    /// Denies access.
+    Denies,
     /// Applies writes, but the connection breaks before the response.
     DropsResponses,
 }
@@ -304,6 +306,10 @@ impl Context {
             Behavior::NoQuorum => Err(refusal(
                 Status::unavailable("no leader with a quorum answered"),
                 "no_quorum",
+            )),
+            Behavior::Denies => Err(refusal(
+                Status::permission_denied("no rule allows it"),
+                "not_allowed",
             )),
             Behavior::Normal | Behavior::Partitioned | Behavior::DropsResponses => Ok(()),
         }
