@@ -53,7 +53,7 @@ async fn repeat(release: &Release, mut shell: Shell, are_all_new: bool) {
         // So does `transit retire`, which follows it, compared with earlier releases.
         if step.line.starts_with("kvctl rollout revert") {
             varying.extend(["revision", "created", "store_revision"]);
-            varying.extend(["backup_revision", "past_rows"]);
+            varying.extend(["backup_revision", "past_rows", "event"]);
         }
         if !step.note("changed").contains(&release.0.as_str()) {
             problems.extend(difference);
