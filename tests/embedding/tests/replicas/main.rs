@@ -4,6 +4,7 @@
 
 mod faults;
 mod one_cluster;
+mod releases;
 mod secrets;
 mod site;
 mod tokens_and_bootstrap;
