@@ -34,6 +34,8 @@ pub mod key;
 pub mod lease;
 pub mod limits;
 pub mod member;
+#[doc(hidden)]
+pub mod name;
 pub mod request;
 #[doc(hidden)]
 pub mod revert;
