@@ -45,12 +45,17 @@ impl Node {
         }
     }
 
-    /// Warns if this is a fraction that an export spells differently. Some programs read numbers as text.
+    /// Warns if this is a number or a boolean that loses its spelling. Some programs read them as text.
     pub(super) fn spelled(mut self, text: &str) -> Self {
-        if let Content::Scalar(Value::Float(number)) = self.content
-            && number.is_finite()
-            && Json::float(number).to_string().as_str() != text
-        {
+        let stored = match self.content {
+            Content::Scalar(Value::Float(number)) if number.is_finite() => {
+                Json::float(number).to_string()
+            }
+            Content::Scalar(Value::Integer(number)) => number.to_string(),
+            Content::Scalar(Value::Boolean(flag)) => flag.to_string(),
+            _ => return self,
+        };
+        if stored != text {
             self.warning.get_or_insert(WarningReason::Spelling);
         }
         self

@@ -24,7 +24,7 @@ pub enum WarningReason {
     YamlVersions,
     /// A name in YAML is a number or a boolean, and becomes text.
     NameType,
-    /// A number is written in another way by an export.
+    /// A number or a boolean is written in another way by an export.
     Spelling,
     /// The meaning of a YAML tag is lost.
     Tag,
@@ -100,7 +100,7 @@ impl fmt::Display for WarningReason {
             Self::NameType => {
                 "some readers take these names for numbers or booleans, but an export writes them as text"
             }
-            Self::Spelling => "an export keeps the values of these numbers, but not their spelling: 1.10 becomes 1.1",
+            Self::Spelling => "these keep their values, but not their spelling: 1.10 becomes 1.1, 0x10 becomes 16, and True becomes true",
             Self::Tag => "these lose their tags",
             Self::Computed => {
                 "PHP may compute these, but an export leaves unquoted exactly the expressions of E_*, PHP_* and LOG_* \
