@@ -16,7 +16,8 @@
 //! | [`lost_key`] | `lost/ID` below a named key or a certificate |
 //! | [`record`] | tells records from a user's own keys. Alerts and all later kinds are below `holdfast/` |
 //!
-//! [`condition`] says from these records and the reports of agents whether a service is safe.
+//! [`condition`] says from these records and the reports of agents whether a service is safe. [`setting`] turns keys and their
+//! [layers](layer) into the fields that a service reads.
 //!
 //! Invariants:
 //!
@@ -48,6 +49,7 @@ pub mod rollout;
 pub mod schema;
 pub mod secret;
 pub mod service;
+pub mod setting;
 pub mod token;
 pub mod transaction;
 pub mod transit;

@@ -6,6 +6,8 @@ mod checker;
 #[cfg(feature = "schema-checks")]
 mod fields;
 #[cfg(feature = "schema-checks")]
+mod fit;
+#[cfg(feature = "schema-checks")]
 mod prepare;
 #[cfg(test)]
 #[cfg(feature = "schema-checks")]
@@ -57,6 +59,11 @@ pub struct ConfigSchema {
     /// Whether its users are listed by `kvctl fleet`. Then it no longer applies after 30 days without any.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub reported: bool,
+    /// Whether the service reads its keys as a [`Setting`](crate::setting::Setting), as the SDK does from 0.2.3 on. Other
+    /// services refuse more, so their checks are stricter.
+    #[doc(hidden)]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub lenient: bool,
 }
 
 impl ConfigSchema {
@@ -77,6 +84,7 @@ impl ConfigSchema {
             schema,
             defaults: Json::Null,
             reported: false,
+            lenient: false,
         }
     }
 

@@ -118,11 +118,11 @@ impl SchemaChecker {
                 }),
             }
         }
-        let chosen = chosen
-            .into_iter()
-            .map(|(field, (_, value))| (field, value))
-            .collect();
-        let (document, clashes) = tree::Document::new(&self.schema.defaults, &chosen);
+        let (document, clashes) = if self.schema.lenient {
+            tree::Document::lenient(&self.schema, &chosen)
+        } else {
+            tree::Document::strict(&self.schema.defaults, &chosen)
+        };
         problems.extend(clashes);
         problems.extend(self.validate(document));
         problems.sort();

@@ -1,6 +1,6 @@
 //! What a JSON Schema says about single fields.
 
-use holdfast_proto::ValueKind;
+use holdfast_proto::{ValueKind, name::decode_or_keep};
 use serde_json::Value as Json;
 
 /// A field as its service describes it.
@@ -78,7 +78,7 @@ pub(super) fn kind(root: &Json, field: &str) -> Option<ValueKind> {
     })
 }
 
-fn type_of(value: &Json) -> &'static str {
+pub(super) fn type_of(value: &Json) -> &'static str {
     match value {
         Json::Null => "null",
         Json::Bool(_) => "boolean",
@@ -222,7 +222,7 @@ fn add_names(root: &Json, schema: &Json, above: &str, depth: usize, found: &mut 
 }
 
 /// Follows references within the document.
-fn resolve<'s>(root: &'s Json, mut schema: &'s Json) -> &'s Json {
+pub(super) fn resolve<'s>(root: &'s Json, mut schema: &'s Json) -> &'s Json {
     for _ in 0..MAX_DEPTH {
         let reference = schema.get("$ref").and_then(Json::as_str);
         let target = reference.and_then(|reference| reference.strip_prefix('#'));
@@ -245,7 +245,8 @@ fn below<'s>(root: &'s Json, schema: &'s Json, name: &str, depth: usize) -> Look
     if depth == 0 || schema.as_bool() == Some(true) {
         return Lookup::Any;
     }
-    if let Some(found) = schema.get("properties").and_then(|fields| fields.get(name)) {
+    let fields = &schema["properties"];
+    if let Some(found) = (fields.get(name)).or_else(|| fields.get(decode_or_keep(name))) {
         return Lookup::Known(found);
     }
     match schema.get("additionalProperties") {
@@ -391,6 +392,6 @@ const LOCAL_KEYWORDS: &[&str] = &[
     "type",
 ];
 /// Recursive types would otherwise never end.
-const MAX_DEPTH: usize = 16;
+pub(super) const MAX_DEPTH: usize = 16;
 /// The fields of recursive types are listed up to this depth.
 const MAX_LISTED_DEPTH: usize = 5;

@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_proto::Value;
+use holdfast_proto::{Value, name};
 use serde_json::{Map, Value as Json};
 
-use super::SchemaProblem;
+use super::{ConfigSchema, SchemaProblem, fit::fit};
+use crate::setting::{Clash, Content, Scalar, Setting};
 
 /// The fields of a configuration as JSON.
 pub(super) struct Document {
@@ -17,11 +18,52 @@ pub(super) struct Document {
 }
 
 impl Document {
-    /// Adds the values to the defaults. Field names have their parts joined with `/`. A key below another
-    /// one is left out, and is returned as a problem.
-    pub(super) fn new(
+    /// What a [lenient](ConfigSchema::lenient) service reads from these fields, which come with their ranks.
+    pub(super) fn lenient(
+        schema: &ConfigSchema,
+        values: &BTreeMap<&str, (usize, &Value)>,
+    ) -> (Self, Vec<SchemaProblem>) {
+        let defaults = Some(&schema.defaults).filter(|defaults| defaults.is_object());
+        let keys = (values.iter()).map(|(field, (rank, value))| (*field, *rank, *value));
+        let (mut settings, clashes) = Setting::of_layers(defaults, keys, None);
+        fit(&schema.schema, &mut settings);
+        let mut document = Self {
+            json: serde_json::json!(settings.content),
+            unknown: BTreeSet::new(),
+            texts: BTreeSet::new(),
+        };
+        document.note_unknown("", &settings.content);
+        let problems = clashes.iter().map(|clash| match clash {
+            Clash::Below(above, field) => below_value(field, above),
+            Clash::Spelling(other, field) => SchemaProblem {
+                field: field.to_string(),
+                expected: format!("no other spelling of {other}; delete one of them"),
+                found: None,
+            },
+        });
+        (document, problems.collect())
+    }
+
+    fn note_unknown(&mut self, pointer: &str, content: &Content<()>) {
+        match (content, content.scalar()) {
+            (Content::Group(fields), _) => {
+                for field in fields {
+                    let name = field.name.replace('~', "~0").replace('/', "~1");
+                    self.note_unknown(&format!("{pointer}/{name}"), &field.content);
+                }
+            }
+            (_, Some(Scalar::Float(number))) if number.is_finite() => {}
+            (Content::List(_), _) => {}
+            (_, None | Some(Scalar::Float(_))) => drop(self.unknown.insert(pointer.to_owned())),
+            (_, Some(_)) => {}
+        }
+    }
+
+    /// What any other service reads: adds the values to the defaults. Field names have their parts joined with `/`.
+    /// A key below another one is left out, and is returned as a problem.
+    pub(super) fn strict(
         defaults: &Json,
-        values: &BTreeMap<&str, &Value>,
+        values: &BTreeMap<&str, (usize, &Value)>,
     ) -> (Self, Vec<SchemaProblem>) {
         let mut document = Self {
             json: match defaults {
@@ -33,7 +75,7 @@ impl Document {
         };
         let clashes = values
             .iter()
-            .filter_map(|(field, value)| document.insert(field, value, values).err())
+            .filter_map(|(field, (_, value))| document.insert(field, value, values).err())
             .collect();
         (document, clashes)
     }
@@ -42,19 +84,13 @@ impl Document {
         &mut self,
         field: &str,
         value: &Value,
-        values: &BTreeMap<&str, &Value>,
+        values: &BTreeMap<&str, (usize, &Value)>,
     ) -> Result<(), SchemaProblem> {
         let mut at = &mut self.json;
         let mut above = String::new();
         for part in field.split('/') {
             if values.contains_key(above.as_str()) {
-                return Err(SchemaProblem {
-                    field: field.to_owned(),
-                    expected: format!(
-                        "no key below {above}, which has a value; delete or rename one of them"
-                    ),
-                    found: None,
-                });
+                return Err(below_value(field, &above));
             }
             if !above.is_empty() {
                 above.push('/');
@@ -97,6 +133,14 @@ impl Document {
     }
 }
 
+fn below_value(field: &str, above: &str) -> SchemaProblem {
+    SchemaProblem {
+        field: field.to_owned(),
+        expected: format!("no key below {above}, which has a value; delete or rename one of them"),
+        found: None,
+    }
+}
+
 /// `None`: its content is not known, or has no form in JSON.
 fn to_json(value: &Value) -> Option<Json> {
     match value {
@@ -117,11 +161,18 @@ pub(super) fn pointer(field: &str) -> String {
     parts.fold(String::new(), |pointer, part| pointer + "/" + &part)
 }
 
-/// The field at a JSON pointer. Names with `/` do not exist in keys.
+/// The field at a JSON pointer. Names that no key can contain are encoded.
 pub(super) fn field(pointer: &str) -> String {
     let parts = pointer.split('/').skip(1);
     let parts: Vec<_> = parts
         .map(|part| part.replace("~1", "/").replace("~0", "~"))
+        .map(|name| {
+            if name.contains(['/', '@']) {
+                name::encode(&name)
+            } else {
+                name
+            }
+        })
         .collect();
     parts.join("/")
 }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use serde::de::{
-    Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor,
+    Deserialize, Deserializer, Error, MapAccess, SeqAccess, Unexpected, Visitor,
     value::{MapAccessDeserializer, MapDeserializer, SeqAccessDeserializer, SeqDeserializer},
 };
 use serde_json::Value as Json;
@@ -149,11 +149,14 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ReferenceOrValue<T> {
     }
 
     fn visit_bytes<E: Error>(self, bytes: &[u8]) -> Result<T, E> {
+        if bytes.starts_with(PLACEHOLDER) {
+            return Err(E::invalid_type(Unexpected::Bytes(bytes), &self));
+        }
         Self::read(PlaintextReader(bytes))
     }
 
     fn visit_bool<E: Error>(self, flag: bool) -> Result<T, E> {
-        Self::read(Json::from(flag))
+        Self::read(Json::from(flag)).or_else(|_: E| self.visit_str(&flag.to_string()))
     }
 
     fn visit_i64<E: Error>(self, number: i64) -> Result<T, E> {
@@ -162,7 +165,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ReferenceOrValue<T> {
     }
 
     fn visit_u64<E: Error>(self, number: u64) -> Result<T, E> {
-        Self::read(Json::from(number))
+        Self::read(Json::from(number)).or_else(|_: E| self.visit_str(&number.to_string()))
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<T, E> {
@@ -212,3 +215,5 @@ thread_local! {
 
 /// The newtype name by which a deserializer recognises a field for a secret.
 pub const SECRET_NEWTYPE: &str = "$holdfast::Secret";
+/// Begins the bytes with which a deserializer finds out what a type reads. A secret refuses them, as other fields do.
+pub const PLACEHOLDER: &[u8] = b"\xff$holdfast::Placeholder ";
